@@ -26,8 +26,11 @@ trait Checked:
         checker.assert_properties();
         let counts = format!("| {} | {} |", checker.unique_state_count(), checker.state_count());
         println!("{self:?}: states and transitions {counts}");
-        let page = include_str!("../../../docs/model.md");
-        assert!(page.contains(&counts), "docs/model.md is to say {counts} of {self:?}");
+        let page = include_str!("../../../docs/contributing/model.md");
+        assert!(
+            page.contains(&counts),
+            "docs/contributing/model.md is to say {counts} of {self:?}"
+        );
     }
 
     /// Each variant breaks its property, and no promise is without a variant that breaks it.

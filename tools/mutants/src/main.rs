@@ -18,13 +18,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{list::Mutant, trial::Trials};
 
-const REPORT: &str = "docs/mutants.md";
+const REPORT: &str = "docs/contributing/mutants.md";
 
 /// Breaks each promise on purpose, in a copy of the repository, and checks that a test notices.
 #[derive(Parser)]
 struct Arguments {
     /// Mutants or promises to try, such as ack-before-copy or OB-8. Without any, all are tried and
-    /// docs/mutants.md is written
+    /// docs/contributing/mutants.md is written
     only: Vec<String>,
     /// Only check that the list fits the code and covers the promises
     #[arg(long, conflicts_with = "only")]

@@ -10,7 +10,9 @@ use anyhow::{Context, Result};
 
 use crate::command::output;
 
-/// Every kept promise of these groups needs a mutant.
+const PAGE: &str = "docs/contributing/promises.md";
+
+/// Every promise of these groups needs a mutant.
 const GROUPS: [&str; 4] = ["ID-", "OB-", "RT-", "BX-"];
 
 /// A test with a `// promise:` comment.
@@ -25,9 +27,8 @@ pub(crate) struct NamingTest {
 }
 
 pub(crate) fn to_cover() -> Result<Vec<String>> {
-    let page = fs::read_to_string("docs/promises.md").context("read docs/promises.md")?;
-    let kept = page.lines().filter(|row| row.ends_with("| kept |"));
-    let ids = kept.filter_map(|row| row.split('|').nth(1)).map(str::trim);
+    let page = fs::read_to_string(PAGE).with_context(|| format!("read {PAGE}"))?;
+    let ids = page.lines().filter_map(|row| row.split('|').nth(1)).map(str::trim);
     Ok(ids.filter(|id| GROUPS.iter().any(|it| id.starts_with(it))).map(str::to_owned).collect())
 }
 

@@ -9,7 +9,7 @@ const INTRODUCTION: &str = "\
 
 A mutant is a small change to the code that breaks one of the [promises](promises.md). It is *caught* when a test
 that names the promise fails with the change and passes without it. `./mutants` writes this page from its run;
-[tools/mutants](../tools/mutants) has the changes, the method and its limits.
+[tools/mutants](../../tools/mutants) has the changes, the method and its limits.
 ";
 
 pub(crate) fn summary(verdicts: &[(&Mutant, Verdict)]) -> String {
@@ -28,7 +28,7 @@ pub(crate) fn page(mut verdicts: Vec<(&Mutant, Verdict)>) -> String {
         summary(&verdicts)
     );
     page.extend(verdicts.iter().map(|(Mutant { breaks, name, file, .. }, verdict)| {
-        format!("| {breaks} | [{name}](../{file}) | {verdict} |\n")
+        format!("| {breaks} | [{name}](../../{file}) | {verdict} |\n")
     }));
     page
 }

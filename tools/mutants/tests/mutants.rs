@@ -41,7 +41,7 @@ impl Repository {
         repository.write(".gitignore", "/target\n");
         repository.write("src/lib.rs", LIBRARY);
         repository.write("tests/mutants.rs", &(test("right", 4) + &test("wrong", 5)));
-        repository.write("docs/promises.md", "| OB-1 | It doubles. | kept |\n");
+        repository.write("docs/contributing/promises.md", "| OB-1 | It doubles. |\n");
         repository.write("scripts/check-promises", include_str!("../../../scripts/check-promises"));
         let git = Command::new("git").arg("init").current_dir(&repository.0).output().unwrap();
         assert!(git.status.success());
@@ -83,15 +83,19 @@ fn a_mutant_is_caught_only_by_a_test_that_fails_with_it_and_passes_without() {
         ["eight", "7", "8", "right"],
     ]);
     assert_says(&repository.run(&["triple"]).unwrap(), &["1 of 1 mutants caught"]);
-    assert_eq!(repository.read("docs/mutants.md"), None, "only a whole run is reported");
+    assert_eq!(
+        repository.read("docs/contributing/mutants.md"),
+        None,
+        "only a whole run is reported"
+    );
 
     assert_says(&repository.run(&[]).unwrap_err(), &["1 of 4 mutants caught"]);
     let rows = [
-        "[triple](../src/lib.rs) | caught by `right`",
-        "[square](../src/lib.rs) | SURVIVED",
-        "[zero](../src/lib.rs) | UNDECIDED",
+        "[triple](../../src/lib.rs) | caught by `right`",
+        "[square](../../src/lib.rs) | SURVIVED",
+        "[zero](../../src/lib.rs) | UNDECIDED",
     ];
-    assert_says(&repository.read("docs/mutants.md").unwrap(), &rows);
+    assert_says(&repository.read("docs/contributing/mutants.md").unwrap(), &rows);
     assert_eq!(repository.read("src/lib.rs").unwrap(), LIBRARY);
 }
 
@@ -106,7 +110,7 @@ fn a_test_that_hangs_is_stopped() {
 fn a_mutant_that_does_not_compile_is_an_error_and_no_catch() {
     let repository = Repository::with(&[["typo", "n * 2", "m * 2", "right"]]);
     assert_says(&repository.run(&[]).unwrap_err(), &["does not compile", "m * 2"]);
-    assert_eq!(repository.read("docs/mutants.md"), None);
+    assert_eq!(repository.read("docs/contributing/mutants.md"), None);
     assert_says(&repository.run(&["tpyo"]).unwrap_err(), &["tpyo is neither a mutant"]);
 }
 
@@ -119,7 +123,8 @@ fn the_check_names_everything_that_is_wrong_with_the_list() {
         ["garbled", "n * 2", "n *", "right"],
         ["untested", "n * 2", "n", "other"],
     ]);
-    repository.write("docs/promises.md", "| OB-2 | Now. | kept |\n| OB-3 | Soon. | later |\n");
+    repository
+        .write("docs/contributing/promises.md", "| OB-2 | Now. |\n| TE-3 | Needs no mutant. |\n");
     let said = repository.run(&["--check"]).unwrap_err();
     let faults = [
         "gone: src/lib.rs: `n + n` matches 0 times",
@@ -130,5 +135,5 @@ fn the_check_names_everything_that_is_wrong_with_the_list() {
         "OB-2 has no mutant",
     ];
     assert_says(&said, &faults);
-    assert!(!said.contains("OB-3"), "{said}");
+    assert!(!said.contains("TE-3"), "{said}");
 }
