@@ -1,4 +1,4 @@
-//! The body column: text where the bytes are text, base64 elsewhere.
+//! Encodes the body column as UTF-8 text if possible, otherwise as base64.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 

@@ -1,6 +1,6 @@
-//! The table of the places that readers have in streams.
+//! The stream checkpoint table.
 //!
-//! A place never goes back: each change compares it with the one that is there, in the same statement.
+//! A checkpoint never moves backwards: each update compares offsets in the same statement.
 
 mod transactional;
 
@@ -21,12 +21,11 @@ use crate::{
 /// The longest name in bytes; the columns are that wide.
 const MAX_NAME: usize = 255;
 
-/// Keeps the places of streams' readers in a table of the application's database.
+/// Stores stream checkpoints in the application's database, one row per reader. Cheap to clone.
 ///
-/// It serves [`checkpoint`](acemq::StreamConsumerBuilder::checkpoint), and handlers that write in a
-/// transaction of the same database
-/// ([`start_in_transaction`](acemq::StreamConsumerBuilder::start_in_transaction)). A reader has one
-/// row. Cheap to clone.
+/// Pass it to [`checkpoint`](acemq::StreamConsumerBuilder::checkpoint), or to
+/// [`start_in_transaction`](acemq::StreamConsumerBuilder::start_in_transaction) if the handler
+/// writes to the same database.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -44,7 +43,7 @@ const MAX_NAME: usize = 255;
 /// # #[cfg(not(feature = "sqlite"))] fn main() {}
 /// ```
 ///
-/// A projection, whose rows and whose place in the stream commit together:
+/// A projection that commits its rows and its checkpoint together:
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -79,43 +78,44 @@ pub struct SqlStreamCheckpoints<DB: SqlDatabase> {
 }
 
 impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
-    /// A store in table `acemq_stream_checkpoint`.
+    /// Creates a store on the table `acemq_stream_checkpoint`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self { table: StoreTable::new(pool), turn: Turn::of::<DB>() }
     }
 
-    /// Another table, exactly as written; `acemq_stream_checkpoint` unless set.
+    /// Sets the table name, used verbatim. Default `acemq_stream_checkpoint`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
         Ok(self)
     }
 
-    /// The schema the table is in (on MariaDB: the database, on SQLite: the attached one); unless
-    /// set, the connection's own.
+    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
+    /// to the connection's.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
         Ok(self)
     }
 
-    /// The statement that makes the table, for a migration.
+    /// Returns the SQL that creates the table, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {
         self.table.schema_statements()
     }
 
-    /// Makes the table if it is not there, for development and tests.
+    /// Creates the table if it does not exist, for development and tests.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where the login may not, [`ErrorKind::NotFound`] where the schema is
-    /// missing, [`ErrorKind::Config`] where there is a table of that name and another shape,
-    /// [`ErrorKind::Store`] where the database fails.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
     }

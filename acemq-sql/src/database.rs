@@ -1,7 +1,7 @@
-//! What one database does differently from another.
+//! The interface to each database's SQL dialect.
 //!
-//! The stores are written once, over [`Dialect`]: it hands out SQL, binds values, runs statements
-//! and reads rows. Each database has one file with its SQL.
+//! The stores are generic over [`Dialect`], which supplies SQL, binds values, runs statements and
+//! reads rows. Each database has its own module.
 
 use std::{
     borrow::Cow,
@@ -22,10 +22,10 @@ use crate::{
     transaction::dialect::{ClaimSql, TransactionDialect},
 };
 
-/// A database that the stores work on: PostgreSQL (feature `postgres`), SQLite (feature
-/// `sqlite`) or MariaDB (feature `mysql`, as sqlx calls its driver).
+/// A supported database: PostgreSQL (feature `postgres`), SQLite (`sqlite`) or MariaDB (`mysql`,
+/// after sqlx's driver).
 ///
-/// It cannot be implemented outside of this crate.
+/// This trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a database that acemq-sql has a store for",
     note = "use `sqlx::Postgres` (feature `postgres`), `sqlx::Sqlite` (feature `sqlite`) or \

@@ -1,4 +1,4 @@
-//! What a database's failure is to the library.
+//! Maps database errors to acemq errors.
 
 use acemq::{Error, ErrorKind};
 use sqlx::error::DatabaseError;

@@ -1,8 +1,7 @@
 //! The idempotency table.
 //!
-//! Whether a key is new, taken or done is decided by the row, never by a driver's error: an insert
-//! that changes nothing where the key exists, then a look at the row, then an update that takes
-//! over only what has expired.
+//! A key's state is read from its row, never from a driver error. A claim inserts the row if
+//! absent, otherwise reads it, and takes it over only if it has expired.
 
 mod operations;
 mod transactional;
@@ -35,15 +34,15 @@ const MAX_KEY: usize = 255;
 const TRIES: usize = 3;
 const CONFIRMED: &str = "CONFIRMED";
 
-/// Remembers handled messages in a table of the application's database.
+/// An idempotency store in the application's database. Cheap to clone.
 ///
-/// It serves [`idempotent`](acemq::ConsumerBuilder::idempotent) consumers, and those whose handlers
-/// write in a transaction of the same database
-/// ([`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction)).
+/// Pass it to [`idempotent`](acemq::ConsumerBuilder::idempotent) for deduplication, or to
+/// [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction) if the handler writes to
+/// the same database.
 ///
-/// A claim is a lease of five minutes on the database's clock, a confirmation is remembered for a
-/// day. A new key costs one statement. Nothing on a message's way deletes a row: schedule
-/// [`purge_expired`](IdempotencyStore::purge_expired). Cheap to clone.
+/// By default the lease is 5 minutes and the retention 24 hours, by the database's clock. Claiming
+/// a new key takes one statement. Expired rows stay until you call
+/// [`purge_expired`](IdempotencyStore::purge_expired).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -71,7 +70,7 @@ pub struct SqlIdempotency<DB: SqlDatabase> {
 }
 
 impl<DB: SqlDatabase> SqlIdempotency<DB> {
-    /// A store in table `acemq_idempotency`.
+    /// Creates a store on the table `acemq_idempotency`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
@@ -83,52 +82,53 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         }
     }
 
-    /// Another table, exactly as written; `acemq_idempotency` unless set.
+    /// Sets the table name, used verbatim. Default `acemq_idempotency`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
         Ok(self)
     }
 
-    /// The schema the table is in (on MariaDB: the database, on SQLite: the attached one); unless
-    /// set, the connection's own.
+    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
+    /// to the connection's.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
         Ok(self)
     }
 
-    /// How long a claim is held before another consumer may take it over. Never longer than the
-    /// retention; 5 minutes unless set.
+    /// Sets how long a claim lasts before another consumer may take it over. Default 5 minutes; at
+    /// least 1 ms, at most the retention.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease.max(SHORTEST);
         self
     }
 
-    /// How long a confirmation is remembered; 24 hours unless set.
+    /// Sets how long confirmed keys are kept. Default 24 hours, at least 1 ms.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
         self.retention = retention.max(SHORTEST);
         self
     }
 
-    /// The statements that make the table and its index, for a migration.
+    /// Returns the SQL that creates the table and its index, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {
         self.table.schema_statements()
     }
 
-    /// Makes the table if it is not there, for development and tests.
+    /// Creates the table if it does not exist, for development and tests.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where the login may not, [`ErrorKind::NotFound`] where the schema is
-    /// missing, [`ErrorKind::Config`] where there is a table of that name and another shape,
-    /// [`ErrorKind::Store`] where the database fails.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
     }

@@ -1,4 +1,4 @@
-//! The way of records into the table.
+//! Builds the `INSERT` statements for outbox records.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The lock of the one active relay of a table, held by a session of the database server.
+//! The relay's leader lock, held by a database session.
 //!
-//! On a connection of its own, beside the pool: a pool of one would have none left for the work,
-//! and a lock must not outlive its holder in a connection that somebody else is handed.
+//! It uses a dedicated connection. A pooled one could exhaust a pool of size 1, or carry the lock
+//! over to its next user.
 
 use std::time::Duration;
 

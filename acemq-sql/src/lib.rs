@@ -1,13 +1,14 @@
-//! acemq's outbox, idempotency store, schema registry, stream checkpoints and saga store in the
-//! application's own database, over `sqlx`.
+//! SQL stores for acemq, built on `sqlx`. They keep their tables in your application's database.
 //!
-//! [`SqlOutbox`] adds messages in the caller's transaction and hands them to the relay;
-//! [`SqlIdempotency`] remembers which messages were handled, and gives handlers a
-//! [`HandlerTransaction`] in which their work and that memory commit together;
-//! [`SqlSchemaRegistry`] gives schemas their numbers. They share their tables with the family's
-//! other libraries. [`SqlStreamCheckpoints`] keeps the places of streams' readers, and
-//! [`SqlSagaStore`] what durable sagas have done. Leases follow the
-//! database's clock, whatever the hosts' clocks say.
+//! - [`SqlOutbox`] adds messages in your transaction, for a relay to publish.
+//! - [`SqlIdempotency`] deduplicates messages. With a [`HandlerTransaction`], the handler's writes
+//!   and the message's key commit together.
+//! - [`SqlSchemaRegistry`] assigns ids to schemas.
+//! - [`SqlStreamCheckpoints`] stores the offsets of stream readers.
+//! - [`SqlSagaStore`] stores the progress of durable sagas.
+//!
+//! The first three can share their tables with AceMQ libraries for other languages. Leases use the
+//! database's clock, so clock skew between hosts does not affect them.
 //!
 //! | database | feature | types |
 //! |---|---|---|
@@ -15,12 +16,11 @@
 //! | SQLite | `sqlite` | `SqliteOutbox`, `SqliteIdempotency`, `SqliteSchemaRegistry`, `SqliteStreamCheckpoints`, `SqliteSagaStore` |
 //! | MariaDB | `mysql` | `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
 //!
-//! MariaDB has to be 10.6 or later; the tests run on 10.11. MySQL is untested, and does not know
-//! the collation of the tables that are made for MariaDB. With none of the features there is
-//! nothing to name.
+//! Enable at least one feature, or the crate is empty. MariaDB must be 10.6 or later and is tested
+//! on 10.11. MySQL is untested and lacks the collation that the MariaDB tables use.
 //!
-//! The tables are made by the application's migrations; `schema_statements()` prints what they
-//! are, and `create_table_if_absent()` makes them in development and tests.
+//! Create the tables in your migrations, with the SQL from `schema_statements()`. In development
+//! and tests, call `create_table_if_absent()`.
 
 #![cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 
@@ -74,11 +74,11 @@ pub type PostgresIdempotency = SqlIdempotency<sqlx::Postgres>;
 #[cfg(feature = "postgres")]
 pub type PostgresSchemaRegistry = SqlSchemaRegistry<sqlx::Postgres>;
 
-/// The places of streams' readers on PostgreSQL.
+/// Stream checkpoints on PostgreSQL.
 #[cfg(feature = "postgres")]
 pub type PostgresStreamCheckpoints = SqlStreamCheckpoints<sqlx::Postgres>;
 
-/// The store of durable sagas on PostgreSQL.
+/// The saga store on PostgreSQL.
 #[cfg(feature = "postgres")]
 pub type PostgresSagaStore = SqlSagaStore<sqlx::Postgres>;
 
@@ -94,32 +94,31 @@ pub type SqliteIdempotency = SqlIdempotency<sqlx::Sqlite>;
 #[cfg(feature = "sqlite")]
 pub type SqliteSchemaRegistry = SqlSchemaRegistry<sqlx::Sqlite>;
 
-/// The places of streams' readers on SQLite.
+/// Stream checkpoints on SQLite.
 #[cfg(feature = "sqlite")]
 pub type SqliteStreamCheckpoints = SqlStreamCheckpoints<sqlx::Sqlite>;
 
-/// The store of durable sagas on SQLite.
+/// The saga store on SQLite.
 #[cfg(feature = "sqlite")]
 pub type SqliteSagaStore = SqlSagaStore<sqlx::Sqlite>;
 
-/// The outbox on MariaDB, over the driver that sqlx calls [`MySql`](sqlx::MySql).
+/// The outbox on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlOutbox = SqlOutbox<sqlx::MySql>;
 
-/// The idempotency store on MariaDB, over the driver that sqlx calls [`MySql`](sqlx::MySql).
+/// The idempotency store on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlIdempotency = SqlIdempotency<sqlx::MySql>;
 
-/// The schema registry on MariaDB, over the driver that sqlx calls [`MySql`](sqlx::MySql).
+/// The schema registry on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlSchemaRegistry = SqlSchemaRegistry<sqlx::MySql>;
 
-/// The places of streams' readers on MariaDB, over the driver that sqlx calls
-/// [`MySql`](sqlx::MySql).
+/// Stream checkpoints on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlStreamCheckpoints = SqlStreamCheckpoints<sqlx::MySql>;
 
-/// The store of durable sagas on MariaDB, over the driver that sqlx calls [`MySql`](sqlx::MySql).
+/// The saga store on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlSagaStore = SqlSagaStore<sqlx::MySql>;
 

@@ -1,13 +1,12 @@
-//! MariaDB's SQL, over the driver that sqlx calls MySql.
+//! The MariaDB dialect, using sqlx's MySql driver.
 //!
-//! Statements go out as text with their values in it, not prepared. A future that is dropped while
-//! sqlx prepares a statement leaves the connection out of step with the server, and its pool one
-//! connection short for good; and only so can several statements go out in one piece. The price is
-//! that the text holds messages, which no log should: see [`unheard`].
+//! Statements are sent as text with inlined values. Cancelling sqlx during a prepare desynchronizes
+//! the connection and permanently costs the pool a slot; text also allows several statements per
+//! round trip. The text contains message bodies and must not be logged: see [`unheard`].
 //!
-//! Changes go by primary key, at READ COMMITTED: they lock no gap, they take their locks in one
-//! order, and they never meet the rows of a transaction that is still open. The level is set for
-//! the one statement that follows, never for the session.
+//! Writes use the primary key at READ COMMITTED, so they take no gap locks, lock in a consistent
+//! order and never touch uncommitted rows. The isolation level is set per statement, never per
+//! session.
 
 mod checkpoints;
 mod idempotency;

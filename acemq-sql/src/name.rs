@@ -1,4 +1,4 @@
-//! Who holds a claim, as the table shows it.
+//! Holder names and claim tokens.
 
 use uuid::Uuid;
 

@@ -1,4 +1,4 @@
-//! The outbox table, and the way in for the application.
+//! The outbox table and the API for adding records.
 
 mod claim;
 mod operations;
@@ -26,13 +26,14 @@ use crate::{
 /// How often a relay that stands by asks whether the lock of the active one is free.
 pub(crate) const ASK: Duration = Duration::from_millis(250);
 
-/// An outbox in a table of the application's database.
+/// A transactional outbox in the application's database.
 ///
-/// [`add`](Self::add) writes into the caller's transaction, and what it writes commits or rolls
-/// back with it. The relay uses the pool. The table is the family's, and may be one that Rails
-/// made: its columns are looked at on first use, and a table of another shape is refused.
+/// [`add`](Self::add) inserts a record in your transaction, so both commit or roll back together.
+/// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. Its
+/// columns are validated on first use, and an incompatible table is rejected.
 ///
-/// Cheap to clone. Clones share the pool and wake one relay; each claims under a name of its own.
+/// Cheap to clone. Clones share the pool and the relay's wake-up signal, but claim under different
+/// names.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -50,7 +51,7 @@ pub(crate) const ASK: Duration = Duration::from_millis(250);
 /// // … the application's own writes …
 /// outbox.add(&mut transaction, &record).await?;
 /// transaction.commit().await?;
-/// outbox.wake();                              // optional: the relay looks by itself
+/// outbox.wake();                              // optional: the relay also polls
 /// assert_eq!(outbox.pending_count().await?, 1);
 /// # Ok(()) }
 /// # #[cfg(not(feature = "sqlite"))] fn main() {}
@@ -64,19 +65,19 @@ pub struct SqlOutbox<DB: SqlDatabase> {
     alone: Arc<Mutex<()>>,
 }
 
-/// The insert of one record, for a database client other than `sqlx`. All values are text.
+/// The `INSERT` for one record, for a database client other than `sqlx`. All values are text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordStatement {
-    /// The SQL, with one placeholder a value: `$1`, `$2`, … or, on MariaDB, `?`.
+    /// The SQL, with placeholders `$1`, `$2`, … (`?` on MariaDB).
     pub sql: String,
     /// The values in the placeholders' order.
     pub values: Vec<String>,
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
-    /// An outbox in table `acemq_outbox`. The pool is for the relay: adding uses the caller's
-    /// transaction.
+    /// Creates an outbox on the table `acemq_outbox`. The relay uses `pool`; records are added in
+    /// the caller's transaction.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
@@ -88,37 +89,39 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }
     }
 
-    /// Another table, exactly as written; `acemq_outbox` unless set.
+    /// Sets the table name, used verbatim. Default `acemq_outbox`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
         Ok(self)
     }
 
-    /// The schema the table is in (on MariaDB: the database, on SQLite: the attached one); unless
-    /// set, the connection's own.
+    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
+    /// to the connection's.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
         Ok(self)
     }
 
-    /// How many failures a record may have before it is left for somebody to look at, at least
-    /// one; 10 unless set. The table's second index leaves out exhausted records up to this
-    /// number, so set it before the table is made.
+    /// Sets the number of failed attempts after which a record is stuck. Default 10, at least 1.
+    ///
+    /// Set it before creating the table: an index uses this number to exclude exhausted records.
     #[must_use]
     pub fn max_attempts(self, max_attempts: u32) -> Self {
         self.with(|options| options.max_attempts = max_attempts.max(1))
     }
 
-    /// Makes the table with a third index, by exchange and routing key, which a relay in the order
-    /// [`PerKey`](acemq::RelayOrder::PerKey) reads: with it a claim costs the same however many
-    /// records wait, also behind one that holds them up; without it every claim reads all that
-    /// wait. It costs each insert and each mark a little, and is left out unless asked for.
+    /// Adds an index on exchange and routing key to the table definition, for
+    /// [`PerKey`](acemq::RelayOrder::PerKey) relays. Off by default, because it slightly slows
+    /// inserts and marking.
+    ///
+    /// With the index, a claim's cost is independent of the backlog, even behind a blocked key.
+    /// Without it, every claim scans the backlog.
     #[must_use]
     pub fn indexed_by_key(self) -> Self {
         self.with(|options| options.indexed_by_key = true)
@@ -129,11 +132,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self
     }
 
-    /// Adds a record in the caller's transaction, sqlx's own or a
-    /// [`HandlerTransaction`](crate::HandlerTransaction): it goes out if and when that commits. A
-    /// record whose id is in the table already changes nothing, and the transaction stays usable.
+    /// Adds a record in a sqlx transaction or a [`HandlerTransaction`](crate::HandlerTransaction).
+    /// It is published only if the transaction commits. A duplicate id is ignored and leaves the
+    /// transaction usable.
     ///
-    /// A pool, or a connection outside of a transaction, does not compile in its place:
+    /// Passing a pool or a plain connection does not compile:
     ///
     /// ```compile_fail,E0277
     /// # use acemq_sql::SqliteOutbox;
@@ -152,15 +155,16 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorKind::Store`] where the database fails (roll back then: PostgreSQL does not go on, and
-    /// MariaDB may have rolled back by itself); [`ErrorKind::NotFound`] and
-    /// [`ErrorKind::Config`] where the table is missing or has another shape;
-    /// [`ErrorKind::TooLarge`] for what the table or the database has no room for, which leaves
-    /// the transaction as it was; [`ErrorKind::Config`] for an id that the table takes for
-    /// another record's, because its collation is not byte for byte.
+    /// - [`ErrorKind::Store`] if the database fails. Roll back: PostgreSQL has aborted the
+    ///   transaction, and MariaDB may have rolled it back.
+    /// - [`ErrorKind::NotFound`] if the table is missing.
+    /// - [`ErrorKind::Config`] if the table is incompatible, or its collation makes the id collide
+    ///   with a different one.
+    /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
+    ///   is unchanged.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it may or may not have added the record: roll back, or add it again.
+    /// If the future is dropped, the record may have been added. Roll back, or add it again.
     pub async fn add(
         &self,
         transaction: &mut impl OpenTransaction<DB>,
@@ -169,10 +173,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.insert(transaction.connection(), std::slice::from_ref(record)).await
     }
 
-    /// Adds records in the caller's transaction, as [`add`](Self::add) does, in few statements.
+    /// Like [`add`](Self::add) for several records, using multi-row inserts.
     ///
     /// # Errors
-    /// Those of [`add`](Self::add). Where one record is too large, none is added.
+    /// See [`add`](Self::add). If any record is too large, none is added.
     pub async fn add_all(
         &self,
         transaction: &mut impl OpenTransaction<DB>,
@@ -181,12 +185,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.insert(transaction.connection(), records).await
     }
 
-    /// Adds a record on a connection whose transaction was opened by other means, such as an
-    /// own `BEGIN`. The database is asked whether there is one.
+    /// Adds a record in a transaction that was opened manually, for example with `BEGIN`. Queries
+    /// the database to verify that one is open.
     ///
     /// # Errors
-    /// [`ErrorKind::Unsupported`] where no transaction is open: the record would not commit with
-    /// anything. Otherwise those of [`add`](Self::add).
+    /// [`ErrorKind::Unsupported`] if no transaction is open. Otherwise see [`add`](Self::add).
     pub async fn add_on_connection(
         &self,
         connection: &mut DB::Connection,
@@ -209,14 +212,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.insert(connection, std::slice::from_ref(record)).await
     }
 
-    /// The insert of a record as SQL and values, for Diesel and others: run it in the transaction
-    /// of the application's work. The relay is told to look for the record soon.
+    /// Returns a record's `INSERT` for Diesel or another client to run in your transaction, and
+    /// tells the relay to expect the record.
     ///
-    /// Ask for it before that transaction opens: on first use it takes a connection of the pool to
-    /// look at the table, and waits in vain where the transaction has the only one.
+    /// Call this before opening the transaction. The first call validates the table on a pooled
+    /// connection, and times out if the transaction holds the only one.
     ///
     /// # Errors
-    /// Those of [`add`](Self::add): the table is looked at on first use, over the pool.
+    /// See [`add`](Self::add).
     pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
         let sql = match self.table.looked_at() {
             Some(sql) => sql,
@@ -230,24 +233,25 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         })
     }
 
-    /// Says that a transaction with records has committed: the relay looks at once. Without it,
-    /// the relay looks at short, growing intervals after an [`add`](Self::add).
+    /// Makes the relay poll immediately; call it after a commit. This is optional: the relay also
+    /// polls with a short exponential backoff after each [`add`](Self::add).
     pub fn wake(&self) {
         self.signal.wake();
     }
 
-    /// The statements that make the table and its indexes, for a migration.
+    /// Returns the SQL that creates the table and its indexes, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {
         self.table.schema_statements()
     }
 
-    /// Makes the table if it is not there, for development and tests.
+    /// Creates the table if it does not exist, for development and tests.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where the login may not, [`ErrorKind::NotFound`] where the schema is
-    /// missing, [`ErrorKind::Config`] where there is a table of that name and another shape,
-    /// [`ErrorKind::Store`] where the database fails.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
     }

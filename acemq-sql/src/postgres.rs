@@ -1,11 +1,11 @@
-//! PostgreSQL's SQL.
+//! The PostgreSQL dialect.
 //!
-//! What the stores run by themselves goes out in one piece, its values in the text: one trip, a
-//! plan that fits the values, settings for that plan beside it, and no session that has to stay the
-//! same from one trip to the next, which a pooler would not promise.
+//! The stores send their own statements as text with inlined values. This takes one round trip,
+//! gives a plan that fits the values, carries planner settings along and needs no session affinity
+//! from a connection pooler.
 //!
-//! `clock_timestamp()` writes times, since `now()` stands still inside a transaction.
-//! `statement_timestamp()` compares them: it moves as well, and unlike the other may use an index.
+//! Writes use `clock_timestamp()`, because `now()` is fixed within a transaction. Comparisons use
+//! `statement_timestamp()`, which also advances and can use an index.
 
 mod checkpoints;
 mod idempotency;

@@ -1,4 +1,4 @@
-//! Removing what is no longer needed.
+//! Deletes old rows in batches.
 
 use std::time::Duration;
 

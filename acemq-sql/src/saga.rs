@@ -1,8 +1,7 @@
-//! The table of durable sagas.
+//! The saga table, with one row per instance.
 //!
-//! A row is an instance. Who may go on with it is one column's affair, `due_at`: from then on anybody
-//! may. While somebody holds it, that is when the lease runs out; while it waits, when it is due; and
-//! when it is over, never.
+//! Any worker may claim an instance from `due_at` on. That column is the lease expiry of a claimed
+//! instance, the due time of a waiting one, and null for a finished one.
 
 mod store;
 mod transactional;
@@ -26,12 +25,11 @@ use crate::{
 /// What a statement has beside the state, generously.
 const BESIDE_THE_STATE: u64 = 4_096;
 
-/// Keeps the instances of durable sagas in a table of the application's database.
+/// Stores durable saga instances in the application's database. Cheap to clone.
 ///
-/// Leases and due times are the database's clock's. Workers pass over what others are about to take.
-/// Nothing on an instance's way deletes a row: give it to
-/// [`MaintenanceBuilder::sagas`](acemq::MaintenanceBuilder::sagas), which removes those that are over.
-/// Cheap to clone.
+/// Leases and due times use the database's clock. Workers skip rows that others are claiming.
+/// Finished instances stay until you purge them with
+/// [`MaintenanceBuilder::sagas`](acemq::MaintenanceBuilder::sagas).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -48,7 +46,7 @@ const BESIDE_THE_STATE: u64 = 4_096;
 /// store.create_table_if_absent().await?;     // in production, a migration does this
 /// let booking = Saga::durable("booking", store).step("reserve", reserve).build()?;
 ///
-/// // With the business's own writes: it exists exactly if they do.
+/// // The instance commits or rolls back with your own writes.
 /// let mut transaction = pool.begin().await?;
 /// // … the application's own writes …
 /// assert_eq!(booking.begin(&mut transaction, "trip-1", &7).await?, SagaBegun::New);
@@ -60,7 +58,7 @@ const BESIDE_THE_STATE: u64 = 4_096;
 /// # #[cfg(not(feature = "sqlite"))] fn main() {}
 /// ```
 ///
-/// A pool, or a connection outside of a transaction, does not compile where a saga is begun:
+/// Passing a pool or a plain connection to `begin` does not compile:
 ///
 /// ```compile_fail,E0277
 /// # use acemq_sql::SqliteSagaStore;
@@ -86,7 +84,7 @@ struct Prepared {
 }
 
 impl<DB: SqlDatabase> SqlSagaStore<DB> {
-    /// A store in table `acemq_saga`.
+    /// Creates a store on the table `acemq_saga`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
@@ -97,39 +95,38 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         }
     }
 
-    /// Another table, exactly as written; `acemq_saga` unless set.
+    /// Sets the table name, used verbatim. Default `acemq_saga`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
         Ok(self)
     }
 
-    /// The schema the table is in (on MariaDB: the database, on SQLite: the attached one); unless
-    /// set, the connection's own.
+    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
+    /// to the connection's.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
         Ok(self)
     }
 
-    /// Where the messages of steps go: an outbox in the same database, which a relay publishes from.
-    /// They are added in the transaction that says that they are sent. Steps that send messages need
-    /// one.
+    /// Sets the outbox, which steps that send messages require. It must be in the same database and
+    /// have a relay. Messages commit together with the saga's progress.
     #[must_use]
     pub fn outbox(mut self, outbox: SqlOutbox<DB>) -> Self {
         self.outbox = Some(outbox);
         self
     }
 
-    /// The names of the sagas that have an instance with that status, sorted: what
-    /// [`SagaInstances::of`](acemq::SagaInstances::of) needs to list them.
+    /// Returns the sorted names of sagas that have an instance in `status`, for use with
+    /// [`SagaInstances::of`](acemq::SagaInstances::of).
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn sagas_with(&self, status: SagaStatus) -> Result<Vec<String>> {
         let names = |prepared: &Prepared| Statement::new(&prepared.sql.names).text(status.as_str());
         let rows = self.table.fetch("list the names of sagas", names).await?;
@@ -139,18 +136,19 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         Ok(names)
     }
 
-    /// The statements that make the table and its indexes, for a migration.
+    /// Returns the SQL that creates the table and its indexes, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {
         self.table.schema_statements()
     }
 
-    /// Makes the table if it is not there, for development and tests.
+    /// Creates the table if it does not exist, for development and tests.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where the login may not, [`ErrorKind::NotFound`] where the schema is
-    /// missing, [`ErrorKind::Config`] where there is a table of that name and another shape,
-    /// [`ErrorKind::Store`] where the database fails.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
     }

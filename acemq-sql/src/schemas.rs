@@ -1,8 +1,7 @@
 //! The schema registry's tables.
 //!
-//! A schema is found by the fingerprint of its definition. A new one takes its id from a row that
-//! counts: whoever counts on holds that row until its transaction ends, so that ids have no order
-//! but that of the commits, no gaps, and one owner each.
+//! Schemas are looked up by the fingerprint of their definition. New ids come from a counter row
+//! that stays locked until commit, so they are unique, gapless and in commit order.
 
 use std::fmt;
 
@@ -23,12 +22,11 @@ const SEQUENCE: &str = "_seq";
 /// How often a schema is registered while others do the same under its hands.
 const TRIES: usize = 5;
 
-/// Gives schemas their numbers in tables of the application's database.
+/// A schema registry in the application's database. Cheap to clone.
 ///
-/// Ids begin at 1 and never change; the same definition has the same id whoever registers it, also
-/// the family's library for Java, whose tables these are. A lookup costs one statement. Wrapped in
-/// a [`SharedSchemaRegistry`](acemq::SharedSchemaRegistry), as codecs do, each schema is asked for
-/// once in a process. Cheap to clone.
+/// Ids start at 1 and never change. A definition has the same id for every client, including AceMQ
+/// for Java, which uses the same tables. A lookup takes one statement. Codecs cache lookups through
+/// a [`SharedSchemaRegistry`](acemq::SharedSchemaRegistry).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -65,52 +63,53 @@ struct Offer<'a> {
 }
 
 impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
-    /// A registry in table `acemq_schema_registry`, which counts in `acemq_schema_registry_seq`.
+    /// Creates a registry on the tables `acemq_schema_registry` and `acemq_schema_registry_seq`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self { table: StoreTable::new(pool) }
     }
 
-    /// Another table, exactly as written; `acemq_schema_registry` unless set. The one that counts
-    /// has the same name and `_seq`.
+    /// Sets the table name, used verbatim. Default `acemq_schema_registry`. The counter table adds
+    /// the suffix `_seq`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
         Ok(self)
     }
 
-    /// The schema the tables are in (on MariaDB: the database, on SQLite: the attached one); unless
-    /// set, the connection's own.
+    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
+    /// to the connection's.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a name that is not a plain identifier of at most 50 characters.
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
         Ok(self)
     }
 
-    /// The statements that make the tables, the index and the row that counts, for a migration.
+    /// Returns the SQL that creates the tables, the index and the counter row, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {
         self.table.schema_statements()
     }
 
-    /// Makes the tables if they are not there, for development and tests.
+    /// Creates the tables if they do not exist, for development and tests.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] where the login may not, [`ErrorKind::NotFound`] where the schema is
-    /// missing, [`ErrorKind::Config`] where there is a table of that name and another shape,
-    /// [`ErrorKind::Store`] where the database fails.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
     }
 
-    /// The schemas of all subjects, in the order of their ids.
+    /// Lists the schemas of all subjects, ordered by id.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn all(&self) -> Result<Vec<RegisteredSchema>> {
         self.schemas("list the schemas", |sql| self.table.statement(&sql.all)).await
     }

@@ -1,4 +1,4 @@
-//! A connection of the pool, for the statements of one call.
+//! A pooled connection for the statements of one call.
 
 use std::ops::{Deref, DerefMut};
 

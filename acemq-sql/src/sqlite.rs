@@ -1,7 +1,7 @@
-//! SQLite's SQL.
+//! The SQLite dialect.
 //!
-//! Times are UTC text of one width, `2026-09-26 00:00:00.000000`, which sorts and is what Rails
-//! writes. Each change is one statement outside a transaction, which takes the write lock at once
+//! Timestamps are fixed-width UTC text, `2026-09-26 00:00:00.000000`, which sorts correctly and
+//! matches Rails. Each write is one autocommit statement, so it takes the write lock immediately
 //! and honours the busy timeout.
 
 mod checkpoints;

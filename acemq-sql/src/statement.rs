@@ -1,4 +1,4 @@
-//! A statement on its way to a database.
+//! SQL statements and their parameters.
 
 use std::sync::Arc;
 

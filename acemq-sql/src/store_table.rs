@@ -1,4 +1,4 @@
-//! The table of a store, with its statements once it has been looked at.
+//! A store's table and its statements, built after the table is validated.
 
 use std::{
     fmt,

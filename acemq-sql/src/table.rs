@@ -1,4 +1,4 @@
-//! The names of tables, and whether a table has the shape that is expected.
+//! Validates table names and layouts.
 
 use std::fmt;
 

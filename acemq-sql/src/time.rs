@@ -1,4 +1,4 @@
-//! Times as the tables hold them.
+//! Converts timestamps and durations to SQL values.
 
 use std::time::{Duration, SystemTime};
 

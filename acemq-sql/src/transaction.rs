@@ -1,9 +1,8 @@
-//! An open transaction: sqlx's own, or the one that a handler is given.
+//! Open transactions: sqlx's and the one passed to handlers.
 //!
-//! A handler's transaction belongs to its consumer. The handler gives it back to have it
-//! committed; dropped anywhere, it finds its way back to be rolled back; and where there is nobody
-//! left to take it, its connection is closed, which rolls it back as well. Its connection never
-//! goes back to the pool in between.
+//! The consumer owns a handler's transaction. It commits the transaction if the handler returns it,
+//! and rolls back if the handler drops it. If the consumer is gone, closing the connection rolls
+//! back. The connection never returns to the pool while the transaction is open.
 
 pub(crate) mod dialect;
 pub(crate) mod finish;
@@ -22,9 +21,9 @@ use tokio::sync::OwnedSemaphorePermit;
 pub(crate) use self::{guarded::Guarded, turn::Turn};
 use crate::database::SqlDatabase;
 
-/// A transaction that is open: sqlx's own [`Transaction`], or a [`HandlerTransaction`].
+/// An open transaction: a sqlx [`Transaction`] or a [`HandlerTransaction`].
 ///
-/// It cannot be implemented outside of this crate.
+/// This trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an open transaction, so that what is added would not commit with \
                your own writes",
@@ -56,13 +55,13 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
     }
 }
 
-/// The transaction that a handler is given by
-/// [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction).
+/// The transaction that [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction)
+/// passes to a handler.
 ///
-/// It is the connection: `sqlx::query(…).execute(&mut *transaction)`, and
-/// [`SqlOutbox::add`](crate::SqlOutbox::add) takes it as `&mut transaction`. It has no `commit`
-/// and no `rollback`: give it back as `Ok(transaction)` to have it committed, and return an error
-/// to have it undone. Savepoints are sqlx's `transaction.begin()`, from its trait `Connection`.
+/// It dereferences to the connection: pass `&mut *transaction` to sqlx queries and
+/// `&mut transaction` to [`SqlOutbox::add`](crate::SqlOutbox::add). Return `Ok(transaction)` to
+/// commit, or an error to roll back. For a savepoint, call `transaction.begin()` from sqlx's
+/// `Connection` trait.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -83,7 +82,7 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// # }
 /// ```
 ///
-/// Forgetting to give it back does not compile, and neither does committing it:
+/// A handler that does not return the transaction, or calls `commit`, does not compile:
 ///
 /// ```compile_fail,E0308
 /// # use acemq::{HandlerError, Message};
@@ -107,9 +106,9 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// }
 /// ```
 ///
-/// A handler that ends it by a `COMMIT` of its own, or by a statement that commits by itself (as
-/// the definition of a table does on MariaDB), is found out when it gives it back: its message goes
-/// to the dead-letter queue with that reason, and one of a stream stops its reader or is skipped.
+/// Do not run `COMMIT` or a statement that commits implicitly, such as DDL on MariaDB. The consumer
+/// detects this when the handler returns and dead-letters the message with that reason. A stream
+/// consumer stops or skips the message.
 pub struct HandlerTransaction<DB: SqlDatabase> {
     /// Taken out only by what takes the whole of it, or drops it.
     connection: Option<Guarded<DB>>,
@@ -184,8 +183,8 @@ impl<DB: SqlDatabase> Place<DB> {
     }
 }
 
-/// What a consumer keeps of a transaction while a handler has it. Dropping it ends the
-/// transaction, at the latest when the handler lets go of it.
+/// The consumer's handle to a transaction that a handler is using. Dropping it rolls back, at the
+/// latest when the handler drops the transaction.
 pub struct TransactionHold<DB: SqlDatabase> {
     place: Arc<Place<DB>>,
     /// Where only one transaction at a time can write, its turn.

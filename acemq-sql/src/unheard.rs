@@ -1,4 +1,4 @@
-//! Statements whose text holds messages, and which no log should hold therefore.
+//! Keeps statements that contain message bodies out of the logs.
 
 use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 

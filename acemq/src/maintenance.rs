@@ -1,4 +1,4 @@
-//! Removing what is done with, on a schedule.
+//! Scheduled purging of outbox, idempotency and saga stores.
 
 use std::{
     fmt,
@@ -32,7 +32,7 @@ const LONGEST_PURGE: Duration = Duration::from_secs(600);
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 
-/// Purges outboxes, idempotency stores and saga stores on a schedule. Nothing else deletes their rows.
+/// Periodically purges outbox, idempotency and saga stores, which otherwise grow without limit.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -44,7 +44,7 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 /// let outbox = MemoryOutboxStore::new();
 /// let handled = MemoryIdempotencyStore::new();
 /// let maintenance = Maintenance::builder(&mq)
-///     .outbox(outbox.clone(), Duration::from_secs(7 * 86_400)) // keep a week of what was published
+///     .outbox(outbox.clone(), Duration::from_secs(7 * 86_400)) // keep records for a week
 ///     .idempotency(handled.clone())
 ///     .start();
 /// // … until the service stops:
@@ -53,16 +53,16 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 /// # }
 /// ```
 ///
-/// Several processes may do this to one table: they remove the same rows, side by side or one
-/// after the other, and jitter keeps them apart. Dropping it stops it at once, and closing the
-/// client does; a purge that is under way ends where it is, and the next one goes on there.
+/// Several processes can safely purge the same table; jitter spreads their runs. Dropping the
+/// handle or closing the client stops the task immediately. The next purge deletes any rows that an
+/// interrupted one left.
 #[must_use = "dropping it stops the purges"]
 pub struct Maintenance {
     core: Arc<Core>,
     task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
-/// A maintenance about to be started, from [`Maintenance::builder`].
+/// Configures the purges. Created by [`Maintenance::builder`].
 #[must_use = "nothing is purged until it is started"]
 pub struct MaintenanceBuilder {
     client: Client,
@@ -88,7 +88,7 @@ struct Core {
 }
 
 impl MaintenanceBuilder {
-    /// Removes what that outbox published longer ago than `older_than`.
+    /// Purges outbox records published more than `older_than` ago.
     pub fn outbox(self, store: impl OutboxStore, older_than: Duration) -> Self {
         let store = Arc::new(store);
         self.job("outbox records that were published", move || {
@@ -97,7 +97,7 @@ impl MaintenanceBuilder {
         })
     }
 
-    /// Removes the claims and confirmations of that store that have run out.
+    /// Purges the store's expired claims and confirmations.
     pub fn idempotency(self, store: impl IdempotencyStore) -> Self {
         let store = Arc::new(store);
         self.job("idempotency keys that have run out", move || {
@@ -106,9 +106,11 @@ impl MaintenanceBuilder {
         })
     }
 
-    /// Removes the instances of durable sagas in that store that were completed or compensated longer
-    /// ago than `older_than`, of all its sagas. What is unresolved stays. The id of one that is removed
-    /// is free: begun again, it runs again, so keep them longer than a request may be repeated.
+    /// Purges instances of all sagas in the store that were completed or compensated more than
+    /// `older_than` ago. Unresolved instances are kept.
+    ///
+    /// Beginning a purged id runs the saga again, so keep instances for as long as a request can be
+    /// repeated.
     pub fn sagas(self, store: impl SagaStore, older_than: Duration) -> Self {
         let store = Arc::new(store);
         self.job("sagas that are over", move || {
@@ -126,21 +128,20 @@ impl MaintenanceBuilder {
         self
     }
 
-    /// How long from one purge to the next, about: each wait is up to a tenth shorter or longer.
-    /// The first comes within a minute, or within this if that is shorter. Default 1 hour, at
-    /// least 1 second.
+    /// Sets the interval between purges, with ±10% jitter. Default 1 hour, at least 1 second. The
+    /// first purge runs within one interval or one minute, whichever is shorter.
     pub fn every(mut self, period: Duration) -> Self {
         self.every = period.max(Duration::from_secs(1));
         self
     }
 
-    /// Called with every purge's failure, which is in the log as well. The next one tries again.
+    /// Sets a callback for failed purges, which are also logged and retried at the next interval.
     pub fn on_error(mut self, callback: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         self.on_error = Some(Arc::new(callback));
         self
     }
 
-    /// Starts it. Has to be called inside a tokio runtime.
+    /// Starts the background task. Must be called within a tokio runtime.
     pub fn start(self) -> Maintenance {
         let core = Arc::new(Core {
             jobs: self.jobs,
@@ -165,7 +166,7 @@ impl MaintenanceBuilder {
 }
 
 impl Maintenance {
-    /// Sets up purges that stop with that client.
+    /// Returns a builder. The purges stop when `client` closes.
     pub fn builder(client: &Client) -> MaintenanceBuilder {
         MaintenanceBuilder {
             client: client.clone(),
@@ -175,19 +176,19 @@ impl Maintenance {
         }
     }
 
-    /// How many rows were removed so far.
+    /// Returns the number of rows deleted so far.
     #[must_use]
     pub fn purged(&self) -> u64 {
         self.core.purged.load(Ordering::Relaxed)
     }
 
-    /// Stops it; a purge that is under way ends where it is. Closing twice is no error.
+    /// Stops the task, interrupting any running purge. Can be called more than once.
     ///
     /// # Errors
-    /// None today; the result leaves room for them.
+    /// Currently never fails.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it is stopped all the same.
+    /// The task still stops if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.core.closing.cancel();
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();

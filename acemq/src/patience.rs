@@ -1,5 +1,4 @@
-//! Asking a store that a codec needs: each call bounded in time, and tried again where that can
-//! help.
+//! Timeouts and retries for the store calls that codecs make.
 
 use std::time::Duration;
 

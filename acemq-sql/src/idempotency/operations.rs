@@ -1,4 +1,4 @@
-//! The operator's side of the idempotency table: what it holds, and purging with progress.
+//! Administration of the idempotency table: counts and purging.
 
 use acemq::Result;
 
@@ -8,22 +8,22 @@ use crate::{
     statement::Statement,
 };
 
-/// How many keys there are, each counted once: see [`SqlIdempotency::counts`].
+/// The number of keys in each state, from [`SqlIdempotency::counts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IdempotencyCounts {
-    /// Handled, and still remembered.
+    /// Handled and within the retention.
     pub confirmed: u64,
     /// Held by a consumer.
     pub claimed: u64,
-    /// Claimed, and the lease has run out: the consumer died or was too slow. A purge removes them.
+    /// Claimed by a consumer that crashed or outlasted its lease. A purge deletes them.
     pub abandoned: u64,
-    /// Handled, and past the retention. A purge removes them.
+    /// Handled and past the retention. A purge deletes them.
     pub expired: u64,
 }
 
 impl<DB: SqlDatabase> SqlIdempotency<DB> {
-    /// How many keys there are in each state, by the database's clock. It reads the whole table.
+    /// Counts the keys in each state, by the database's clock. Scans the whole table.
     ///
     /// ```
     /// # use acemq_sql::{SqlDatabase, SqlIdempotency};
@@ -33,7 +33,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// ```
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn counts(&self) -> Result<IdempotencyCounts> {
         let rows = self.table.fetch("count the keys", |sql| Statement::new(&sql.counts)).await?;
         let mut counts = IdempotencyCounts::default();
@@ -51,14 +51,14 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         Ok(counts)
     }
 
-    /// As [`purge_expired`](acemq::IdempotencyStore::purge_expired), and calls `progress` with the
-    /// total so far after each batch of at most 1,000.
+    /// Like [`purge_expired`](acemq::IdempotencyStore::purge_expired), but calls `progress` with
+    /// the running total after each batch of up to 1,000 rows.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it leaves the finished batches done; another call does the rest.
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn purge_expired_with(&self, progress: impl FnMut(u64) + Send) -> Result<u64> {
         self.table.purge("purge expired keys", |sql| &sql.purge, None, progress).await
     }

@@ -1,4 +1,4 @@
-//! The places of streams' readers in MariaDB's SQL.
+//! Stream checkpoint SQL for MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED};
 use crate::{database::CheckpointsSql, table::Table};

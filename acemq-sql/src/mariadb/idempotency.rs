@@ -1,4 +1,4 @@
-//! The idempotency store in MariaDB's SQL.
+//! Idempotency SQL for MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast, transaction};
 use crate::{

@@ -1,4 +1,4 @@
-//! The outbox in MariaDB's SQL.
+//! Outbox SQL for MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast};
 use crate::{

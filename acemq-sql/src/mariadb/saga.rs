@@ -1,4 +1,4 @@
-//! The saga store in MariaDB's SQL.
+//! Saga SQL for MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast};
 use crate::{

@@ -1,4 +1,4 @@
-//! The schema registry in MariaDB's SQL.
+//! Schema registry SQL for MariaDB.
 
 use super::{NOW, OPTIONS, cast};
 use crate::{database::SchemasSql, table::Table};

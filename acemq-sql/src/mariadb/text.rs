@@ -1,4 +1,4 @@
-//! Statements as text, values and all.
+//! Inlines values into SQL text.
 
 use crate::statement::{Statement, Value, fill};
 

@@ -1,4 +1,4 @@
-//! Claims in transactions of MariaDB.
+//! Transactional claims on MariaDB.
 
 use std::time::Duration;
 

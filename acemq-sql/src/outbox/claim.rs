@@ -1,8 +1,7 @@
-//! Claiming records, in whatever order is asked for.
+//! Claims records in the requested order.
 //!
-//! In a kept order the candidates are looked at first, with whether they are free, and cut where
-//! one is not. Taking them by id comes after: who is faster has them, and a relay that does not get
-//! all of what it chose lets go of the rest, since what it lacks may come before what it has.
+//! An ordered claim selects candidates up to the first unavailable row, then locks them by id. If
+//! another relay wins any of them, the rest are released, because a missing row may precede them.
 
 use std::{
     collections::HashSet,

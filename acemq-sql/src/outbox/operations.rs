@@ -1,4 +1,4 @@
-//! The operator's side of the outbox: where a record stands, and long work with its progress.
+//! Administration of the outbox: record states, retries and purging.
 
 use std::time::Duration;
 
@@ -15,22 +15,22 @@ use crate::{
 /// How many exhausted records one statement gives new attempts.
 const RETRIED_A_STATEMENT: usize = 1_000;
 
-/// Where a record of the outbox stands: see [`SqlOutbox::state_of`].
+/// The state of an outbox record, from [`SqlOutbox::state_of`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordState {
-    /// It waits for a relay, or until it is due again.
+    /// Waiting for a relay or for the next attempt.
     Waiting,
-    /// A relay holds it.
+    /// Leased by a relay.
     Claimed,
-    /// It has used up its attempts.
+    /// No attempts left.
     Exhausted,
-    /// The broker has confirmed it.
+    /// Confirmed by the broker.
     Published,
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
-    /// Where a record stands; `None` for one that was never committed, or is purged or discarded.
+    /// Returns a record's state, or `None` if it was never committed or has been deleted.
     ///
     /// ```
     /// # use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
@@ -40,7 +40,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn state_of(&self, id: &str) -> Result<Option<RecordState>> {
         let state = self.number("look at a record", |sql| Statement::new(&sql.state).text(id));
         Ok(state.await?.map(|state| match state {
@@ -51,35 +51,35 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }))
     }
 
-    /// How long ago a record was last published, by the database's clock; `None` where the table
-    /// holds no published one.
+    /// Returns the time since the last publish, by the database's clock, or `None` if the table has
+    /// no published record.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn since_last_published(&self) -> Result<Option<Duration>> {
         let last = |sql: &OutboxSql| Statement::new(&sql.last_published);
         let age = self.number("look for the last published record", last).await?;
         Ok(age.map(|age| Duration::from_micros(age.max(0).unsigned_abs())))
     }
 
-    /// How many records were published longer ago than `older_than`: what a purge would remove.
+    /// Counts the records published more than `older_than` ago, which a purge would delete.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn published_count(&self, older_than: Duration) -> Result<u64> {
         let count = |sql: &OutboxSql| Statement::new(&sql.purgeable).integer(micros(older_than));
         let count = self.number("count the published records", count).await?;
         Ok(count.unwrap_or_default().unsigned_abs())
     }
 
-    /// As [`purge_published`](acemq::OutboxStore::purge_published), and calls `progress` with the
-    /// total so far after each batch of at most 1,000.
+    /// Like [`purge_published`](acemq::OutboxStore::purge_published), but calls `progress` with the
+    /// running total after each batch of up to 1,000 rows.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it leaves the finished batches done; another call does the rest.
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn purge_published_with(
         &self,
         older_than: Duration,
@@ -89,14 +89,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.table.purge(doing, |sql| &sql.purge, Some(older_than), progress).await
     }
 
-    /// As [`retry_all`](acemq::OutboxStore::retry_all), and calls `progress` with the total so far
-    /// after each batch of at most 1,000.
+    /// Like [`retry_all`](acemq::OutboxStore::retry_all), but calls `progress` with the running
+    /// total after each batch of up to 1,000 rows.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it leaves the finished batches done; another call does the rest.
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn retry_all_with(&self, mut progress: impl FnMut(u64) + Send) -> Result<u64> {
         let doing = || self.table.doing("retry the exhausted records");
         let (mut session, sql) = self.table.prepared("retry the exhausted records").await?;
@@ -114,12 +114,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(retried)
     }
 
-    /// Removes a record if it has used up its attempts, and says whether it did. Unlike
-    /// [`discard`](acemq::OutboxStore::discard) it spares one that somebody has retried meanwhile:
-    /// one statement checks and deletes.
+    /// Atomically deletes a record if it is exhausted, and returns whether it did. Unlike
+    /// [`discard`](acemq::OutboxStore::discard), this keeps a record that was retried concurrently.
     ///
     /// # Errors
-    /// Where the table is missing or has another shape, and where the database refuses or fails.
+    /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn discard_stuck(&self, id: &str) -> Result<bool> {
         let doing = || self.table.doing(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;

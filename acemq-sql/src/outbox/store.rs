@@ -1,6 +1,6 @@
-//! The relay's side of the outbox.
+//! The `OutboxStore` implementation.
 //!
-//! Every change is one statement of its own, so that a dropped future leaves no transaction open.
+//! Each write is a single statement, so a dropped future leaves no open transaction.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

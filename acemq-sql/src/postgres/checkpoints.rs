@@ -1,4 +1,4 @@
-//! The places of streams' readers in PostgreSQL's SQL.
+//! Stream checkpoint SQL for PostgreSQL.
 
 use super::{transaction::patiently, written};
 use crate::{

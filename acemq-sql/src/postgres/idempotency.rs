@@ -1,4 +1,4 @@
-//! The idempotency store in PostgreSQL's SQL.
+//! Idempotency SQL for PostgreSQL.
 
 use super::{compared, transaction, written};
 use crate::{

@@ -1,4 +1,4 @@
-//! Records of other processes, announced by `NOTIFY` when they commit.
+//! Wakes relays in other processes with `LISTEN`/`NOTIFY`.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -22,18 +22,16 @@ const SILENCE: Duration = Duration::from_secs(30);
 const ANSWER: Duration = Duration::from_secs(5);
 
 impl SqlOutbox<Postgres> {
-    /// Whether adding a record tells the relays of other processes, so that they publish within
-    /// milliseconds of the commit instead of at their next poll. Off unless set, and to be set on
-    /// both sides: what is added here sends a `NOTIFY` in the caller's transaction, and a relay
-    /// that is started on this outbox listens, on a connection of its own beside the pool, which
-    /// comes back by itself. Polling goes on in any case. The channel is named after table and
-    /// schema, so both sides have to name the schema, or neither.
+    /// Enables `LISTEN`/`NOTIFY`, so that relays in other processes publish within milliseconds of
+    /// a commit instead of at their next poll. Off by default, and unnecessary for a relay in the
+    /// same process.
     ///
-    /// A relay in the same process needs none of it.
+    /// Enable it on both sides. The writer sends `NOTIFY` in its transaction. The relay listens on
+    /// a dedicated connection that reconnects automatically, and still polls. The channel name
+    /// includes the table and schema, so set the schema on both sides or neither.
     ///
-    /// It costs writers: transactions that notify commit one after the other. Measured on two
-    /// cores, eight connections that each committed one record a transaction made half as many
-    /// (1,991 a second instead of 3,948), a single one an eighth fewer.
+    /// PostgreSQL serializes commits that notify. On two cores, with one record per transaction,
+    /// eight writers fell from 3,948 to 1,991 commits per second; a single writer lost an eighth.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

@@ -1,4 +1,4 @@
-//! The outbox in PostgreSQL's SQL.
+//! Outbox SQL for PostgreSQL.
 
 use super::{compared, notify::channel, read, written};
 use crate::{

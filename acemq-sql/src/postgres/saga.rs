@@ -1,4 +1,4 @@
-//! The saga store in PostgreSQL's SQL.
+//! Saga SQL for PostgreSQL.
 
 use super::{compared, read, written};
 use crate::{

@@ -1,4 +1,4 @@
-//! The schema registry in PostgreSQL's SQL.
+//! Schema registry SQL for PostgreSQL.
 
 use super::written;
 use crate::{

@@ -1,4 +1,4 @@
-//! Statements as text, values and all, for the simple query protocol.
+//! Inlines values into SQL text for the simple query protocol.
 
 use crate::statement::{Statement, Value, fill};
 

@@ -1,4 +1,4 @@
-//! Claims in transactions of PostgreSQL.
+//! Transactional claims on PostgreSQL.
 
 use std::time::Duration;
 

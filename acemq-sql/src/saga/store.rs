@@ -1,7 +1,7 @@
-//! What sagas ask of the table.
+//! The `SagaStore` implementation.
 //!
-//! Every change is one statement of its own, so that a dropped future leaves no transaction open; a
-//! write with messages is a transaction, on a connection that is closed where that does not end.
+//! Each write is a single statement, so a dropped future leaves no open transaction. A write with
+//! messages needs a transaction, and closes its connection if interrupted.
 
 use std::{sync::Arc, time::Duration};
 

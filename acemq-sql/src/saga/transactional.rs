@@ -1,4 +1,4 @@
-//! A step's writes and the note that it is done, in one transaction.
+//! Commits a step's writes and the saga's progress in one transaction.
 
 use std::error::Error as StdError;
 

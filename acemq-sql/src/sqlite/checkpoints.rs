@@ -1,4 +1,4 @@
-//! The places of streams' readers in SQLite's SQL.
+//! Stream checkpoint SQL for SQLite.
 
 use super::NOW;
 use crate::{database::CheckpointsSql, table::Table};

@@ -1,4 +1,4 @@
-//! The idempotency store in SQLite's SQL.
+//! Idempotency SQL for SQLite.
 
 use super::{NOW, later, transaction};
 use crate::{

@@ -1,5 +1,5 @@
-//! The lock of the one active relay of a table in an SQLite database: a file beside it, which the
-//! operating system frees when the process ends, however it ends.
+//! The relay's leader lock on SQLite: a lock file next to the database, which the operating system
+//! releases when the process exits or crashes.
 
 use std::{
     fs::{File, TryLockError},

@@ -1,4 +1,4 @@
-//! The outbox in SQLite's SQL.
+//! Outbox SQL for SQLite.
 
 use super::{NOW, later};
 use crate::{

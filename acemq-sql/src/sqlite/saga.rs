@@ -1,4 +1,4 @@
-//! The saga store in SQLite's SQL.
+//! Saga SQL for SQLite.
 
 use super::{NOW, later};
 use crate::{

@@ -1,4 +1,4 @@
-//! The schema registry in SQLite's SQL.
+//! Schema registry SQL for SQLite.
 
 use super::NOW;
 use crate::{database::SchemasSql, table::Table};

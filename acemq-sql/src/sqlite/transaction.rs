@@ -1,4 +1,4 @@
-//! Claims in transactions of SQLite.
+//! Transactional claims on SQLite.
 
 use std::time::Duration;
 

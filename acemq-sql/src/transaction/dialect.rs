@@ -1,4 +1,4 @@
-//! What one database does differently from another in transactions.
+//! Database-specific transaction behaviour.
 
 use std::{error::Error as StdError, future::Future, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! How a handler's transaction ends.
+//! Commits or rolls back a handler's transaction.
 
 use std::error::Error as StdError;
 

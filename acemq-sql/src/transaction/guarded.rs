@@ -1,4 +1,4 @@
-//! A connection of the pool with a transaction of ours on it.
+//! A pooled connection that closes if dropped during a transaction.
 
 use std::ops::{Deref, DerefMut};
 

@@ -1,4 +1,4 @@
-//! Whose transaction is next, where only one at a time can write.
+//! Serializes transactions on single-writer databases.
 
 use std::sync::Arc;
 

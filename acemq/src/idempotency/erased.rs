@@ -1,4 +1,4 @@
-//! The object-safe twin of [`IdempotencyStore`], and the wrapper for a store chosen at run time.
+//! Type erasure for [`IdempotencyStore`].
 
 use std::{fmt, sync::Arc, time::Duration};
 

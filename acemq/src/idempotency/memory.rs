@@ -1,4 +1,4 @@
-//! The idempotency store of one process.
+//! In-memory idempotency store.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -22,12 +22,12 @@ const MAX_KEY: usize = 255;
 /// A lease or retention of nothing would let everybody own everything.
 const SHORTEST: Duration = Duration::from_millis(1);
 
-/// Remembers handled messages in this process: for tests, and for a single consumer process that
-/// may forget on a restart. Cheap to clone; clones share what they remember.
+/// An in-memory idempotency store, for tests and for a single process that may lose its keys on
+/// restart. Cheap to clone; clones share their keys.
 ///
-/// A claim is a lease of five minutes, a confirmation is remembered for a day, and at most
-/// 100,000 keys are held: beyond that the oldest confirmations are forgotten and counted by
-/// [`evictions`](Self::evictions). Time is tokio's clock, so that a paused clock moves leases.
+/// By default the lease is 5 minutes, the retention 24 hours and the capacity 100,000 keys. A full
+/// store evicts its oldest confirmations; see [`evictions`](Self::evictions). It uses tokio's
+/// clock, so tests can pause and advance time.
 ///
 /// ```
 /// use std::time::Duration;
@@ -66,7 +66,7 @@ struct Entry {
 }
 
 impl MemoryIdempotencyStore {
-    /// An empty store with the defaults.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -78,30 +78,30 @@ impl MemoryIdempotencyStore {
         }
     }
 
-    /// How long a claim is held before another consumer may take it over. Never longer than the
-    /// retention; 5 minutes unless set.
+    /// Sets how long a claim lasts before another consumer may take it over. Default 5 minutes; at
+    /// least 1 ms, at most the retention.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease.max(SHORTEST);
         self
     }
 
-    /// How long a confirmation is remembered; 24 hours unless set.
+    /// Sets how long confirmed keys are kept. Default 24 hours, at least 1 ms.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
         self.retention = retention.max(SHORTEST);
         self
     }
 
-    /// The most keys that are held at once, at least one; 100,000 unless set.
+    /// Sets the maximum number of keys. Default 100,000, at least 1.
     #[must_use]
     pub fn capacity(mut self, capacity: usize) -> Self {
         self.capacity = capacity.max(1);
         self
     }
 
-    /// How many live keys were forgotten because the store was full. Each may have let a
-    /// duplicate through: a number that grows asks for a larger capacity or another store.
+    /// Returns the number of unexpired keys evicted from a full store. Each eviction can let a
+    /// duplicate through: if this grows, raise the capacity or use another store.
     #[must_use]
     pub fn evictions(&self) -> u64 {
         self.keys().evictions

@@ -1,9 +1,38 @@
-//! Recognising a message that was handled before.
+//! Message deduplication for consumers.
 //!
-//! A broker delivers at least once. A consumer with an [`IdempotencyStore`] claims a message's
-//! key before its handler runs, confirms it afterwards, and gives it up when the handler fails:
-//! a second delivery of a confirmed key is acknowledged without running the handler. A claim is a
-//! lease: a consumer that dies in its handler costs a delay of at most the lease.
+//! The broker delivers at least once. An [`idempotent`](crate::ConsumerBuilder::idempotent)
+//! consumer claims each message's key in an [`IdempotencyStore`] before it runs the handler. It
+//! confirms the key on success and releases it on failure. A message whose key is already confirmed
+//! is acknowledged without running the handler.
+//!
+//! A claim is a lease: if the consumer crashes, another takes the key over when the lease expires.
+//! A crash between the handler and the confirmation runs the handler again. To commit both
+//! together, use [`start_in_transaction`](crate::ConsumerBuilder::start_in_transaction) with a
+//! store from `acemq-sql`.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{HandlerError, MemoryIdempotencyStore, Message, Queue};
+//!
+//! async fn charge(message: Message<String>) -> Result<(), HandlerError> {
+//!     println!("charging {}", message.payload());
+//!     Ok(())
+//! }
+//!
+//! let mq = acemq::connect("memory://idempotency-module").await?;
+//! mq.declare_queue(&Queue::new("payments").dead_letters()).await?;
+//! let consumer = mq
+//!     .consumer::<String>("payments")
+//!     .idempotent(MemoryIdempotencyStore::new()) // keyed by queue and message id
+//!     .start(charge)
+//!     .await?;
+//! mq.send_to_queue("payments", "order-1").await?;
+//! mq.close().await?;
+//! # drop(consumer);
+//! # Ok(())
+//! # }
+//! ```
 
 mod erased;
 mod memory;
@@ -19,22 +48,22 @@ const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
 /// How long a confirmation is remembered, unless set otherwise.
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The answer to [`IdempotencyStore::try_claim`].
+/// The result of [`IdempotencyStore::try_claim`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "these three are all there is to a claim")]
 pub enum Claim {
     /// The caller owns the key: do the work, then confirm or release with this lease.
     Owned(Lease),
-    /// The work was done before: this is a duplicate.
+    /// The key is confirmed: the message is a duplicate.
     AlreadyConfirmed,
-    /// Somebody else holds a live claim: not a duplicate, ask again later.
+    /// Another consumer holds the key and may still fail. Retry later.
     InProgress,
 }
 
-/// The proof of one claim.
+/// Proof that the caller has claimed a key.
 ///
-/// The token tells this claim from any other on the same key, so that a holder that lost its
-/// lease gives up nobody else's.
+/// The fencing token is unique to this claim, so a consumer that lost its lease cannot release
+/// another consumer's claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     key: String,
@@ -42,49 +71,47 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// A lease as a store hands it out; `token` is empty for a store without tokens.
+    /// Creates a lease. Pass an empty `token` if the store has no fencing tokens.
     #[must_use]
     pub fn new(key: impl Into<String>, token: impl Into<String>) -> Self {
         Self { key: key.into(), token: token.into() }
     }
 
-    /// The key that is claimed.
+    /// The claimed key.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// This claim's own token.
+    /// The claim's fencing token.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
     }
 }
 
-/// Remembers which messages have been handled.
+/// Records which messages have been handled.
 ///
-/// Write a store of your own with [`claim`](Self::claim), [`is_confirmed`](Self::is_confirmed),
-/// [`confirm`](Self::confirm) and [`release`](Self::release); the rest has defaults. Implementors
-/// may write these as `async fn`.
+/// A custom store must implement [`claim`](Self::claim), [`is_confirmed`](Self::is_confirmed),
+/// [`confirm`](Self::confirm) and [`release`](Self::release). The methods can be written as
+/// `async fn`.
 ///
-/// A failure that is not a duplicate (a lock timeout, a lost connection) must be an error, never
-/// an answer: the consumer then keeps the message and asks again.
+/// Report failures such as a lock timeout or a lost connection as errors, never as duplicates. The
+/// consumer then keeps the message and retries.
 pub trait IdempotencyStore: Send + Sync + 'static {
-    /// Takes ownership of a key if nobody has it: `true` when the caller now owns it. `false`
-    /// does not tell a duplicate from a claim in progress: consumers call
-    /// [`try_claim`](Self::try_claim).
+    /// Claims a free key and returns `true`. Returns `false` if the key is confirmed or in
+    /// progress; consumers call [`try_claim`](Self::try_claim) to distinguish the two.
     fn claim(&self, key: &str) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Whether the work for a key is known to be done. A pure read.
+    /// Returns whether the key is confirmed. Read-only.
     fn is_confirmed(&self, key: &str) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Records that the work is done. A fact, and so not fenced: it holds even if the lease was
-    /// lost meanwhile, and doing it twice is harmless.
+    /// Marks the key as handled. Must be idempotent, and must take effect even if the lease was
+    /// lost.
     fn confirm(&self, lease: &Lease) -> impl Future<Output = Result<()>> + Send;
 
-    /// Records of several keys at once that the work is done: a consumer hands over together what
-    /// its handlers finish at the same time. All of them or an error; the default calls
-    /// [`confirm`](Self::confirm) for each.
+    /// Confirms the keys of handlers that finished together. Must confirm every key or return an
+    /// error. The default calls [`confirm`](Self::confirm) for each.
     fn confirm_batch(&self, leases: &[Lease]) -> impl Future<Output = Result<()>> + Send {
         async move {
             for lease in leases {
@@ -94,12 +121,12 @@ pub trait IdempotencyStore: Send + Sync + 'static {
         }
     }
 
-    /// Gives up a claim so that the message can be handled again. Only its own claim: one that
-    /// another holder took over, or a confirmation, stays.
+    /// Releases a claim so that the message can be handled again. Must not remove a confirmation or
+    /// another consumer's claim.
     fn release(&self, lease: &Lease) -> impl Future<Output = Result<()>> + Send;
 
-    /// Takes ownership of a key and says why not if it cannot. The default is made of
-    /// [`claim`](Self::claim) and [`is_confirmed`](Self::is_confirmed).
+    /// Claims a key, or reports why it is unavailable. The default calls [`claim`](Self::claim),
+    /// then [`is_confirmed`](Self::is_confirmed).
     fn try_claim(&self, key: &str) -> impl Future<Output = Result<Claim>> + Send {
         async move {
             if self.claim(key).await? {
@@ -112,37 +139,37 @@ pub trait IdempotencyStore: Send + Sync + 'static {
         }
     }
 
-    /// Extends a claim by another lease while its holder works; `false` when it was lost.
+    /// Extends a claim by one lease period. Returns `false` if the claim was lost.
     fn renew(&self, _lease: &Lease) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(true) }
     }
 
-    /// Whether the store can be used, asked once when a consumer starts. The default says yes.
+    /// Checks that the store is usable. Called once when a consumer starts; succeeds by default.
     ///
     /// # Errors
-    /// What is wrong with it: a table that is missing, say. The start fails where the error is
-    /// not transient; a store that is merely away is waited for.
+    /// A permanent error, such as a missing table, fails the start. After a transient error the
+    /// consumer waits for the store.
     fn check(&self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
 
-    /// How long a claim is held; `None` where the store does not say, and then nobody renews.
+    /// The lease duration. `None`, the default, disables renewal.
     fn lease(&self) -> Option<Duration> {
         None
     }
 
-    /// How long a confirmation is remembered; `None` where the store does not say.
+    /// How long confirmed keys are kept, or `None` if unknown.
     fn retention(&self) -> Option<Duration> {
         None
     }
 
-    /// Removes confirmations past their retention and claims past their lease, and says how many.
-    /// Nothing on the way of a message deletes: schedule this, hourly is ample.
+    /// Deletes expired confirmations and claims and returns their number. Consumers do not purge:
+    /// schedule this with [`Maintenance`](crate::Maintenance). Hourly is enough.
     fn purge_expired(&self) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("purge expired keys")) }
     }
 
-    /// How many keys the store holds, expired ones included.
+    /// Returns the number of keys, including expired ones.
     fn size(&self) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("count the keys")) }
     }

@@ -1,4 +1,4 @@
-//! The object-safe twin of [`OutboxStore`], and the wrapper for a store chosen at run time.
+//! Type erasure for [`OutboxStore`].
 
 use std::{fmt, sync::Arc, time::Duration};
 

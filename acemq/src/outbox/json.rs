@@ -1,8 +1,7 @@
-//! Headers as the outbox table holds them: one JSON object.
+//! Converts headers to and from the JSON object in the outbox table.
 //!
-//! Integers are 64-bit in both directions, except the library's own, which keep the width they
-//! have on the wire, so that a message that went through the outbox is the same there as one
-//! published directly.
+//! Integers become 64-bit, except in acemq's own headers. Those keep their wire width, so that a
+//! relayed message matches one published directly.
 
 use serde_json::{Map, Number, Value};
 

@@ -1,4 +1,4 @@
-//! Being the one active relay of an outbox.
+//! Leader lock for ordered relays.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use tokio_util::{
     task::AbortOnDropHandle,
 };
 
-/// The lock of the one active relay, as a store hands it out from
-/// [`OutboxStore::lead`](crate::OutboxStore::lead). Dropping it gives it up.
+/// The leader lock held by the active relay. Returned by
+/// [`OutboxStore::lead`](crate::OutboxStore::lead) and released on drop.
 pub struct RelayLock {
     lost: CancellationToken,
     keeper: AbortOnDropHandle<()>,
 }
 
 impl RelayLock {
-    /// A lock that a future holds: it owns whatever the lock is (a connection, a file), ends when
-    /// the lock is lost, and is dropped when the lock is given up. Has to be called inside a tokio
-    /// runtime.
+    /// Creates a lock from a future that owns the locked resource, such as a connection or file.
+    /// The future must complete if the lock is lost, and is dropped on release. Must be called
+    /// within a tokio runtime.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
@@ -45,16 +45,16 @@ impl RelayLock {
         Self { lost, keeper: AbortOnDropHandle::new(keeper) }
     }
 
-    /// Whether another relay may have it by now.
+    /// Returns whether the lock was lost, so another relay may hold it.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lost.is_cancelled()
     }
 
-    /// Gives it up and waits until that is done.
+    /// Releases the lock and waits for the release to finish.
     ///
     /// # Cancel safety
-    /// Dropped on the way, it is given up all the same, a little later.
+    /// If the future is dropped, the lock is released in the background.
     pub async fn release(self) {
         self.keeper.abort();
         // What is held is dropped with the task; that it was aborted is no error.

@@ -1,4 +1,4 @@
-//! The outbox of one process, for tests.
+//! In-memory outbox for tests.
 
 mod rows;
 
@@ -21,11 +21,12 @@ use crate::{clock::Clock, error::Result};
 const DEFAULT_MAX_ATTEMPTS: u32 = 10;
 const MAX_REASON_CHARS: usize = 1_000;
 
-/// An outbox in this process's memory: the whole pattern with no server. Leases, attempts and
-/// waits are those of the SQL stores, and its time is tokio's clock, so that a paused clock moves
-/// them. Clones share their records; each is another relay's way in.
+/// An in-memory outbox for tests.
 ///
-/// It cannot take part in a database transaction, and so offers no way to pretend:
+/// Leases, attempts and retry delays work as in the SQL stores. It uses tokio's clock, so tests can
+/// pause and advance time. Clones share their records; give each relay its own clone.
+///
+/// It cannot join a database transaction, so `add` does not accept one:
 ///
 /// ```
 /// use acemq::{Envelope, MemoryOutboxStore, OutboxRecord, OutboxStore};
@@ -57,7 +58,7 @@ pub struct MemoryOutboxStore {
 }
 
 impl MemoryOutboxStore {
-    /// An empty outbox.
+    /// Creates an empty outbox.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -70,16 +71,15 @@ impl MemoryOutboxStore {
         }
     }
 
-    /// How many failures a record may have before it is left for somebody to look at, at least
-    /// one; 10 unless set.
+    /// Sets the number of failed attempts after which a record is [stuck](StuckRecord). Default 10,
+    /// at least 1.
     #[must_use]
     pub fn max_attempts(mut self, max_attempts: u32) -> Self {
         self.max_attempts = max_attempts.max(1);
         self
     }
 
-    /// Adds a record, visible to the relay at once. A record whose id is there already changes
-    /// nothing.
+    /// Adds a record that the relay can claim immediately. A duplicate id is ignored.
     pub fn add(&self, record: &OutboxRecord) {
         {
             let mut rows = self.rows();
@@ -112,8 +112,7 @@ impl Default for MemoryOutboxStore {
 }
 
 impl Clone for MemoryOutboxStore {
-    /// Another way to the same records, under a name of its own: two relays on two clones are two
-    /// relays.
+    /// Shares the records under a new holder name, so relays on different clones are distinct.
     fn clone(&self) -> Self {
         Self {
             name: new_name(),

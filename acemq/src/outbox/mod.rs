@@ -1,9 +1,35 @@
-//! The transactional outbox: messages that commit with the work they announce.
+//! Transactional outbox: publish a message only if a database transaction commits.
 //!
-//! An [`OutboxRecord`] is a message in its final form, made before the transaction opens. A store
-//! that lives in the application's database (`acemq-sql`) adds it in the caller's transaction; an
-//! [`OutboxRelay`] publishes what has committed, confirmed and routed, and marks it afterwards. A
-//! crash between the two publishes again under the same id: never lost, at times doubled.
+//! Create an [`OutboxRecord`] before the transaction, then add it within the transaction through a
+//! store from `acemq-sql`. An [`OutboxRelay`] publishes committed records and marks each one after
+//! the broker has routed and confirmed it.
+//!
+//! Delivery is at least once. After a crash between publishing and marking, the record is published
+//! again with the same message id, which an [`idempotent`](crate::ConsumerBuilder::idempotent)
+//! consumer deduplicates.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{MemoryOutboxStore, OutboxRelay, Queue};
+//!
+//! let mq = acemq::connect("memory://outbox-module").await?;
+//! mq.declare_queue(&Queue::new("orders")).await?;
+//!
+//! let orders = mq.publisher::<String>("", "orders");
+//! let record = orders.record(&"order-1".to_owned()).await?;
+//! let outbox = MemoryOutboxStore::new();
+//! outbox.add(&record); // a SQL store also takes your transaction
+//!
+//! let relay = OutboxRelay::builder(&mq, outbox).build(); // `start()` runs it in the background
+//! assert_eq!(relay.drain().await?, 1);
+//! mq.close().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`RelayOrder`] describes the ordering guarantees. [`Maintenance`](crate::Maintenance) purges
+//! published records. To support another database, see [`store`].
 
 mod erased;
 mod json;

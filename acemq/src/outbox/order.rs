@@ -1,29 +1,28 @@
-//! In which order a relay publishes.
+//! Relay ordering modes.
 
-/// What a relay promises about the order of the records, and what that costs.
+/// The order in which a relay publishes records.
 ///
-/// The order is that of [`created_at`](crate::OutboxRecord::created_at), then of the id, among
-/// the records that have committed. A record whose transaction commits after a later one's goes
-/// out after it, in every mode. Times are made by the hosts, so writers on hosts whose clocks
-/// differ are ordered by their clocks.
+/// Committed records are sorted by [`created_at`](crate::OutboxRecord::created_at), then id. In
+/// every mode, a record that commits late can be published after newer ones. Timestamps come from
+/// the writing hosts, so clock skew affects the order.
 ///
-/// Both ordered modes have one active relay on a table: the others stand by and take over when
-/// the active one ends or dies, what it held once its lease has run out. A record that failed
-/// holds up what is behind it until it is due again, and one that has used up its attempts until
-/// somebody retries or discards it. What may have been published goes out again before what is
-/// behind it. Relays of other libraries, and relaxed ones, know nothing of this: beside them no
-/// order is promised.
+/// `PerKey` and `Strict` allow one active relay per table. A standby takes over when that relay
+/// stops or crashes, and claims its records once their lease expires. A failed record blocks later
+/// ones until it is retried; an exhausted record, until an operator retries or discards it. An
+/// unconfirmed record is republished before later ones.
+///
+/// Order is not guaranteed if a relaxed relay or another library's relay uses the same table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RelayOrder {
-    /// Oldest first, with many confirms in flight. One relay keeps the order as long as nothing
-    /// fails; a record that fails is overtaken. The fastest, and the default.
+    /// Oldest first, with many confirms in flight. A single relay preserves order until a record
+    /// fails; later records then overtake it. The default and the fastest mode.
     #[default]
     Relaxed,
-    /// The records of one exchange and routing key one after the other, each confirmed before
-    /// the next is published; those of different keys at the same time, in no certain order.
+    /// Sequential per exchange and routing key: each record is confirmed before the next is
+    /// published. Different keys are published concurrently.
     PerKey,
-    /// All records of the table one after the other, each confirmed before the next is published.
+    /// Sequential across the table: each record is confirmed before the next is published.
     Strict,
 }
 

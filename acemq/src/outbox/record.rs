@@ -1,4 +1,4 @@
-//! One message in the outbox, in its final form.
+//! Outbox records.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -20,12 +20,11 @@ const MAX_ID: usize = 64;
 /// The longest exchange name, routing key and content type in bytes, on the wire and in the table.
 const MAX_SHORT: usize = 255;
 
-/// A message that waits in an outbox: encoded, addressed, its headers fixed.
+/// An encoded message with its destination and headers, ready to add to an outbox.
 ///
-/// A publisher makes it ([`Publisher::record`](crate::Publisher::record)), or
-/// [`OutboxRecord::new`] does from ready bytes, with no connection. It offers only what the
-/// table's row can hold: no priority, expiration or reply-to. Headers are JSON there, so an integer
-/// or floating point header of the application's comes out 64 bits wide, whatever its width was.
+/// Create one with [`Publisher::record`](crate::Publisher::record), or without a connection with
+/// [`OutboxRecord::new`]. The table has no columns for priority, expiration or reply-to. Headers
+/// are stored as JSON, so your integer and floating-point headers are published as 64-bit values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutboxRecord {
     id: String,
@@ -47,7 +46,7 @@ pub struct StoredRecord {
     pub exchange_name: String,
     /// `routing_key`.
     pub routing_key: String,
-    /// `body`, decoded where `body_encoding` says base64.
+    /// `body`, decoded if `body_encoding` is base64.
     pub body: Vec<u8>,
     /// `content_type`.
     pub content_type: String,
@@ -58,10 +57,10 @@ pub struct StoredRecord {
 }
 
 impl OutboxRecord {
-    /// Makes a record from ready bytes. The envelope should carry an origin and the time it was
-    /// first seen; [`Publisher::record`](crate::Publisher::record) sets both.
+    /// Creates a record from an encoded body. The envelope should have an origin and a first-seen
+    /// time; [`Publisher::record`](crate::Publisher::record) sets both.
     ///
-    /// With the feature `opentelemetry` the record carries the trace that it is made in.
+    /// With the `opentelemetry` feature, the record carries the current trace context.
     ///
     /// ```
     /// use acemq::{Envelope, OutboxRecord};
@@ -74,9 +73,9 @@ impl OutboxRecord {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorKind::TooLarge`] for an id over 64 bytes or a name over 255;
-    /// [`ErrorKind::Encode`] for an empty id, U+0000 in a name, a reply address, or a header that JSON cannot say
-    /// (bytes, timestamps, decimals, numbers that are not finite), naming it.
+    /// - [`ErrorKind::TooLarge`] if the id exceeds 64 bytes or a name exceeds 255.
+    /// - [`ErrorKind::Encode`] for an empty id, U+0000 in a name, a reply-to address, or a header
+    ///   that JSON cannot represent (bytes, timestamps, decimals, non-finite numbers).
     pub fn new(
         exchange: impl Into<String>,
         routing_key: impl Into<String>,
@@ -142,10 +141,10 @@ impl OutboxRecord {
         Ok(record)
     }
 
-    /// Reads a record back from the columns of the family's table, whoever wrote the row.
+    /// Reads a record from an outbox row, including one written by another AceMQ library.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`] where the headers are not a JSON object.
+    /// [`ErrorKind::Decode`] if the headers are not a JSON object.
     pub fn from_stored(stored: StoredRecord) -> Result<Self> {
         let headers = json::parse(&stored.headers).map_err(|error| {
             Error::new(
@@ -171,25 +170,25 @@ impl OutboxRecord {
         &self.id
     }
 
-    /// Where it goes; empty for the default exchange.
+    /// The target exchange; empty for the default exchange.
     #[must_use]
     pub fn exchange(&self) -> &str {
         &self.exchange
     }
 
-    /// Where it goes.
+    /// The routing key.
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.routing_key
     }
 
-    /// What the codec says the bytes are.
+    /// The content type of the body.
     #[must_use]
     pub fn content_type(&self) -> &str {
         &self.content_type
     }
 
-    /// The bytes, exactly as they go out.
+    /// The body, exactly as it is published.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.body
@@ -201,14 +200,14 @@ impl OutboxRecord {
         &self.headers
     }
 
-    /// The headers as the table holds them: a JSON object.
+    /// The headers as the JSON object stored in the table.
     #[must_use]
     pub fn headers_json(&self) -> String {
         json::render(&self.headers)
     }
 
-    /// When the record was made: at least a microsecond after the process's last one, so that the
-    /// records of one transaction keep their order.
+    /// The creation time. It increases by at least a microsecond per record within a process, so
+    /// the records of a transaction keep their order.
     #[must_use]
     pub fn created_at(&self) -> SystemTime {
         self.created_at

@@ -1,7 +1,7 @@
-//! Moves what has committed out of the outbox and to the broker.
+//! Publishes committed outbox records.
 //!
-//! Publish, then mark: a crash between the two publishes again under the same id, which an
-//! idempotent consumer absorbs; the other order would lose the message for good.
+//! The relay publishes first and marks afterwards. A crash in between causes a duplicate with the
+//! same id; the reverse order would lose the message.
 
 mod fate;
 mod hold;
@@ -40,7 +40,7 @@ use crate::{
 
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 
-/// Publishes the records of an outbox, confirmed and routed, and marks them.
+/// Publishes outbox records and marks them once the broker has routed and confirmed them.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -60,15 +60,15 @@ type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 /// # }
 /// ```
 ///
-/// Dropping it stops it at once; records it holds are taken by another relay when their lease has
-/// run out. [`close`](Self::close) finishes the batch in hand.
+/// Call [`close`](Self::close) for a graceful shutdown. Dropping the relay stops it immediately;
+/// another relay claims its records when their lease expires.
 #[must_use = "dropping a relay stops it"]
 pub struct OutboxRelay {
     core: Arc<Core>,
     task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
-/// A relay about to be made, from [`OutboxRelay::builder`].
+/// Configures a relay. Created by [`OutboxRelay::builder`].
 #[must_use = "a relay does nothing until it is started or asked to drain"]
 pub struct OutboxRelayBuilder {
     client: Client,
@@ -95,63 +95,65 @@ impl Settings {
 }
 
 impl OutboxRelayBuilder {
-    /// How [`Client::health`](crate::Client::health) calls it. Default `outbox`; where there are several,
-    /// the name of each one's table would do.
+    /// Sets the name shown by [`Client::health`](crate::Client::health). Default `outbox`. With
+    /// several relays, use each one's table name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = name.into().into();
         self
     }
 
-    /// How many records are claimed, published and marked together. Default 100, at least 1.
+    /// Sets how many records are claimed, published and marked together. Default 100; clamped to
+    /// between 1 and 10,000.
     pub fn batch(mut self, records: usize) -> Self {
         self.settings.batch = records.clamp(1, 10_000);
         self
     }
 
-    /// How many bytes of bodies are claimed together, as the store holds them; one record may have
-    /// more by itself. Default 8 MiB. A relay holds up to two batches in memory, in the encoded
-    /// form and in the store's, unless the store takes no notice of it, as one of your own may.
+    /// Limits the total stored body size of a batch, in bytes. Default 8 MiB. A larger record is
+    /// claimed alone, and a custom store may ignore the limit.
+    ///
+    /// A relay holds up to two batches in memory, in both stored and wire form.
     pub fn batch_bytes(mut self, bytes: u64) -> Self {
         self.settings.batch_bytes = bytes;
         self
     }
 
-    /// In which order records go out. Default [`RelayOrder::Relaxed`]. The others need a store
-    /// that has a lock for the one active relay, as those of this family have; with another one
-    /// every pass fails with [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported), and so do
-    /// the drains.
+    /// Sets the publishing order. Default [`RelayOrder::Relaxed`].
+    ///
+    /// The other modes need [`OutboxStore::lead`], which the built-in stores implement. Without it,
+    /// every poll and drain fails with [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
     pub fn order(mut self, order: RelayOrder) -> Self {
         self.settings.order = order;
         self
     }
 
-    /// How long to wait between looks when nothing was announced. Default 1 second.
+    /// Sets the polling interval of an idle relay. Default 1 second, at least 1 ms.
     pub fn poll(mut self, interval: Duration) -> Self {
         self.settings.poll = interval.max(FIRST_LOOK);
         self
     }
 
-    /// How long a claim holds if this relay dies. Default 60 seconds; it is renewed while a batch
-    /// takes longer. At least 1 second.
+    /// Sets how long records stay claimed if this relay crashes. Default 60 seconds, at least 1
+    /// second. The lease is renewed while a batch is in flight.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.settings.lease = lease.max(Duration::from_secs(1));
         self
     }
 
-    /// How many batches one [`drain`](OutboxRelay::drain) publishes at most. Default 10.
+    /// Limits the number of batches per [`drain`](OutboxRelay::drain). Default 10, at least 1.
     pub fn max_batches(mut self, batches: usize) -> Self {
         self.settings.max_batches = batches.max(1);
         self
     }
 
-    /// Called with every record's failure and every failed pass. [`Error::exchange`] and
-    /// [`Error::routing_key`] say where a record was to go.
+    /// Sets a callback for failed records and for broker or store errors. [`Error::exchange`] and
+    /// [`Error::routing_key`] give a failed record's destination.
     pub fn on_error(mut self, callback: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         self.on_error = Some(Arc::new(callback));
         self
     }
 
-    /// Makes the relay without starting it, for draining on demand.
+    /// Builds the relay without starting it, for draining on demand.
     pub fn build(self) -> OutboxRelay {
         let core = Arc::new(Core {
             signal: self.store.0.signal(),
@@ -176,7 +178,7 @@ impl OutboxRelayBuilder {
         OutboxRelay { core, task: Mutex::new(None) }
     }
 
-    /// Makes the relay and starts it. Has to be called inside a tokio runtime.
+    /// Builds and starts the relay. Must be called within a tokio runtime.
     pub fn start(self) -> OutboxRelay {
         let relay = self.build();
         relay.start();
@@ -185,7 +187,7 @@ impl OutboxRelayBuilder {
 }
 
 impl OutboxRelay {
-    /// Sets up a relay from that store to the broker of that client.
+    /// Returns a builder for a relay that publishes from `store` through `client`.
     pub fn builder(client: &Client, store: impl OutboxStore) -> OutboxRelayBuilder {
         OutboxRelayBuilder {
             client: client.clone(),
@@ -203,8 +205,8 @@ impl OutboxRelay {
         }
     }
 
-    /// Starts to publish in the background; a second call does nothing. Has to be called inside a
-    /// tokio runtime.
+    /// Starts publishing in the background, unless already started. Must be called within a tokio
+    /// runtime.
     pub fn start(&self) {
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if task.is_some() || self.core.closing.is_cancelled() {
@@ -214,30 +216,31 @@ impl OutboxRelay {
         *task = Some(AbortOnDropHandle::new(tokio::spawn(async move { running.0.run().await })));
     }
 
-    /// Publishes one batch and says how many went out; zero when the outbox is empty. A record
-    /// that the broker refuses is counted in [`failed`](Self::failed) and is no error. In an
-    /// ordered mode nothing goes out while another relay is the active one.
+    /// Publishes one batch and returns the number of records published.
+    ///
+    /// Returns 0 if the outbox is empty or, in an ordered mode, another relay is active. A record
+    /// that the broker rejects counts in [`failed`](Self::failed) and is not an error.
     ///
     /// # Errors
-    /// What the broker (connection lost, blocked) or the store raised: the records stay, and no
-    /// attempt of theirs is spent. What went out and could not be marked is marked first by the
-    /// next call, or by [`close`](Self::close), and does not go out again.
+    /// Fails if the store fails or the broker connection is lost or blocked. The records keep their
+    /// attempts. Published but unmarked records are not republished: the next call or
+    /// [`close`](Self::close) marks them first.
     ///
-    /// # Cancellation
-    /// What was handed to the broker goes out; records whose confirm had not come go out again
-    /// under the same id once their lease has run out.
+    /// # Cancel safety
+    /// Records already sent are still delivered. Unconfirmed records are republished with the same
+    /// id after their lease expires.
     pub async fn drain_once(&self) -> Result<usize> {
         self.core.drain(1).await
     }
 
-    /// Publishes what is waiting, in batches, at most [`max_batches`](OutboxRelayBuilder::max_batches),
-    /// and says how many went out.
+    /// Publishes up to [`max_batches`](OutboxRelayBuilder::max_batches) batches and returns the
+    /// number of records published.
     ///
     /// # Errors
-    /// As [`drain_once`](Self::drain_once).
+    /// See [`drain_once`](Self::drain_once).
     ///
-    /// # Cancellation
-    /// As [`drain_once`](Self::drain_once).
+    /// # Cancel safety
+    /// See [`drain_once`](Self::drain_once).
     pub async fn drain(&self) -> Result<usize> {
         self.core.drain(self.core.settings.max_batches).await
     }
@@ -248,41 +251,44 @@ impl OutboxRelay {
         self.core.published.load(Ordering::Relaxed)
     }
 
-    /// How many attempts of this relay have failed by the record's own fault.
+    /// How many publish attempts have failed, excluding broker and store outages.
     #[must_use]
     pub fn failed(&self) -> u64 {
         self.core.failed.load(Ordering::Relaxed)
     }
 
-    /// Whether it was started and has not ended, however it fares: see [`state`](Self::state).
+    /// Returns whether the background task is running, even if its [`state`](Self::state) is
+    /// failing.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.core.is_running()
     }
 
-    /// What it is doing now. A relay that waits for a record's next attempt is
-    /// [`Active`](RelayState::Active): [`failed`](Self::failed) and the store's
-    /// [`counts`](OutboxStore::counts) tell of records.
+    /// Returns the current state. The relay stays [`Active`](RelayState::Active) when individual
+    /// records fail; see [`failed`](Self::failed) and the store's [`counts`](OutboxStore::counts)
+    /// for those.
     #[must_use]
     pub fn state(&self) -> RelayState {
         self.core.state.borrow().clone()
     }
 
-    /// Follows what it is doing.
+    /// Subscribes to state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<RelayState> {
         self.core.state.subscribe()
     }
 
-    /// Finishes the batch in hand and stops, within the client's drain timeout. While the store is
-    /// away it is asked again and again until then to mark what went out; what it has not taken by
-    /// then goes out again under the same id. Closing twice is no error.
+    /// Finishes the batch in flight and stops, within the client's drain timeout. Can be called
+    /// more than once.
+    ///
+    /// If the store is unavailable, marking is retried until the timeout. Records left unmarked are
+    /// later republished with the same id.
     ///
     /// # Errors
-    /// None today; the result leaves room for them.
+    /// Currently never fails.
     ///
-    /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// # Cancel safety
+    /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let deadline = Instant::now() + self.core.client.options().drain_timeout;
         self.core.stop(deadline).await?;

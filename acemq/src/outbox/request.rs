@@ -1,39 +1,38 @@
-//! What a relay wants to claim.
+//! Claim parameters.
 
 use std::time::Duration;
 
 use super::RelayOrder;
 
-/// How many records a relay would take, and how, for
-/// [`OutboxStore::claim`](crate::OutboxStore::claim).
+/// The parameters of [`OutboxStore::claim`](crate::OutboxStore::claim).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClaimRequest {
-    /// At most so many records.
+    /// The maximum number of records.
     pub records: usize,
-    /// At most so many bytes of bodies, as they are stored; one record may have more by itself.
+    /// The maximum total of stored body bytes. A larger record is claimed alone.
     pub bytes: u64,
-    /// For how long.
+    /// The lease duration.
     pub lease: Duration,
-    /// Which records may be handed out while others wait.
+    /// The order that the claim must preserve.
     pub order: RelayOrder,
 }
 
 impl ClaimRequest {
-    /// A request for records in no kept order, however large they are.
+    /// Creates a request with relaxed order and no size limit.
     #[must_use]
     pub fn new(records: usize, lease: Duration) -> Self {
         Self { records, bytes: u64::MAX, lease, order: RelayOrder::Relaxed }
     }
 
-    /// At most so many bytes of bodies; one record may have more by itself.
+    /// Limits the total of stored body bytes. A larger record is claimed alone.
     #[must_use]
     pub fn bytes(mut self, bytes: u64) -> Self {
         self.bytes = bytes;
         self
     }
 
-    /// Which records may be handed out while others wait.
+    /// Sets the order that the claim must preserve.
     #[must_use]
     pub fn order(mut self, order: RelayOrder) -> Self {
         self.order = order;

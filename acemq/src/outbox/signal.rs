@@ -1,8 +1,8 @@
-//! How an outbox store wakes its relay.
+//! Wakes a relay when records are added.
 //!
-//! [`add`](OutboxSignal::arm) runs before the caller's commit, so it cannot announce the record;
-//! it arms the relay with the record's id, and the relay looks at short, growing intervals until
-//! it has seen it or the poll interval is reached.
+//! A store adds a record before the caller commits, so it can only [`arm`](OutboxSignal::arm) the
+//! relay. The relay then polls with exponential backoff until it sees the id or reaches its poll
+//! interval.
 
 use std::{
     collections::HashSet,
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 /// The most ids that are awaited one by one; beyond that the relay is busy anyway.
 const MAX_ARMED: usize = 10_000;
 
-/// A wire between a store and its relay. Cheap to clone.
+/// Notifies a relay of new records in its store. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct OutboxSignal(Arc<Inner>);
 
@@ -25,13 +25,13 @@ struct Inner {
 }
 
 impl OutboxSignal {
-    /// A signal that nobody has armed.
+    /// Creates an unarmed signal.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Says that a record was added in a transaction that may commit soon.
+    /// Announces a record whose transaction may commit soon.
     pub fn arm(&self, id: &str) {
         {
             let mut armed = self.armed();
@@ -42,7 +42,7 @@ impl OutboxSignal {
         self.0.changed.notify_one();
     }
 
-    /// Says that something has committed: the relay looks at once.
+    /// Announces a commit, so that the relay polls immediately.
     pub fn wake(&self) {
         self.0.changed.notify_one();
     }

@@ -1,4 +1,27 @@
-//! What a relay asks of a store.
+//! Types for implementing a custom [`OutboxStore`].
+//!
+//! Applications that use `acemq-sql` do not need this module. A relay sends the store a
+//! [`ClaimRequest`], publishes each [`ClaimedRecord`] and reports the outcome with its
+//! [`RecordClaim`]:
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use std::time::Duration;
+//! use acemq::{ClaimRequest, Envelope, MemoryOutboxStore, OutboxRecord, OutboxStore};
+//!
+//! let store = MemoryOutboxStore::new();
+//! let envelope = Envelope::new("order.placed");
+//! store.add(&OutboxRecord::new("", "orders", "text/plain", "order-1", &envelope)?);
+//!
+//! for record in store.claim(ClaimRequest::new(100, Duration::from_secs(60))).await? {
+//!     // The relay publishes `record.content()` here and waits for the confirm.
+//!     store.mark_published(&[record.claim().clone()]).await?;
+//! }
+//! assert_eq!(store.pending_count().await?, 0);
+//! # Ok(())
+//! # }
+//! ```
 
 use std::{
     future::Future,
@@ -8,7 +31,7 @@ use std::{
 use super::{ClaimRequest, OutboxRecord, OutboxSignal, RelayLock};
 use crate::error::{Error, ErrorKind, Result};
 
-/// One record's place in a claim: which record, and the token of this very claim.
+/// Identifies a claimed record by its id and the claim's fencing token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecordClaim {
     id: String,
@@ -16,7 +39,7 @@ pub struct RecordClaim {
 }
 
 impl RecordClaim {
-    /// A claim as a store hands it out; `token` is empty for a store without tokens.
+    /// Creates a claim. Pass an empty `token` if the store has no fencing tokens.
     #[must_use]
     pub fn new(id: impl Into<String>, token: impl Into<String>) -> Self {
         Self { id: id.into(), token: token.into() }
@@ -28,7 +51,7 @@ impl RecordClaim {
         &self.id
     }
 
-    /// This claim's own token.
+    /// The claim's fencing token.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
@@ -44,29 +67,29 @@ pub struct ClaimedRecord {
 }
 
 impl ClaimedRecord {
-    /// A record, and how many attempts at it have failed before. The content is an error for a
-    /// row that cannot be read: that row fails with its reason, and the rest go out.
+    /// Creates a claimed record with `attempts` previous failures. Pass an error as `content` for
+    /// an unreadable row: the relay fails that record and publishes the rest.
     #[must_use]
     pub fn new(claim: RecordClaim, attempts: u32, content: Result<OutboxRecord>) -> Self {
         Self { claim, attempts, content }
     }
 
-    /// Which record, under which claim.
+    /// The record's id and fencing token.
     #[must_use]
     pub fn claim(&self) -> &RecordClaim {
         &self.claim
     }
 
-    /// How many attempts at it have failed before.
+    /// The number of previous failed attempts.
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// The record, or why the row cannot be read.
+    /// Returns the record.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`] for a row that is not what the table's contract says.
+    /// [`ErrorKind::Decode`] if the row is malformed.
     pub fn content(&self) -> Result<&OutboxRecord, &Error> {
         self.content.as_ref()
     }
@@ -76,46 +99,46 @@ impl ClaimedRecord {
     }
 }
 
-/// A record whose own fault it was: this attempt counts.
+/// A failed publish that counts towards the record's attempts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FailedRecord {
-    /// Which record, under which claim.
+    /// The record's id and fencing token.
     pub claim: RecordClaim,
-    /// Why, for whoever reads the table later. The store keeps at most 1,000 characters.
+    /// The error message. Stores keep at most 1,000 characters.
     pub reason: String,
-    /// How long to leave it alone before the next attempt.
+    /// The delay before the next attempt.
     pub retry_after: Duration,
 }
 
 impl FailedRecord {
-    /// A failure as the relay reports it; `retry_after` is zero for "at once".
+    /// Creates a failure. A zero `retry_after` allows an immediate retry.
     #[must_use]
     pub fn new(claim: RecordClaim, reason: String, retry_after: Duration) -> Self {
         Self { claim, reason, retry_after }
     }
 }
 
-/// A record that has used up its attempts and waits for somebody to look at it.
+/// A record that has exhausted its attempts. An operator must retry or discard it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StuckRecord {
     /// The record's id, which is the message id.
     pub id: String,
-    /// Where it was to go.
+    /// The target exchange.
     pub exchange: String,
-    /// Where it was to go.
+    /// The routing key.
     pub routing_key: String,
     /// How many attempts have failed.
     pub attempts: u32,
-    /// Why the last one failed.
+    /// The error of the last attempt.
     pub last_error: Option<String>,
-    /// When it was made.
+    /// The creation time.
     pub created_at: Option<SystemTime>,
 }
 
 impl StuckRecord {
-    /// A stuck record as a store reports it.
+    /// Creates a stuck record with no error or creation time.
     #[must_use]
     pub fn new(
         id: impl Into<String>,
@@ -134,72 +157,74 @@ impl StuckRecord {
     }
 }
 
-/// How many unpublished records there are.
+/// Counts of unpublished records by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OutboxCounts {
-    /// Those that wait for a relay, or until they are due again.
+    /// Records waiting for a relay or for their next attempt.
     pub waiting: u64,
-    /// Those that a relay holds.
+    /// Records leased by a relay.
     pub claimed: u64,
-    /// Those that have used up their attempts.
+    /// Records with no attempts left.
     pub exhausted: u64,
-    /// How long ago the oldest of all was made, by the store's clock.
+    /// The age of the oldest unpublished record, by the store's clock.
     pub oldest: Option<Duration>,
 }
 
 impl OutboxCounts {
-    /// Counts as a store reports them.
+    /// Creates the counts.
     #[must_use]
     pub fn new(waiting: u64, claimed: u64, exhausted: u64, oldest: Option<Duration>) -> Self {
         Self { waiting, claimed, exhausted, oldest }
     }
 
-    /// All of them.
+    /// The total of unpublished records.
     #[must_use]
     pub fn pending(&self) -> u64 {
         self.waiting + self.claimed + self.exhausted
     }
 }
 
-/// What became of the wish to discard a record.
+/// The result of [`OutboxStore::discard`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[must_use = "a record that a relay holds is not discarded"]
 pub enum Discard {
-    /// It is gone, and will not be published.
+    /// The record was deleted and will not be published.
     Removed,
-    /// A relay holds it, and may be publishing it now: nothing was changed. Ask again later.
+    /// The record was kept because a relay may be publishing it. Retry later.
     Claimed,
-    /// There is no unpublished record of that id.
+    /// No unpublished record has this id.
     NotFound,
 }
 
-/// Where a relay takes records from.
+/// Storage for outbox records.
 ///
-/// Write a store of your own with [`claim_batch`](Self::claim_batch),
-/// [`mark_published`](Self::mark_published) and [`mark_failed`](Self::mark_failed); the rest has
-/// defaults. Adding is not part of the trait, since it belongs in a transaction whose type only
-/// the store knows. Implementors may write these as `async fn`.
+/// A custom store must implement [`claim_batch`](Self::claim_batch),
+/// [`mark_published`](Self::mark_published) and [`mark_failed`](Self::mark_failed). The methods can
+/// be written as `async fn`. Adding records is not part of the trait, because each store has its
+/// own transaction type.
+///
+/// A *fenced* method must ignore claims whose token no longer matches the record's.
 pub trait OutboxStore: Send + Sync + 'static {
-    /// Takes at most `size` unpublished records, oldest first, for at least `lease`. Two relays
-    /// never hold one record at once. A record that has used up its attempts is not handed out.
+    /// Claims up to `size` unpublished records, oldest first, for at least `lease`. Must skip
+    /// exhausted records and records that another relay holds.
     fn claim_batch(
         &self,
         size: usize,
         lease: Duration,
     ) -> impl Future<Output = Result<Vec<ClaimedRecord>>> + Send;
 
-    /// Takes records as the request says: the relay's way in. By default
-    /// [`claim_batch`](Self::claim_batch), whatever the bodies' size, and in no kept order.
+    /// Claims records for a relay. The default calls [`claim_batch`](Self::claim_batch), ignores
+    /// the byte limit and supports only relaxed order.
     ///
-    /// In a kept order, records come with nothing missing before them: of each key
+    /// An ordered claim must have no gaps. It returns the oldest unpublished records of each key
     /// ([`PerKey`](crate::RelayOrder::PerKey)) or of the table
-    /// ([`Strict`](crate::RelayOrder::Strict)) the oldest unpublished ones, up to the first that
-    /// is claimed, not due or exhausted.
+    /// ([`Strict`](crate::RelayOrder::Strict)), stopping at the first that is claimed, not yet due
+    /// or exhausted.
     ///
     /// # Errors
-    /// [`ErrorKind::Unsupported`] for an order that the store cannot keep.
+    /// [`ErrorKind::Unsupported`] if the store cannot preserve the order.
     fn claim(
         &self,
         request: ClaimRequest,
@@ -212,7 +237,7 @@ pub trait OutboxStore: Send + Sync + 'static {
         }
     }
 
-    /// The lock of the one active relay, or nothing when another relay has had it for `wait`.
+    /// Acquires the leader lock. Returns `None` if another relay still holds it after `wait`.
     ///
     /// # Errors
     /// [`ErrorKind::Unsupported`] by default, which rules out the ordered modes.
@@ -220,23 +245,22 @@ pub trait OutboxStore: Send + Sync + 'static {
         async { Err(unsupported("be the one active relay, as the ordered modes have to")) }
     }
 
-    /// Runs beside a started relay and wakes the store's [signal](Self::signal) when it hears of
-    /// records from elsewhere. By default there is nothing to listen to. Polling goes on.
+    /// Listens for records from other processes and wakes the [signal](Self::signal). A started
+    /// relay runs this in addition to polling. The default does nothing.
     fn listen(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
 
-    /// Records that these are at the broker. A fact, and so not fenced by the claims' tokens.
-    /// After a failure it is called again with the same.
+    /// Marks records as published. Not fenced: the broker has the messages even if the claim was
+    /// lost. Retried with the same arguments after an error.
     fn mark_published(&self, claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send;
 
-    /// Counts an attempt for each, keeps the reason, and leaves the record alone for the failure's
-    /// `retry_after`. Fenced: a claim that was lost changes nothing, and a published record stays
-    /// published. After a failure it is called again with the same.
+    /// Counts an attempt for each record, stores the reason and delays the record by `retry_after`.
+    /// Fenced, and must not change a published record. Retried with the same arguments after an
+    /// error.
     fn mark_failed(&self, failures: &[FailedRecord]) -> impl Future<Output = Result<()>> + Send;
 
-    /// Gives records back unharmed: it was not their fault. Fenced. By default their leases run
-    /// out.
+    /// Releases records without counting an attempt. Fenced. The default lets their leases expire.
     fn give_back(&self, _claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
@@ -250,51 +274,51 @@ pub trait OutboxStore: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// How many records are not published: waiting, claimed and exhausted ones.
+    /// Counts all unpublished records: waiting, claimed and exhausted.
     fn pending_count(&self) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("count the pending records")) }
     }
 
-    /// How many records are not published, by what they wait for.
+    /// Counts unpublished records by state.
     fn counts(&self) -> impl Future<Output = Result<OutboxCounts>> + Send {
         async { Err(unsupported("count the records")) }
     }
 
-    /// The records that have used up their attempts, oldest first, at most `limit`.
+    /// Lists up to `limit` exhausted records, oldest first.
     fn stuck(&self, _limit: usize) -> impl Future<Output = Result<Vec<StuckRecord>>> + Send {
         async { Err(unsupported("list the stuck records")) }
     }
 
-    /// Gives a record that has used up its attempts new ones, due at once, and says whether it was
-    /// one. The reason of its last failure stays until the next.
+    /// Resets an exhausted record's attempts and makes it due now, keeping its last error. Returns
+    /// `false` if no exhausted record has this id.
     fn retry(&self, _id: &str) -> impl Future<Output = Result<bool>> + Send {
         async { Err(unsupported("retry an exhausted record")) }
     }
 
-    /// Gives all records that have used up their attempts new ones, due at once, and says how many
-    /// they were.
+    /// Applies [`retry`](Self::retry) to all exhausted records and returns their number.
     fn retry_all(&self) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("retry the exhausted records")) }
     }
 
-    /// Removes a record that is not published, exhausted or not, unless a relay holds it.
+    /// Deletes an unpublished record, exhausted or not, unless a relay holds it.
     fn discard(&self, _id: &str) -> impl Future<Output = Result<Discard>> + Send {
         async { Err(unsupported("discard a record")) }
     }
 
-    /// Removes records that were published longer ago than `older_than`, and says how many. Never
-    /// an unpublished one; nothing else deletes rows.
+    /// Deletes records published more than `older_than` ago and returns their number. Unpublished
+    /// records are kept. The relay itself never deletes rows.
     fn purge_published(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("purge the published records")) }
     }
 
-    /// The other relays that hold a live claim on this store, by the name of their claims. Asked
-    /// now and then, so that a second relay is said in the log.
+    /// Returns the names of other relays with unexpired claims. The relay calls this periodically
+    /// and logs a warning if there are any.
     fn other_relays(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         async { Ok(Vec::new()) }
     }
 
-    /// How the store tells its relay that records were added; by default the relay only polls.
+    /// Returns the signal that announces new records. By default there is none and the relay only
+    /// polls.
     fn signal(&self) -> Option<OutboxSignal> {
         None
     }

@@ -1,4 +1,4 @@
-//! The rows of an outbox in memory.
+//! Row storage for the in-memory outbox.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},

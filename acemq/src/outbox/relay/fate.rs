@@ -1,4 +1,4 @@
-//! What becomes of one record at the broker.
+//! Publishes one record and classifies the outcome.
 
 use std::{
     sync::Arc,

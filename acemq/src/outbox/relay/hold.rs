@@ -1,4 +1,4 @@
-//! How long a relay's claims on a batch hold.
+//! Tracks and renews the lease on a batch.
 
 use std::time::Duration;
 

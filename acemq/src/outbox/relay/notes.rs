@@ -1,8 +1,7 @@
-//! What a relay knows about records and has not written down yet.
+//! Publish outcomes not yet written to the store.
 //!
-//! A database that is away when a batch has been published must not make it go out again. What
-//! became of the records is kept here until the store has taken it, and nothing new is claimed
-//! before.
+//! A database outage must not cause a published batch to be sent again. Outcomes stay here until
+//! the store accepts them, and the relay claims nothing new meanwhile.
 
 use std::{
     convert::Infallible,

@@ -1,4 +1,4 @@
-//! A relay as a part of its client: how it fares, and its end.
+//! Health reporting and shutdown of a relay.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -1,4 +1,4 @@
-//! One batch: claimed and published, with many confirms in flight where no order is kept.
+//! Claims and publishes one batch, with pipelined confirms in relaxed mode.
 
 use tokio::time::Instant;
 

@@ -1,4 +1,4 @@
-//! What a relay does with a batch: publish it, and write down what became of it.
+//! Publishes batches and records their outcomes.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

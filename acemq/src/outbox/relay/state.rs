@@ -1,22 +1,21 @@
-//! What a relay is doing.
+//! Relay states.
 
-/// What a relay that works in the background is doing, from
-/// [`OutboxRelay::state`](super::OutboxRelay::state).
+/// The state of a relay's background task, from [`OutboxRelay::state`](super::OutboxRelay::state).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RelayState {
     /// Not started, or closed.
     Stopped,
-    /// Started; its first look at the store is under way.
+    /// Started; the first poll is in progress.
     Starting,
-    /// It looks for records and publishes what it finds.
+    /// Polling for records and publishing them.
     Active,
-    /// Another relay is the active one in an ordered mode; this one takes over when that ends.
+    /// Waiting to take over from the active relay, in an ordered mode.
     StandingBy,
-    /// Its last pass failed, by the broker's or the store's fault. It tries again and again, and no
-    /// record spends an attempt on it.
+    /// The broker or the store failed. The relay retries with exponential backoff, without using up
+    /// any record's attempts.
     Failing {
-        /// What the pass failed with.
+        /// The most recent error.
         reason: String,
     },
 }

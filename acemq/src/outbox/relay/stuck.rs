@@ -1,6 +1,6 @@
-//! Records that have used up their attempts, for the relay's health.
+//! Reports exhausted records in the relay's health.
 //!
-//! No claim returns them, and an operator may retry them at any time, so the store is asked.
+//! Claims never return them and an operator can retry them at any time, so the store is polled.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 

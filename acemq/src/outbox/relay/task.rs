@@ -1,4 +1,4 @@
-//! The task of a relay: look, publish, mark, wait.
+//! The relay loop: claim, publish, mark, wait.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

@@ -1,4 +1,4 @@
-//! Passes that fail in a row.
+//! Backoff and logging for consecutive failures.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
-//! Publishing in a kept order: one after the other.
+//! Sequential publishing for the ordered modes.
 //!
-//! A record is handed over when the one before it is confirmed. With several in flight a later
-//! one could overtake: the broker may reject the first (its queue is full, or nothing is bound
-//! yet) and take the second.
+//! Each record waits for the previous confirm. With several in flight, the broker could reject the
+//! first (queue full, no binding yet) and accept the second.
 
 use std::collections::HashMap;
 
