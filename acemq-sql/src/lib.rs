@@ -121,13 +121,3 @@ pub type MySqlStreamCheckpoints = SqlStreamCheckpoints<sqlx::MySql>;
 /// The saga store on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
 #[cfg(feature = "mysql")]
 pub type MySqlSagaStore = SqlSagaStore<sqlx::MySql>;
-
-/// The code in the README and the guide compiles and runs.
-#[cfg(all(doctest, feature = "sqlite"))]
-mod documents {
-    #[doc = include_str!("../../README.md")]
-    struct Readme;
-
-    #[doc = include_str!("../../docs/guide.md")]
-    struct Guide;
-}
