@@ -31,6 +31,7 @@
 //! [`RelayOrder`] describes the ordering guarantees. [`Maintenance`](crate::Maintenance) purges
 //! published records. To support another database, see [`store`].
 
+mod contract;
 mod erased;
 mod json;
 mod lock;
@@ -40,19 +41,18 @@ mod record;
 mod relay;
 mod request;
 mod signal;
-mod store;
+pub mod store;
 
 pub(crate) use self::erased::ErasedOutboxStore;
+#[doc(hidden)]
+pub use self::store::{
+    ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock, StoredRecord,
+};
 pub use self::{
+    contract::{Discard, OutboxCounts, OutboxStore, StuckRecord},
     erased::SharedOutboxStore,
-    lock::RelayLock,
     memory::MemoryOutboxStore,
     order::RelayOrder,
-    record::{OutboxRecord, StoredRecord},
+    record::OutboxRecord,
     relay::{OutboxRelay, OutboxRelayBuilder, RelayState},
-    request::ClaimRequest,
-    signal::OutboxSignal,
-    store::{
-        ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxStore, RecordClaim, StuckRecord,
-    },
 };

@@ -1,4 +1,4 @@
-//! Types for implementing a custom [`OutboxStore`].
+//! Types for implementing a custom [`OutboxStore`](super::OutboxStore).
 //!
 //! Applications that use `acemq-sql` do not need this module. A relay sends the store a
 //! [`ClaimRequest`], publishes each [`ClaimedRecord`] and reports the outcome with its
@@ -23,13 +23,13 @@
 //! # }
 //! ```
 
-use std::{
-    future::Future,
-    time::{Duration, SystemTime},
-};
+use std::time::Duration;
 
-use super::{ClaimRequest, OutboxRecord, OutboxSignal, RelayLock};
-use crate::error::{Error, ErrorKind, Result};
+use super::OutboxRecord;
+pub use super::{
+    lock::RelayLock, record::StoredRecord, request::ClaimRequest, signal::OutboxSignal,
+};
+use crate::error::{Error, Result};
 
 /// Identifies a claimed record by its id and the claim's fencing token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -89,7 +89,7 @@ impl ClaimedRecord {
     /// Returns the record.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`] if the row is malformed.
+    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the row is malformed.
     pub fn content(&self) -> Result<&OutboxRecord, &Error> {
         self.content.as_ref()
     }
@@ -117,213 +117,4 @@ impl FailedRecord {
     pub fn new(claim: RecordClaim, reason: String, retry_after: Duration) -> Self {
         Self { claim, reason, retry_after }
     }
-}
-
-/// A record that has exhausted its attempts. An operator must retry or discard it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StuckRecord {
-    /// The record's id, which is the message id.
-    pub id: String,
-    /// The target exchange.
-    pub exchange: String,
-    /// The routing key.
-    pub routing_key: String,
-    /// How many attempts have failed.
-    pub attempts: u32,
-    /// The error of the last attempt.
-    pub last_error: Option<String>,
-    /// The creation time.
-    pub created_at: Option<SystemTime>,
-}
-
-impl StuckRecord {
-    /// Creates a stuck record with no error or creation time.
-    #[must_use]
-    pub fn new(
-        id: impl Into<String>,
-        exchange: impl Into<String>,
-        routing_key: impl Into<String>,
-        attempts: u32,
-    ) -> Self {
-        Self {
-            id: id.into(),
-            exchange: exchange.into(),
-            routing_key: routing_key.into(),
-            attempts,
-            last_error: None,
-            created_at: None,
-        }
-    }
-}
-
-/// Counts of unpublished records by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OutboxCounts {
-    /// Records waiting for a relay or for their next attempt.
-    pub waiting: u64,
-    /// Records leased by a relay.
-    pub claimed: u64,
-    /// Records with no attempts left.
-    pub exhausted: u64,
-    /// The age of the oldest unpublished record, by the store's clock.
-    pub oldest: Option<Duration>,
-}
-
-impl OutboxCounts {
-    /// Creates the counts.
-    #[must_use]
-    pub fn new(waiting: u64, claimed: u64, exhausted: u64, oldest: Option<Duration>) -> Self {
-        Self { waiting, claimed, exhausted, oldest }
-    }
-
-    /// The total of unpublished records.
-    #[must_use]
-    pub fn pending(&self) -> u64 {
-        self.waiting + self.claimed + self.exhausted
-    }
-}
-
-/// The result of [`OutboxStore::discard`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[must_use = "a record that a relay holds is not discarded"]
-pub enum Discard {
-    /// The record was deleted and will not be published.
-    Removed,
-    /// The record was kept because a relay may be publishing it. Retry later.
-    Claimed,
-    /// No unpublished record has this id.
-    NotFound,
-}
-
-/// Storage for outbox records.
-///
-/// A custom store must implement [`claim_batch`](Self::claim_batch),
-/// [`mark_published`](Self::mark_published) and [`mark_failed`](Self::mark_failed). The methods can
-/// be written as `async fn`. Adding records is not part of the trait, because each store has its
-/// own transaction type.
-///
-/// A *fenced* method must ignore claims whose token no longer matches the record's.
-pub trait OutboxStore: Send + Sync + 'static {
-    /// Claims up to `size` unpublished records, oldest first, for at least `lease`. Must skip
-    /// exhausted records and records that another relay holds.
-    fn claim_batch(
-        &self,
-        size: usize,
-        lease: Duration,
-    ) -> impl Future<Output = Result<Vec<ClaimedRecord>>> + Send;
-
-    /// Claims records for a relay. The default calls [`claim_batch`](Self::claim_batch), ignores
-    /// the byte limit and supports only relaxed order.
-    ///
-    /// An ordered claim must have no gaps. It returns the oldest unpublished records of each key
-    /// ([`PerKey`](crate::RelayOrder::PerKey)) or of the table
-    /// ([`Strict`](crate::RelayOrder::Strict)), stopping at the first that is claimed, not yet due
-    /// or exhausted.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Unsupported`] if the store cannot preserve the order.
-    fn claim(
-        &self,
-        request: ClaimRequest,
-    ) -> impl Future<Output = Result<Vec<ClaimedRecord>>> + Send {
-        async move {
-            if request.order.is_kept() {
-                return Err(unsupported("claim records in a kept order"));
-            }
-            self.claim_batch(request.records, request.lease).await
-        }
-    }
-
-    /// Acquires the leader lock. Returns `None` if another relay still holds it after `wait`.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Unsupported`] by default, which rules out the ordered modes.
-    fn lead(&self, _wait: Duration) -> impl Future<Output = Result<Option<RelayLock>>> + Send {
-        async { Err(unsupported("be the one active relay, as the ordered modes have to")) }
-    }
-
-    /// Listens for records from other processes and wakes the [signal](Self::signal). A started
-    /// relay runs this in addition to polling. The default does nothing.
-    fn listen(&self) -> impl Future<Output = ()> + Send {
-        async {}
-    }
-
-    /// Marks records as published. Not fenced: the broker has the messages even if the claim was
-    /// lost. Retried with the same arguments after an error.
-    fn mark_published(&self, claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send;
-
-    /// Counts an attempt for each record, stores the reason and delays the record by `retry_after`.
-    /// Fenced, and must not change a published record. Retried with the same arguments after an
-    /// error.
-    fn mark_failed(&self, failures: &[FailedRecord]) -> impl Future<Output = Result<()>> + Send;
-
-    /// Releases records without counting an attempt. Fenced. The default lets their leases expire.
-    fn give_back(&self, _claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send {
-        async { Ok(()) }
-    }
-
-    /// Extends the claims to `lease` from now. Fenced. By default does nothing.
-    fn renew(
-        &self,
-        _claims: &[RecordClaim],
-        _lease: Duration,
-    ) -> impl Future<Output = Result<()>> + Send {
-        async { Ok(()) }
-    }
-
-    /// Counts all unpublished records: waiting, claimed and exhausted.
-    fn pending_count(&self) -> impl Future<Output = Result<u64>> + Send {
-        async { Err(unsupported("count the pending records")) }
-    }
-
-    /// Counts unpublished records by state.
-    fn counts(&self) -> impl Future<Output = Result<OutboxCounts>> + Send {
-        async { Err(unsupported("count the records")) }
-    }
-
-    /// Lists up to `limit` exhausted records, oldest first.
-    fn stuck(&self, _limit: usize) -> impl Future<Output = Result<Vec<StuckRecord>>> + Send {
-        async { Err(unsupported("list the stuck records")) }
-    }
-
-    /// Resets an exhausted record's attempts and makes it due now, keeping its last error. Returns
-    /// `false` if no exhausted record has this id.
-    fn retry(&self, _id: &str) -> impl Future<Output = Result<bool>> + Send {
-        async { Err(unsupported("retry an exhausted record")) }
-    }
-
-    /// Applies [`retry`](Self::retry) to all exhausted records and returns their number.
-    fn retry_all(&self) -> impl Future<Output = Result<u64>> + Send {
-        async { Err(unsupported("retry the exhausted records")) }
-    }
-
-    /// Deletes an unpublished record, exhausted or not, unless a relay holds it.
-    fn discard(&self, _id: &str) -> impl Future<Output = Result<Discard>> + Send {
-        async { Err(unsupported("discard a record")) }
-    }
-
-    /// Deletes records published more than `older_than` ago and returns their number. Unpublished
-    /// records are kept. The relay itself never deletes rows.
-    fn purge_published(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {
-        async { Err(unsupported("purge the published records")) }
-    }
-
-    /// Returns the names of other relays with unexpired claims. The relay calls this periodically
-    /// and logs a warning if there are any.
-    fn other_relays(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
-        async { Ok(Vec::new()) }
-    }
-
-    /// Returns the signal that announces new records. By default there is none and the relay only
-    /// polls.
-    fn signal(&self) -> Option<OutboxSignal> {
-        None
-    }
-}
-
-fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: this outbox store does not do that"))
 }
