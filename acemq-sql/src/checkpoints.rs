@@ -145,24 +145,25 @@ impl<DB: SqlDatabase> StreamCheckpointStore for SqlStreamCheckpoints<DB> {
 
     async fn load_or_insert(&self, stream: &str, reader: &str, next: u64) -> Result<u64> {
         check_names(stream, reader)?;
-        let doing =
-            || self.table.doing(&format!("make a place for reader {reader:?} in {stream:?}"));
+        let doing = || {
+            self.table.doing(&format!("create a checkpoint for reader {reader:?} in {stream:?}"))
+        };
         let before = before(next)?;
-        let (mut session, sql) = self.table.prepared("make a place").await?;
+        let (mut session, sql) = self.table.prepared("create a checkpoint").await?;
         let insert = self.table.statement(&sql.insert).text(stream).text(reader).integer(before);
         session.run(insert).await.map_err(failed(doing))?;
         let place = self.look_up(&mut session, &sql, stream, reader).await?;
         place.ok_or_else(|| {
-            Error::new(ErrorKind::Store, format!("{}: it was removed meanwhile", doing()))
+            Error::new(ErrorKind::Store, format!("{}: it was deleted concurrently", doing()))
         })
     }
 
     async fn save(&self, stream: &str, reader: &str, next: u64) -> Result<()> {
         check_names(stream, reader)?;
         let doing =
-            || self.table.doing(&format!("save the place of reader {reader:?} in {stream:?}"));
+            || self.table.doing(&format!("save the checkpoint of reader {reader:?} in {stream:?}"));
         let before = before(next)?;
-        let (mut session, sql) = self.table.prepared("save a place").await?;
+        let (mut session, sql) = self.table.prepared("save a checkpoint").await?;
         let save = self.table.statement(&sql.save).text(stream).text(reader).integer(before);
         session.run(save).await.map_err(failed(doing)).map(drop)
     }
@@ -212,7 +213,7 @@ fn before(next: u64) -> Result<i64> {
 /// An offset as its column holds it.
 fn whole(offset: u64) -> Result<i64> {
     offset.try_into().map_err(|_| {
-        let fault = format!("save offset {offset}: an offset fits a signed 64-bit integer");
+        let fault = format!("save offset {offset}: offsets must fit a signed 64-bit integer");
         Error::new(ErrorKind::Config, fault)
     })
 }
@@ -222,14 +223,14 @@ fn check_names(stream: &str, reader: &str) -> Result<()> {
         let (kind, fault) = if name.is_empty() {
             (ErrorKind::Config, "it is empty".to_owned())
         } else if name.len() > MAX_NAME {
-            let fault = format!("it has {} bytes, and at most {MAX_NAME} fit", name.len());
+            let fault = format!("it is {} bytes, over the limit of {MAX_NAME}", name.len());
             (ErrorKind::TooLarge, fault)
         } else if name.contains('\0') {
-            (ErrorKind::Encode, "it holds U+0000, which no text column can".to_owned())
+            (ErrorKind::Encode, "it contains U+0000, which SQL text cannot store".to_owned())
         } else {
             continue;
         };
-        return Err(Error::new(kind, format!("use the name {name:?} of a {what}: {fault}")));
+        return Err(Error::new(kind, format!("invalid {what} name {name:?}: {fault}")));
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ use crate::{
 ///
 /// This trait is sealed.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a database that acemq-sql has a store for",
+    message = "`{Self}` is not a database that acemq-sql supports",
     note = "use `sqlx::Postgres` (feature `postgres`), `sqlx::Sqlite` (feature `sqlite`) or \
             `sqlx::MySql` (feature `mysql`)"
 )]

@@ -15,8 +15,8 @@ pub(crate) fn failed(doing: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error)
         };
         let doing = doing();
         if matches!(cause, sqlx::Error::PoolTimedOut) {
-            let what = "no connection of the pool came free in time; is the database there, and the \
-                        pool large enough?";
+            let what = "timed out waiting for a pool connection; check that the database is \
+                        reachable and the pool is large enough";
             return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
         }
         Error::new(kind, format!("{doing}: {cause}")).with_quoted_source(cause)

@@ -141,7 +141,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         tracing::warn!(
             key,
             table = %self.table.table(),
-            "took over an expired claim: its holder died or was too slow"
+            "took over an expired claim: its consumer crashed or outlasted the lease"
         );
     }
 
@@ -155,7 +155,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let rows = session
             .fetch(self.table.statement(&sql.look).text(key))
             .await
-            .map_err(failed(|| self.table.doing(&format!("look at key {key:?}"))))?;
+            .map_err(failed(|| self.table.doing(&format!("look up key {key:?}"))))?;
         let Some(row) = rows.first() else { return Ok(None) };
         let confirmed = DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED);
         Ok(Some((confirmed, DialectOf::<DB>::integer(row, 1) == Some(1))))
@@ -169,7 +169,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
 
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         check_key(key)?;
-        let (mut session, sql) = self.table.prepared("look at a key").await?;
+        let (mut session, sql) = self.table.prepared("look up a key").await?;
         Ok(self.look(&mut session, &sql, key).await? == Some((true, false)))
     }
 
@@ -267,7 +267,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     }
 
     async fn check(&self) -> Result<()> {
-        self.table.prepared("look at the table").await.map(drop)
+        self.table.prepared("inspect the table").await.map(drop)
     }
 
     fn lease(&self) -> Option<Duration> {
@@ -339,17 +339,17 @@ fn check_key(key: &str) -> Result<()> {
         (ErrorKind::Config, "it is empty; give every message an id".to_owned())
     } else if key.len() > MAX_KEY {
         let fault = format!(
-            "it has {} bytes, and at most {MAX_KEY} fit; use a shorter key or a hash of it",
+            "it is {} bytes, over the limit of {MAX_KEY}; use a shorter key or a hash of it",
             key.len()
         );
         (ErrorKind::TooLarge, fault)
     } else if key.contains('\0') {
         (
             ErrorKind::Encode,
-            "it holds U+0000, which no text column can; use a hash of it".to_owned(),
+            "it contains U+0000, which SQL text cannot store; use a hash of it".to_owned(),
         )
     } else {
         return Ok(());
     };
-    Err(Error::new(kind, format!("use an idempotency key: {fault}")))
+    Err(Error::new(kind, format!("invalid idempotency key: {fault}")))
 }

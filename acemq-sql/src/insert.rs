@@ -133,16 +133,16 @@ impl Insert {
             let length = values[*value].len() as u64;
             if length > *bytes {
                 return Err(too_large(format!(
-                    "its {name} takes {length} bytes, and the table's column of type {declared} \
-                     holds {bytes}; make the column larger, or the message smaller"
+                    "column {name} needs {length} bytes, but its type {declared} holds {bytes}; \
+                     enlarge the column or send a smaller message"
                 )));
             }
         }
         let sent = values.iter().map(|value| DialectOf::<DB>::sent_bytes(value)).sum::<u64>();
         match self.largest {
             Some(largest) if sent + BESIDE_THE_VALUES > largest => Err(too_large(format!(
-                "its insert takes {sent} bytes, and the database takes {largest}; raise its \
-                 max_allowed_packet, or make the message smaller"
+                "the INSERT is {sent} bytes plus overhead, over the database's limit of \
+                 {largest}; raise max_allowed_packet or send a smaller message"
             ))),
             _ => Ok(sent),
         }

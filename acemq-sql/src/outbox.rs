@@ -197,7 +197,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ) -> Result<()> {
         let open =
             DialectOf::<DB>::in_transaction(&mut *connection).await.map_err(failed(|| {
-                format!("add record {} to the outbox: ask for the open transaction", record.id())
+                format!("add record {} to the outbox: check for an open transaction", record.id())
             }))?;
         if !open {
             return Err(Error::new(
@@ -223,7 +223,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
         let sql = match self.table.looked_at() {
             Some(sql) => sql,
-            None => self.table.prepared("look at the table").await?.1,
+            None => self.table.prepared("inspect the table").await?.1,
         };
         let (sql, values) = sql.insert.one::<DB>(record)?;
         self.signal.arm(record.id());
@@ -304,9 +304,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Error::new(
             ErrorKind::Config,
             format!(
-                "{doing}: its id is the same as another record's for the collation of the table, \
-                 so that it was not added; give the column id a collation that compares byte for \
-                 byte, such as utf8mb4_nopad_bin"
+                "{doing}: not added, because its id collides with another under the table's \
+                 collation; give column id a binary collation such as utf8mb4_nopad_bin"
             ),
         )
     }

@@ -180,20 +180,17 @@ impl Prepared {
     fn check<DB: SqlDatabase>(&self, key: &str, state: &str) -> Result<()> {
         let refused = |fault: String| {
             let text =
-                format!("write saga {key}: {fault}; let its steps make less, or a reference");
+                format!("write saga {key}: {fault}; return smaller step outputs, or references");
             Err(Error::new(ErrorKind::TooLarge, text))
         };
         let bytes = state.len() as u64;
         if self.column.is_some_and(|holds| bytes > holds) {
-            return refused(format!(
-                "its state takes {bytes} bytes, which the table's column `state` does not hold"
-            ));
+            return refused(format!("its state is {bytes} bytes, too large for column `state`"));
         }
         let sent = DialectOf::<DB>::sent_bytes(state) + BESIDE_THE_STATE;
         match self.sent {
             Some(largest) if sent > largest => refused(format!(
-                "its statement takes {sent} bytes, and the database takes {largest}, its \
-                 max_allowed_packet"
+                "the statement is {sent} bytes, over the max_allowed_packet of {largest}"
             )),
             _ => Ok(()),
         }

@@ -131,7 +131,7 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
-                    "{} as {}: the same text is there as {format}, with id {id}",
+                    "{} as {}: the definition is already registered as {format}, with id {id}",
                     doing(),
                     offer.format
                 ),
@@ -192,8 +192,8 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
             Some(largest) if bytes > largest => Err(Error::new(
                 ErrorKind::TooLarge,
                 format!(
-                    "{}: its definition has {bytes} bytes, and the table's column holds {largest}; \
-                     make the column larger",
+                    "{}: its definition is {bytes} bytes, but the column holds {largest}; enlarge \
+                     the column",
                     self.table.doing(&offer.to_string())
                 ),
             )),
@@ -216,7 +216,7 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
 
     fn unreadable(&self, doing: &str) -> Error {
         let doing = self.table.doing(doing);
-        let fault = "a row holds what no registry writes: an id below 1, or no text";
+        let fault = "invalid row: the id is below 1 or a text column is unreadable";
         Error::new(ErrorKind::Config, format!("{doing}: {fault}"))
     }
 }
@@ -246,8 +246,8 @@ impl<DB: SqlDatabase> SchemaRegistry for SqlSchemaRegistry<DB> {
         Err(Error::new(
             ErrorKind::Store,
             format!(
-                "{}: {TRIES} times the database refused the next id or the fingerprint as taken; \
-                 is the count in {} behind the ids that are there?",
+                "{}: the next id or the fingerprint conflicted {TRIES} times; check that last_id \
+                 in {} is not below the highest schema id",
                 self.table.doing(&offer.to_string()),
                 self.table.table().beside(SEQUENCE)
             ),

@@ -163,7 +163,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         shape: &Shape,
     ) -> Result<Layout> {
         let look = DialectOf::<DB>::look(connection, table).await;
-        let look = look.map_err(failed(|| self.doing(&all_of_it::<DB, S>("look at"))))?;
+        let look = look.map_err(failed(|| self.doing(&all_of_it::<DB, S>("inspect"))))?;
         shape.check(table, look, &self.schema_statements())
     }
 

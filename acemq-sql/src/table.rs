@@ -75,8 +75,8 @@ fn plain_identifier(what: &str, name: &str) -> Result<String> {
     Err(Error::new(
         ErrorKind::Config,
         format!(
-            "use {what} name {name:?}: it is not a plain identifier; at most {MAX_NAME} letters, \
-             digits and underscores will do, not beginning with a digit"
+            "invalid {what} name {name:?}: not a plain identifier; use at most {MAX_NAME} \
+             letters, digits and underscores, not starting with a digit"
         ),
     ))
 }
@@ -191,7 +191,7 @@ impl Shape {
         faults.extend(self.faults(&layout));
         match self.times(&layout) {
             Some(times) => layout.times = times,
-            None => faults.push("some of its times have a zone and some have none".to_owned()),
+            None => faults.push("it mixes timestamps with and without time zone".to_owned()),
         }
         faults.extend(self.key_fault(&layout));
         if faults.is_empty() {
@@ -201,8 +201,8 @@ impl Shape {
         Err(Error::new(
             ErrorKind::Config,
             format!(
-                "use {what} table {table}: it has another shape, perhaps another library's: {}; \
-                 choose another table name, or create it with: {}",
+                "use {what} table {table}: its layout is incompatible: {}; choose another table \
+                 name, or create it with: {}",
                 faults.join("; "),
                 create.join("; ")
             ),
@@ -222,7 +222,7 @@ impl Shape {
         let required = required.map(|column| column.name.as_str()).filter(|name| unknown(name));
         faults.extend(
             names(required.collect())
-                .map(|names| format!("columns are there that nobody would fill: {names}")),
+                .map(|names| format!("extra NOT NULL columns have no default: {names}")),
         );
 
         for Expected { name, kind, chars } in self.columns {
@@ -232,11 +232,11 @@ impl Shape {
                 faults.push(format!("column {name} is of type {declared}"));
             } else if column.chars.is_some_and(|holds| holds < *chars) {
                 faults.push(format!(
-                    "column {name} is of type {declared}, and {chars} characters have to fit"
+                    "column {name} is of type {declared}, but must hold {chars} characters"
                 ));
             } else if *kind == Kind::Integer && column.nullable && column.key_of.is_none() {
                 // Null is not below any maximum: such a record would never be claimed.
-                faults.push(format!("column {name} may be null"));
+                faults.push(format!("column {name} must be NOT NULL"));
             }
         }
         faults
@@ -259,11 +259,11 @@ impl Shape {
             match (&column.loose, &self.loose_key) {
                 _ if column.key_of != Some(self.key as u64) => Some(match self.key {
                     1 => format!("column {name} is not its primary key"),
-                    _ => format!("column {name} does not make its primary key with the others"),
+                    _ => format!("column {name} is not part of the expected composite primary key"),
                 }),
                 (Some(collation), LooseKey::IsRefused) => Some(format!(
-                    "column {name} has collation {collation}, for which different ids may be the \
-                     same; give it one that compares byte for byte, such as utf8mb4_nopad_bin"
+                    "column {name} has collation {collation}, under which distinct ids can \
+                     collide; use a binary collation such as utf8mb4_nopad_bin"
                 )),
                 _ => None,
             }
@@ -277,9 +277,8 @@ impl Shape {
             tracing::warn!(
                 %table,
                 collation,
-                "different ids may be the same for the collation of column {}: a record whose id \
-                 clashes with another's is refused when it is added; prefer a collation that \
-                 compares byte for byte",
+                "distinct ids can collide under the collation of column {}, and adding a \
+                 colliding record fails; use a binary collation",
                 key.name
             );
         }

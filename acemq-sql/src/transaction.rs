@@ -25,10 +25,10 @@ use crate::database::SqlDatabase;
 ///
 /// This trait is sealed.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not an open transaction, so that what is added would not commit with \
-               your own writes",
-    note = "begin one with `pool.begin().await?` and hand that over as `&mut transaction`; in a \
-            transactional handler, hand over the one that it was given"
+    message = "`{Self}` is not an open transaction, so the insert would not commit with your \
+               writes",
+    note = "begin one with `pool.begin().await?` and pass `&mut transaction`; in a transactional \
+            handler, pass the handler's transaction"
 )]
 pub trait OpenTransaction<DB: SqlDatabase>: sealed::Sealed {
     #[doc(hidden)]

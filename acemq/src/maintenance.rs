@@ -91,7 +91,7 @@ impl MaintenanceBuilder {
     /// Purges outbox records published more than `older_than` ago.
     pub fn outbox(self, store: impl OutboxStore, older_than: Duration) -> Self {
         let store = Arc::new(store);
-        self.job("outbox records that were published", move || {
+        self.job("published outbox records", move || {
             let store = Arc::clone(&store);
             Box::pin(async move { store.purge_published(older_than).await })
         })
@@ -100,7 +100,7 @@ impl MaintenanceBuilder {
     /// Purges the store's expired claims and confirmations.
     pub fn idempotency(self, store: impl IdempotencyStore) -> Self {
         let store = Arc::new(store);
-        self.job("idempotency keys that have run out", move || {
+        self.job("expired idempotency keys", move || {
             let store = Arc::clone(&store);
             Box::pin(async move { store.purge_expired().await })
         })
@@ -113,7 +113,7 @@ impl MaintenanceBuilder {
     /// repeated.
     pub fn sagas(self, store: impl SagaStore, older_than: Duration) -> Self {
         let store = Arc::new(store);
-        self.job("sagas that are over", move || {
+        self.job("finished sagas", move || {
             let store = Arc::clone(&store);
             Box::pin(async move { store.purge_finished(older_than).await })
         })
@@ -224,7 +224,7 @@ impl Core {
         let purged = match timeout(LONGEST_PURGE, purge).await {
             Ok(Ok(purged)) => purged,
             Ok(Err(_)) => Err(failed(job, "the store panicked")),
-            Err(_) => Err(failed(job, "it took too long; the next purge goes on")),
+            Err(_) => Err(failed(job, "timed out; the next purge deletes the rest")),
         };
         let failure = purged.as_ref().err().map(ToString::to_string);
         *job.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
@@ -237,7 +237,7 @@ impl Core {
                 tracing::warn!(%error, "purging {} failed", job.what);
                 let Some(callback) = &self.on_error else { return };
                 if catch_unwind(AssertUnwindSafe(|| callback(&error))).is_err() {
-                    tracing::error!("the error callback of the maintenance panicked");
+                    tracing::error!("the maintenance error callback panicked");
                 }
             }
         }

@@ -26,13 +26,13 @@ pub(crate) async fn patiently<T, F: Future<Output = Result<T>>>(
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => error,
             Err(_elapsed) => {
-                Error::new(ErrorKind::Timeout, format!("{action}: it took longer than {timeout:?}"))
+                Error::new(ErrorKind::Timeout, format!("{action}: timed out after {timeout:?}"))
             }
         };
         if attempt == ATTEMPTS || !error.is_transient() {
             return Err(error);
         }
-        tracing::debug!(%error, attempt, "{action} failed and is tried again");
+        tracing::debug!(%error, attempt, "{action} failed; retrying");
         backoff.pause().await;
         attempt += 1;
     }

@@ -69,7 +69,7 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         hold: TransactionHold<DB>,
         transaction: HandlerTransaction<DB>,
     ) -> Result<(), CommitError> {
-        let doing = || self.table.doing("commit the work on a message and its place");
+        let doing = || self.table.doing("commit the handler's writes and the checkpoint");
         finish::commit(hold, transaction, doing).await
     }
 

@@ -72,7 +72,7 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         hold: TransactionHold<DB>,
         transaction: HandlerTransaction<DB>,
     ) -> Result<(), CommitError> {
-        let doing = || self.table.doing("commit the work on a message and its key");
+        let doing = || self.table.doing("commit the handler's writes and the key");
         finish::commit(hold, transaction, doing).await
     }
 

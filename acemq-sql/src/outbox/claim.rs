@@ -65,7 +65,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
             RelayOrder::Strict => next_by_age(&mut session, &sql, request).await,
             other => {
-                let fault = format!("{}: the order {other:?} is not one it keeps", doing());
+                let fault = format!("{}: order {other:?} is not supported", doing());
                 return Err(Error::new(ErrorKind::Unsupported, fault));
             }
         };

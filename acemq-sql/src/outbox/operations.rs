@@ -42,7 +42,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn state_of(&self, id: &str) -> Result<Option<RecordState>> {
-        let state = self.number("look at a record", |sql| Statement::new(&sql.state).text(id));
+        let state = self.number("look up a record", |sql| Statement::new(&sql.state).text(id));
         Ok(state.await?.map(|state| match state {
             0 => RecordState::Published,
             1 => RecordState::Exhausted,
@@ -58,7 +58,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn since_last_published(&self) -> Result<Option<Duration>> {
         let last = |sql: &OutboxSql| Statement::new(&sql.last_published);
-        let age = self.number("look for the last published record", last).await?;
+        let age = self.number("find the last published record", last).await?;
         Ok(age.map(|age| Duration::from_micros(age.max(0).unsigned_abs())))
     }
 

@@ -39,10 +39,10 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
         // A table that is missing or of another shape is said before anybody is active on it.
-        drop(self.table.prepared("take the lock of the active relay").await?);
+        drop(self.table.prepared("acquire the relay's leader lock").await?);
         DialectOf::<DB>::lead(self.table.pool(), self.table.table(), &self.alone, wait)
             .await
-            .map_err(failed(|| self.table.doing("take the lock of the active relay")))
+            .map_err(failed(|| self.table.doing("acquire the relay's leader lock")))
     }
 
     async fn listen(&self) {
@@ -92,12 +92,12 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         if claims.is_empty() {
             return Ok(());
         }
-        let (mut session, sql) = self.table.prepared("give records back").await?;
+        let (mut session, sql) = self.table.prepared("release records").await?;
         for (token, ids) in by_token(claims) {
             session
                 .run(Statement::new(&sql.give_back).in_one_piece().list(ids).text(token))
                 .await
-                .map_err(failed(|| self.table.doing("give records back")))?;
+                .map_err(failed(|| self.table.doing("release records")))?;
         }
         Ok(())
     }
@@ -204,11 +204,11 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     }
 
     async fn other_relays(&self) -> Result<Vec<String>> {
-        let (mut session, sql) = self.table.prepared("look for other relays").await?;
+        let (mut session, sql) = self.table.prepared("list other relays").await?;
         let rows = session
             .fetch(Statement::new(&sql.holders).in_one_piece())
             .await
-            .map_err(failed(|| self.table.doing("look for other relays")))?;
+            .map_err(failed(|| self.table.doing("list other relays")))?;
         let others: BTreeSet<String> = rows
             .iter()
             .filter_map(|row| DialectOf::<DB>::text(row, 0))
@@ -230,7 +230,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             tracing::warn!(
                 table = %self.table.table(),
                 lost,
-                "{doing}: some claims had been lost, to another relay or because the lease ran out"
+                "{doing}: some claims had expired or been taken over by another relay"
             );
         }
     }

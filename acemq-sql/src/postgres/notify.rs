@@ -69,8 +69,8 @@ pub(super) async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) 
         tracing::warn!(
             %table,
             %error,
-            "not listening for records of other processes: the relay finds them by polling, and \
-             listens again in {pause:?}"
+            "the outbox LISTEN connection failed; the relay keeps polling and reconnects in \
+             {pause:?}"
         );
         sleep(pause).await;
         pause = (pause * 2).min(LONGEST_PAUSE);

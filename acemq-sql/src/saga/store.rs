@@ -68,7 +68,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         claims.retain(|claim| match claim {
             Ok(_) => true,
             Err(error) => {
-                tracing::error!(table = %self.table.table(), %error, "a saga cannot be gone on with");
+                tracing::error!(table = %self.table.table(), %error, "cannot resume a saga");
                 false
             }
         });
@@ -125,12 +125,12 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
     }
 
     async fn find(&self, key: &str) -> Result<Option<StoredSaga>> {
-        let (mut session, prepared) = self.table.prepared("look at a saga").await?;
+        let (mut session, prepared) = self.table.prepared("look up a saga").await?;
         let find = self.table.statement(&prepared.sql.find).text(key);
         let rows = session
             .fetch(find)
             .await
-            .map_err(failed(|| self.table.doing(&format!("look at saga {key}"))))?;
+            .map_err(failed(|| self.table.doing(&format!("look up saga {key}"))))?;
         rows.first().map(|row| read::<DB>(row).map(|(stored, _)| stored)).transpose()
     }
 
@@ -152,13 +152,14 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         steps: &str,
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
-        let (mut session, prepared) = self.table.prepared("look for other lists of steps").await?;
+        let (mut session, prepared) =
+            self.table.prepared("list instances with different steps").await?;
         let others = Statement::new(&prepared.sql.with_other_steps).in_one_piece();
         let most = i64::try_from(most).unwrap_or(i64::MAX);
         let rows = session
             .fetch(others.text(saga).text(steps).integer(most))
             .await
-            .map_err(failed(|| self.table.doing("look for other lists of steps")))?;
+            .map_err(failed(|| self.table.doing("list instances with different steps")))?;
         Ok(rows.iter().filter_map(|row| read::<DB>(row).ok()).map(|(stored, _)| stored).collect())
     }
 
@@ -168,7 +169,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
     }
 
     async fn check(&self) -> Result<()> {
-        self.table.prepared("look at the table").await.map(drop)
+        self.table.prepared("inspect the table").await.map(drop)
     }
 
     fn sends(&self) -> bool {

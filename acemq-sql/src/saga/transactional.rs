@@ -37,18 +37,20 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
         let misused =
             |how: &str| rolled_back(Error::new(ErrorKind::Config, format!("{}: {how}", doing())));
         let Some(mut connection) = hold.given_back(transaction) else {
-            return Err(misused("it gave back the transaction of another step"));
+            return Err(misused("the step returned another step's transaction"));
         };
         if connection.depth() > 1 {
-            return Err(misused("it left a savepoint open; commit or drop what `begin` returns"));
+            return Err(misused(
+                "the step left a savepoint open; commit or drop what `begin` returns",
+            ));
         }
         // The question fails where a statement has failed and PostgreSQL has given the transaction up.
         match DialectOf::<DB>::in_transaction(&mut connection).await {
             Ok(true) => {}
             Ok(false) => {
                 let text = format!(
-                    "{}: it has ended the transaction, by a COMMIT or ROLLBACK or by a statement \
-                     that commits by itself; what it had done may be committed without the rest",
+                    "{}: the step has ended the transaction with COMMIT, ROLLBACK or an implicit \
+                     commit; its writes may be partially committed",
                     doing()
                 );
                 return Err(CommitError::Unknown(Error::new(ErrorKind::Config, text)));
@@ -73,8 +75,7 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
             Some(connection) => connection.roll_back().await,
             None => tracing::error!(
                 table = %self.table.table(),
-                "a step failed and has kept its transaction: until that is dropped, the pool is a \
-                 connection short"
+                "a failed step still holds its transaction; drop it to free the pool connection"
             ),
         }
     }

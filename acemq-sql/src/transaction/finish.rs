@@ -21,11 +21,11 @@ pub(crate) async fn commit<DB: SqlDatabase>(
         CommitError::RolledBack(Error::new(ErrorKind::Config, format!("{}: {how}", doing())))
     };
     let Some(mut connection) = hold.given_back(transaction) else {
-        return Err(misused("its handler gave back the transaction of another message"));
+        return Err(misused("the handler returned the transaction of another message"));
     };
     if connection.depth() > 1 {
         return Err(misused(
-            "its handler left a savepoint open; commit or drop what `begin` returns",
+            "the handler left a savepoint open; commit or drop what `begin` returns",
         ));
     }
     // The question fails where a statement has failed and PostgreSQL has given the transaction up:
@@ -34,9 +34,8 @@ pub(crate) async fn commit<DB: SqlDatabase>(
         Ok(true) => {}
         Ok(false) => {
             return Err(misused(
-                "its handler has ended the transaction, by a COMMIT or ROLLBACK or by a \
-                 statement that commits by itself; what it had done may be committed without \
-                 the rest",
+                "the handler has ended the transaction with COMMIT, ROLLBACK or an implicit \
+                 commit; its writes may be partially committed",
             ));
         }
         Err(cause) => return Err(CommitError::RolledBack(failed(&doing)(cause))),
@@ -62,8 +61,8 @@ pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table:
         Some(connection) => connection.roll_back().await,
         None => tracing::error!(
             %table,
-            "a handler failed and has kept its transaction: until that is dropped, its message \
-             goes round, and the pool is a connection short"
+            "a failed handler still holds its transaction; drop it to unblock the message and \
+             free the pool connection"
         ),
     }
 }

@@ -14,5 +14,5 @@ async fn a_column_that_a_primary_key_merely_includes_does_not_count_as_one_of_it
     database.execute(&changed(store.schema_statements(), ours, including)).await;
     let error = store.load("log", "reader").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config, "{error}");
-    assert!(error.to_string().contains("reader_name does not make"), "{error}");
+    assert!(error.to_string().contains("reader_name is not part of"), "{error}");
 }

@@ -169,7 +169,10 @@ impl IdempotencyStore for MemoryIdempotencyStore {
             None => {}
         }
         if keys.entries.get(key).is_some_and(|expired| expired.token.is_some()) {
-            tracing::warn!(key, "took over an expired claim: its holder died or was too slow");
+            tracing::warn!(
+                key,
+                "took over an expired claim: its consumer crashed or outlasted the lease"
+            );
         }
         keys.make_room(key, now, self.capacity);
         keys.put(key, Some(token.clone()), now + self.held_for());
@@ -269,19 +272,19 @@ fn check_key(key: &str) -> Result<()> {
         (ErrorKind::Config, "it is empty; give every message an id".to_owned())
     } else if key.len() > MAX_KEY {
         let fault = format!(
-            "it has {} bytes, and at most {MAX_KEY} fit; use a shorter key or a hash of it",
+            "it is {} bytes, over the limit of {MAX_KEY}; use a shorter key or a hash of it",
             key.len()
         );
         (ErrorKind::TooLarge, fault)
     } else if key.contains('\0') {
         (
             ErrorKind::Encode,
-            "it holds U+0000, which no text column can; use a hash of it".to_owned(),
+            "it contains U+0000, which SQL text cannot store; use a hash of it".to_owned(),
         )
     } else {
         return Ok(());
     };
-    Err(Error::new(kind, format!("use an idempotency key: {fault}")))
+    Err(Error::new(kind, format!("invalid idempotency key: {fault}")))
 }
 
 #[cfg(test)]

@@ -176,5 +176,5 @@ pub trait IdempotencyStore: Send + Sync + 'static {
 }
 
 fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: this idempotency store does not do that"))
+    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this idempotency store"))
 }

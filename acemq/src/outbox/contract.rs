@@ -120,7 +120,7 @@ pub trait OutboxStore: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<ClaimedRecord>>> + Send {
         async move {
             if request.order.is_kept() {
-                return Err(unsupported("claim records in a kept order"));
+                return Err(unsupported("claim records in order"));
             }
             self.claim_batch(request.records, request.lease).await
         }
@@ -131,7 +131,7 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// # Errors
     /// [`ErrorKind::Unsupported`] by default, which rules out the ordered modes.
     fn lead(&self, _wait: Duration) -> impl Future<Output = Result<Option<RelayLock>>> + Send {
-        async { Err(unsupported("be the one active relay, as the ordered modes have to")) }
+        async { Err(unsupported("acquire the leader lock for an ordered relay")) }
     }
 
     /// Listens for records from other processes and wakes the [signal](Self::signal). A started
@@ -214,5 +214,5 @@ pub trait OutboxStore: Send + Sync + 'static {
 }
 
 fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: this outbox store does not do that"))
+    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this outbox store"))
 }

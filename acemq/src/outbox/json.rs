@@ -17,9 +17,8 @@ pub(crate) fn check(headers: &Headers) -> Result<()> {
             return Err(Error::new(
                 ErrorKind::Encode,
                 format!(
-                    "make an outbox record: header `{name}` holds a value that the table's JSON \
-                     cannot say (bytes, a timestamp, a decimal, or a number that is not finite); \
-                     send it as text or an integer"
+                    "create an outbox record: header `{name}` cannot be stored as JSON (bytes, \
+                     timestamp, decimal or non-finite number); send it as text or an integer"
                 ),
             ));
         }

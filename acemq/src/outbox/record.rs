@@ -95,15 +95,15 @@ impl OutboxRecord {
         if record.id.is_empty() {
             return Err(Error::new(
                 ErrorKind::Encode,
-                "make an outbox record: the message id is empty; leave it unset or give one",
+                "create an outbox record: the message id is empty; leave it unset or give one",
             ));
         }
         if envelope.reply_to().is_some() {
             return Err(Error::new(
                 ErrorKind::Encode,
                 format!(
-                    "make outbox record {}: the table has no reply address; publish requests \
-                     directly",
+                    "create outbox record {}: the outbox cannot store a reply address; publish \
+                     requests directly",
                     record.id
                 ),
             ));
@@ -119,7 +119,7 @@ impl OutboxRecord {
                 return Err(Error::new(
                     ErrorKind::TooLarge,
                     format!(
-                        "make outbox record {}: the {what} has {} bytes, and at most {limit} fit",
+                        "create outbox record {}: the {what} is {} bytes, over the limit of {limit}",
                         record.id,
                         value.len()
                     ),
@@ -130,7 +130,7 @@ impl OutboxRecord {
                 return Err(Error::new(
                     ErrorKind::Encode,
                     format!(
-                        "make outbox record {:?}: the {what} holds U+0000, which no text column can",
+                        "create outbox record {:?}: the {what} contains U+0000, which SQL text cannot store",
                         record.id
                     ),
                 ));

@@ -46,11 +46,16 @@ async fn a_table_of_another_shape_is_refused_and_says_what_is_wrong() {
             "last_offset VARCHAR(9) NOT NULL",
             "last_offset is of",
         ),
-        ("c", "last_offset BIGINT NOT NULL", "last_offset BIGINT", "last_offset may be null"),
-        ("d", "(stream_name, reader_name)", "(stream_name)", "stream_name does not make"),
-        ("e", "(stream_name, reader_name)", "(reader_name, saved_at)", "stream_name does not make"),
-        ("f", ", PRIMARY KEY (stream_name, reader_name)", "", "stream_name does not make"),
-        ("g", "saved_at ", "place INTEGER NOT NULL, saved_at ", "nobody would fill: place"),
+        ("c", "last_offset BIGINT NOT NULL", "last_offset BIGINT", "last_offset must be NOT NULL"),
+        ("d", "(stream_name, reader_name)", "(stream_name)", "stream_name is not part of"),
+        (
+            "e",
+            "(stream_name, reader_name)",
+            "(reader_name, saved_at)",
+            "stream_name is not part of",
+        ),
+        ("f", ", PRIMARY KEY (stream_name, reader_name)", "", "stream_name is not part of"),
+        ("g", "saved_at ", "place INTEGER NOT NULL, saved_at ", "have no default: place"),
     ] {
         let store = Checkpoints::new(database.pool.clone()).table(table).unwrap();
         database.execute(&changed(store.schema_statements(), ours, other)).await;

@@ -51,8 +51,8 @@ async fn a_table_that_could_not_hold_every_key_is_refused_and_says_why() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", " PRIMARY KEY", "", "message_id is not its primary key"),
-        ("b", "expires_at ", "note VARCHAR(9) NOT NULL, expires_at ", "nobody would fill: note"),
-        ("c", "message_id VARCHAR(255)", "message_id VARCHAR(64)", "255 characters have to fit"),
+        ("b", "expires_at ", "note VARCHAR(9) NOT NULL, expires_at ", "have no default: note"),
+        ("c", "message_id VARCHAR(255)", "message_id VARCHAR(64)", "must hold 255 characters"),
     ] {
         let store = Idempotency::new(database.pool.clone()).table(table).unwrap();
         database.execute(&changed(store.schema_statements(), ours, other)).await;

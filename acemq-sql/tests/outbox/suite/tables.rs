@@ -111,9 +111,9 @@ async fn a_table_that_could_not_hold_every_record_is_refused_and_says_why() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", "attempts INTEGER NOT NULL", "attempts VARCHAR(9) NOT NULL", "attempts is of type"),
-        ("b", "attempts INTEGER NOT NULL", "attempts INTEGER", "attempts may be null"),
+        ("b", "attempts INTEGER NOT NULL", "attempts INTEGER", "attempts must be NOT NULL"),
         ("c", " PRIMARY KEY", "", "id is not its primary key"),
-        ("d", "created_at ", "note VARCHAR(9) NOT NULL, created_at ", "nobody would fill: note"),
+        ("d", "created_at ", "note VARCHAR(9) NOT NULL, created_at ", "have no default: note"),
     ] {
         let error = refusal(&database, table, &changed(table, ours, other)).await;
         assert!(error.contains(fault), "{error}");

@@ -135,7 +135,7 @@ async fn another_librarys_table_is_refused_and_names_the_columns() {
     database.execute(go).await;
     let go = Schemas::new(database.pool.clone()).table("acemq_schemas").unwrap();
     let go = avro(&go, "s", "d").await.unwrap_err().to_string();
-    assert!(go.contains("missing: registered_at") && go.contains("fill: version"), "{go}");
+    assert!(go.contains("missing: registered_at") && go.contains("no default: version"), "{go}");
 }
 
 #[tokio::test]

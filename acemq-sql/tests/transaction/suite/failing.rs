@@ -123,7 +123,7 @@ async fn a_transaction_kept_beyond_its_handler_is_reported_and_rolled_back_when_
     let consumer = builder.start_in_transaction(store, handler).await.unwrap();
     shop.send("o-1").await;
     eventually("it is reported", SOON, async || {
-        !log.lines_with(&["has kept its transaction"]).is_empty()
+        !log.lines_with(&["still holds its transaction"]).is_empty()
     })
     .await;
     assert_eq!(shop.effects().await, 0);

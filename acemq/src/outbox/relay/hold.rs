@@ -64,7 +64,7 @@ impl Hold {
                     self.until.send_replace(asked + self.lease);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the claims on outbox records were not renewed");
+                    tracing::warn!(%error, "failed to renew the lease on outbox records");
                 }
             }
         }

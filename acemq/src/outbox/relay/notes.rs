@@ -92,7 +92,7 @@ impl Notes {
             for one in waiting {
                 let Note::Published(claims) = &one.note else { continue };
                 if let Err(error) = in_time(self.lease, store.renew(claims, self.lease)).await {
-                    tracing::warn!(%error, "the claims on published records were not renewed");
+                    tracing::warn!(%error, "failed to renew the lease on published records");
                 }
             }
         }
@@ -131,7 +131,7 @@ pub(super) async fn in_time<T>(
 ) -> Result<T> {
     let bound = lease.max(LONGEST_ANSWER);
     timeout(bound, work).await.unwrap_or_else(|_| {
-        let text = format!("relay outbox records: the store did not answer within {bound:?}");
+        let text = format!("relay outbox records: the store timed out after {bound:?}");
         Err(Error::new(ErrorKind::Store, text))
     })
 }

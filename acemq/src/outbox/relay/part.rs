@@ -42,13 +42,13 @@ impl Part for Core {
             // Made for draining on demand.
             RelayState::Stopped => return None,
             RelayState::Failing { reason } => {
-                Condition::HeldUp(format!("failing, and records wait: {reason}"))
+                Condition::HeldUp(format!("failing to relay records: {reason}"))
             }
             RelayState::Active | RelayState::Starting if lag > BEHIND => Condition::HeldUp(
-                format!("behind: what it published last had waited for {} s", lag.as_secs()),
+                format!("behind: the last published record waited {} s", lag.as_secs()),
             ),
             RelayState::StandingBy => {
-                Condition::Works(Some("standing by: another relay is the active one".to_owned()))
+                Condition::Works(Some("standing by: another relay is active".to_owned()))
             }
             RelayState::Active | RelayState::Starting => {
                 self.stuck.borrow().clone().map_or(Condition::Works(None), Condition::HeldUp)

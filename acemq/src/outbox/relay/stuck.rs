@@ -34,8 +34,8 @@ impl StuckCheck {
         match AssertUnwindSafe(asking).catch_unwind().await {
             Ok(Ok(records)) => drop(core.stuck.send_replace(describe(&records))),
             // A store need not be able to list them, and one that is down fails the next pass.
-            Ok(Err(error)) => tracing::debug!(%error, "looking for stuck records failed"),
-            Err(_) => tracing::error!("looking for stuck records panicked"),
+            Ok(Err(error)) => tracing::debug!(%error, "listing stuck records failed"),
+            Err(_) => tracing::error!("listing stuck records panicked"),
         }
         *self = Self { has_run: true, ..Self::new() };
     }
@@ -45,8 +45,8 @@ fn describe(records: &[StuckRecord]) -> Option<String> {
     let StuckRecord { id, last_error, .. } = records.first()?;
     let which = match records.len() {
         1 => format!("record {id:?} is stuck"),
-        count @ ..=MOST => format!("{count} records are stuck, among them {id:?}"),
-        _ => format!("more than {MOST} records are stuck, among them {id:?}"),
+        count @ ..=MOST => format!("{count} records are stuck, including {id:?}"),
+        _ => format!("more than {MOST} records are stuck, including {id:?}"),
     };
     Some(format!("{which}: {}", last_error.as_deref().unwrap_or("no reason is recorded")))
 }

@@ -165,7 +165,7 @@ impl Core {
             return Ok(true);
         }
         if let Some(lost) = hand.lock.take() {
-            tracing::warn!("the lock of the active outbox relay was lost; taking it again");
+            tracing::warn!("the outbox relay lost the leader lock; reacquiring it");
             lost.release().await;
             self.put_down(hand.next.take());
         }
@@ -177,9 +177,9 @@ impl Core {
             () = self.closing.cancelled() => None,
         };
         match &led {
-            Some(_) => tracing::info!("this outbox relay is the active one"),
+            Some(_) => tracing::info!("this outbox relay is now active"),
             None if hand.stands_by => {}
-            None => tracing::info!("another outbox relay is the active one; standing by"),
+            None => tracing::info!("another outbox relay is active; standing by"),
         }
         hand.stands_by = led.is_none();
         hand.lock = led;
@@ -260,10 +260,10 @@ impl Core {
         match self.store.other_relays().await {
             Ok(others) if !others.is_empty() => tracing::warn!(
                 ?others,
-                "another relay is active on this outbox; everything goes out, in no certain order"
+                "another relay is active on this outbox; records may be published out of order"
             ),
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "looking for other relays failed"),
+            Err(error) => tracing::debug!(%error, "listing other relays failed"),
         }
     }
 }

@@ -29,13 +29,13 @@ impl Troubles {
     pub(super) fn meet(&mut self, error: &Error, has_unwritten_marks: bool) -> Duration {
         let pause = self.backoff.next_pause();
         if self.said.replace(error.kind()) == Some(error.kind()) {
-            tracing::debug!(%error, ?pause, "a pass of the outbox relay failed again");
+            tracing::debug!(%error, ?pause, "the outbox relay failed again");
         } else {
             tracing::warn!(
                 %error,
                 has_unwritten_marks,
-                "a pass of the outbox relay failed; it tries again and again, at growing intervals \
-                 up to {LONGEST_PAUSE:?}, and does not publish again what it could not mark"
+                "the outbox relay failed; retrying with exponential backoff up to \
+                 {LONGEST_PAUSE:?}, without republishing unmarked records"
             );
         }
         pause
@@ -43,7 +43,7 @@ impl Troubles {
 
     pub(super) fn are_over(&mut self) {
         if self.said.take().is_some() {
-            tracing::info!("the outbox relay goes on");
+            tracing::info!("the outbox relay recovered");
         }
         self.backoff = backoff(self.poll);
     }

@@ -92,7 +92,7 @@ fn rows(records: Vec<ClaimedRecord>, order: RelayOrder) -> Vec<Vec<ClaimedRecord
 fn ran_out() -> Error {
     Error::new(
         ErrorKind::Store,
-        "relay outbox records in order: the claims ran out before the broker answered, because \
-         the store did not renew them",
+        "relay outbox records in order: the lease expired before the broker confirmed, because \
+         the store did not renew it",
     )
 }

@@ -43,8 +43,8 @@ async fn an_hour_without_a_broker_costs_no_attempt_and_then_everything_goes_out(
 
     assert_eq!((relay.failed(), pending(&outbox).await), (0, 0));
     assert_eq!(relay.state(), RelayState::Active);
-    assert_eq!(log.lines_with(&["WARN", "a pass of the outbox relay failed"]).len(), 1);
-    assert_eq!(log.lines_with(&["INFO", "the outbox relay goes on"]).len(), 1);
+    assert_eq!(log.lines_with(&["WARN", "the outbox relay failed"]).len(), 1);
+    assert_eq!(log.lines_with(&["INFO", "the outbox relay recovered"]).len(), 1);
     let ids: std::collections::HashSet<_> = broker
         .queue("orders")
         .unwrap()

@@ -28,8 +28,8 @@ async fn what_was_published_is_marked_after_an_outage_of_the_store_and_goes_out_
 
     assert_eq!((in_queue(&broker), pending(&store).await), (300, 0));
     assert_eq!((relay.published(), relay.failed()), (300, 0));
-    assert_eq!(log.lines_with(&["WARN", "a pass of the outbox relay failed"]).len(), 1);
-    assert_eq!(log.lines_with(&["INFO", "the outbox relay goes on"]).len(), 1);
+    assert_eq!(log.lines_with(&["WARN", "the outbox relay failed"]).len(), 1);
+    assert_eq!(log.lines_with(&["INFO", "the outbox relay recovered"]).len(), 1);
     relay.close().await.unwrap();
 }
 

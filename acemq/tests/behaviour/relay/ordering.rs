@@ -348,7 +348,7 @@ async fn a_relay_whose_claims_are_not_renewed_stops_before_they_run_out() {
     let relay = OutboxRelay::builder(&mq, store.clone())
         .order(Strict)
         .on_error(move |error| {
-            assert!(error.to_string().contains("the claims ran out"), "{error}");
+            assert!(error.to_string().contains("the lease expired"), "{error}");
             count.fetch_add(1, Ordering::SeqCst);
         })
         .start();
@@ -392,7 +392,7 @@ async fn a_store_without_a_lock_refuses_the_ordered_modes_and_says_so() {
         let builder = OutboxRelay::builder(&mq, store.clone()).order(order);
         let error = builder.build().drain_once().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unsupported);
-        assert!(error.to_string().contains("the one active relay"), "{error}");
+        assert!(error.to_string().contains("the leader lock"), "{error}");
 
         let count = Arc::clone(&told);
         let relay = OutboxRelay::builder(&mq, store.clone())
