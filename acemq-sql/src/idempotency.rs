@@ -109,7 +109,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         self
     }
 
-    /// Sets how long confirmed keys are kept. Default 24 hours, at least 1 ms.
+    /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
         self.retention = retention.max(SHORTEST);

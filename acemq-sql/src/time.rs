@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 
 /// The longest span that is written into a table: longer ones would leave what the databases'
 /// types can say.
-const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+pub(crate) const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// A time in UTC, in the fixed width that sorts: `2026-09-26 00:00:00.000000`.
 pub(crate) fn text(time: SystemTime) -> String {

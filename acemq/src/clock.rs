@@ -9,6 +9,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
+/// Caps a user's duration: effectively unlimited, but safe to add to a time, unlike `Duration::MAX`.
+pub(crate) const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
 /// A wall clock that advances with tokio's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {

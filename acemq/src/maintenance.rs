@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
+    clock::CENTURY,
     connection::{Client, ComponentKind, Condition, Part, Report},
     error::{Error, ErrorKind, Result},
     idempotency::IdempotencyStore,
@@ -131,7 +132,7 @@ impl MaintenanceBuilder {
     /// Sets the interval between purges, with ±10% jitter. Default 1 hour, at least 1 second. The
     /// first purge runs within one interval or one minute, whichever is shorter.
     pub fn every(mut self, period: Duration) -> Self {
-        self.every = period.max(Duration::from_secs(1));
+        self.every = period.clamp(Duration::from_secs(1), CENTURY);
         self
     }
 

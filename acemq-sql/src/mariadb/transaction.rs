@@ -95,8 +95,21 @@ pub(super) fn claim_sql(table: &Table) -> ClaimSql {
     }
 }
 
-/// In whole seconds, and at least one.
+/// Whole seconds, rounded up, from 1 to the largest `innodb_lock_wait_timeout`.
 fn seconds(wait: Duration) -> i64 {
-    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-    i64::try_from(seconds).unwrap_or(i64::MAX).max(1)
+    let seconds = wait.as_nanos().div_ceil(1_000_000_000);
+    i64::try_from(seconds).unwrap_or(i64::MAX).clamp(1, 100_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_wait_is_rounded_up_and_stays_in_the_servers_range() {
+        assert_eq!(seconds(Duration::ZERO), 1);
+        assert_eq!(seconds(Duration::from_secs(2)), 2);
+        assert_eq!(seconds(Duration::from_millis(2_001)), 3);
+        assert_eq!(seconds(Duration::MAX), 100_000_000);
+    }
 }

@@ -20,7 +20,7 @@ use crate::{
     failure::failed,
     name::HolderName,
     statement::Statement,
-    time::micros,
+    time::{LONGEST, micros},
 };
 
 /// The longest `last_error`; the column is that wide.
@@ -40,7 +40,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
         // A table that is missing or of another shape is said before anybody is active on it.
         drop(self.table.prepared("acquire the relay's leader lock").await?);
-        DialectOf::<DB>::lead(self.table.pool(), self.table.table(), &self.alone, wait)
+        DialectOf::<DB>::lead(self.table.pool(), self.table.table(), &self.alone, wait.min(LONGEST))
             .await
             .map_err(failed(|| self.table.doing("acquire the relay's leader lock")))
     }

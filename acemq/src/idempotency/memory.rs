@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Claim, DEFAULT_LEASE, DEFAULT_RETENTION, IdempotencyStore, Lease};
 use crate::{
-    clock::Clock,
+    clock::{CENTURY, Clock},
     error::{Error, ErrorKind, Result},
 };
 
@@ -86,10 +86,10 @@ impl MemoryIdempotencyStore {
         self
     }
 
-    /// Sets how long confirmed keys are kept. Default 24 hours, at least 1 ms.
+    /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
-        self.retention = retention.max(SHORTEST);
+        self.retention = retention.clamp(SHORTEST, CENTURY);
         self
     }
 

@@ -16,7 +16,10 @@ use super::{
     ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxRecord, OutboxSignal,
     OutboxStore, RecordClaim, RelayLock, StuckRecord,
 };
-use crate::{clock::Clock, error::Result};
+use crate::{
+    clock::{CENTURY, Clock},
+    error::Result,
+};
 
 const DEFAULT_MAX_ATTEMPTS: u32 = 10;
 const MAX_REASON_CHARS: usize = 1_000;
@@ -152,7 +155,7 @@ impl OutboxStore for MemoryOutboxStore {
                 break;
             }
             row.locked_by = Some(token.clone());
-            row.locked_until = Some(now + request.lease);
+            row.locked_until = Some(now + request.lease.min(CENTURY));
             claimed.push(ClaimedRecord::new(
                 RecordClaim::new(id, token.as_str()),
                 row.attempts,
@@ -193,7 +196,7 @@ impl OutboxStore for MemoryOutboxStore {
             row.attempts = row.attempts.saturating_add(1);
             row.last_error = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
             row.locked_by = None;
-            row.locked_until = Some(now + failure.retry_after);
+            row.locked_until = Some(now + failure.retry_after.min(CENTURY));
             if row.attempts >= self.max_attempts {
                 let place = row.place();
                 rows.waiting.remove(&place);
@@ -218,7 +221,7 @@ impl OutboxStore for MemoryOutboxStore {
         let mut rows = self.rows();
         for claim in claims {
             if let Some(row) = rows.held(claim) {
-                row.locked_until = Some(now + lease);
+                row.locked_until = Some(now + lease.min(CENTURY));
             }
         }
         Ok(())

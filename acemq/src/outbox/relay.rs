@@ -34,6 +34,7 @@ use self::{
 };
 use super::{ClaimRequest, OutboxStore, RelayOrder, SharedOutboxStore};
 use crate::{
+    clock::CENTURY,
     connection::{Client, Part},
     error::{Error, Result},
 };
@@ -136,7 +137,7 @@ impl OutboxRelayBuilder {
     /// Sets how long records stay claimed if this relay crashes. Default 60 seconds, at least 1
     /// second. The lease is renewed while a batch is in flight.
     pub fn lease(mut self, lease: Duration) -> Self {
-        self.settings.lease = lease.max(Duration::from_secs(1));
+        self.settings.lease = lease.clamp(Duration::from_secs(1), CENTURY);
         self
     }
 

@@ -153,3 +153,14 @@ async fn maintenance_ends_with_its_handle_and_with_the_client_also_in_the_middle
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unlimited_interval_survives_its_jitter() {
+    fastrand::seed(1);
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    // Jitter lengthens about half of the intervals.
+    let _running: Vec<_> =
+        (0..20).map(|_| Maintenance::builder(&mq).every(Duration::MAX).start()).collect();
+    sleep(HOUR).await;
+    assert_eq!(mq.health().await.status, acemq::HealthStatus::Up);
+}

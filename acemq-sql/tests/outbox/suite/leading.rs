@@ -81,3 +81,10 @@ async fn a_lock_whose_session_ends_is_lost_and_free() {
     eventually("the lock is lost", SOON, async || lock.is_lost()).await;
     assert!(outbox.lead(SOON).await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn an_unlimited_wait_acquires_a_free_lock() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    assert!(outbox.lead(Duration::MAX).await.unwrap().is_some());
+}

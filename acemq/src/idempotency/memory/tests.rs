@@ -229,3 +229,13 @@ async fn the_shared_wrapper_forwards_every_method() {
     assert_eq!(store.purge_expired().await.unwrap(), 1);
     assert_eq!(inner.size().await.unwrap(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unlimited_lease_and_retention_keep_the_key() {
+    let store = MemoryIdempotencyStore::new().lease(Duration::MAX).retention(Duration::MAX);
+    let lease = own(&store, "k").await;
+    assert!(store.renew(&lease).await.unwrap());
+    store.confirm(&lease).await.unwrap();
+    advance(365 * 24 * 60 * MINUTE).await;
+    assert_eq!(store.try_claim("k").await.unwrap(), Claim::AlreadyConfirmed);
+}

@@ -223,3 +223,13 @@ async fn records_are_counted_retried_and_discarded_also_through_the_shared_store
     assert!(inner.lead(Duration::ZERO).await.unwrap().is_some());
     store.listen().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unlimited_lease_or_retry_delay_keeps_the_record_unavailable() {
+    let store = filled(&["claimed", "renewed", "failed"]);
+    let batch = store.claim_batch(3, Duration::MAX).await.unwrap();
+    store.renew(&[batch[1].claim().clone()], Duration::MAX).await.unwrap();
+    fail(&store, batch[2].claim(), Duration::MAX).await;
+    advance(Duration::from_secs(365 * 86_400)).await;
+    assert!(claim(&store, 3).await.is_empty());
+}

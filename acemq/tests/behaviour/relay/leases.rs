@@ -144,3 +144,14 @@ async fn no_claim_waits_while_a_relay_looks_for_stuck_records() {
     assert_eq!(*store.faults.in_hand_at_checks.lock().unwrap(), [0]);
     relay.close().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_with_an_unlimited_lease_publishes() {
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    let outbox = MemoryOutboxStore::new();
+    outbox.add(&record("orders"));
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).lease(Duration::MAX).build();
+    assert_eq!(relay.drain().await.unwrap(), 1);
+    assert_eq!((in_queue(&broker), pending(&outbox).await), (1, 0));
+}
