@@ -166,11 +166,11 @@ fn json(list: Vec<String>) -> String {
     serde_json::Value::from(list).to_string()
 }
 
-/// The time that many microseconds from now.
+/// The time that many microseconds from now. SQLite counts milliseconds; rounding away from zero
+/// keeps a short lease from being expired when it is written.
 fn later(micros: &str) -> String {
-    format!(
-        "strftime('%Y-%m-%d %H:%M:%f000', 'now', printf('%+.3f seconds', {micros} / 1000000.0))"
-    )
+    let millis = format!("(({micros} + 999 * sign({micros})) / 1000)");
+    format!("strftime('%Y-%m-%d %H:%M:%f000', 'now', printf('%+.3f seconds', {millis} / 1000.0))")
 }
 
 /// SQLite holds anything anywhere; the declared type says what the table's maker puts there.
@@ -238,6 +238,18 @@ mod tests {
             let plan = plan(&mut connection, by_id).await;
             assert!(!plan.contains("published_at=?"), "the backlog is read: {plan}");
             assert!(plan.contains("(id=?)"), "{plan}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_fraction_of_a_millisecond_is_rounded_away_from_zero() {
+        let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
+        let days = format!("julianday({}) - julianday({NOW})", later("$1"));
+        let sql: Arc<str> = format!("SELECT CAST(round(({days}) * 86400000) AS INTEGER)").into();
+        for (micros, millis) in [(0, 0), (1, 1), (1_000, 1), (1_400, 2), (-1, -1), (-1_000, -1)] {
+            let statement = Statement::new(&sql).integer(micros);
+            let rows = SqliteDialect::fetch(&mut connection, statement).await.unwrap();
+            assert_eq!(SqliteDialect::integer(&rows[0], 0), Some(millis), "{micros}");
         }
     }
 }

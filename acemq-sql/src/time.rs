@@ -46,9 +46,9 @@ pub(crate) fn from_micros(micros: i64) -> Option<SystemTime> {
     }
 }
 
-/// A span in whole microseconds.
+/// A span in microseconds, rounded up so that a lease or delay is never shortened.
 pub(crate) fn micros(span: Duration) -> i64 {
-    i64::try_from(span.min(LONGEST).as_micros()).unwrap_or(i64::MAX)
+    i64::try_from(span.min(LONGEST).as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -79,5 +79,12 @@ mod tests {
     fn a_span_without_end_is_cut_to_what_a_database_can_add() {
         assert_eq!(micros(Duration::from_millis(1)), 1_000);
         assert_eq!(micros(Duration::MAX), 3_153_600_000_000_000);
+    }
+
+    #[test]
+    fn a_fraction_of_a_microsecond_is_rounded_up() {
+        for (nanos, expected) in [(0, 0), (1, 1), (1_000, 1), (1_001, 2)] {
+            assert_eq!(micros(Duration::from_nanos(nanos)), expected);
+        }
     }
 }
