@@ -286,20 +286,21 @@ impl OutboxRelay {
     /// later republished with the same id.
     ///
     /// # Errors
-    /// Currently never fails.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expires. The relay
+    /// still stops, and later calls succeed.
     ///
     /// # Cancel safety
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let deadline = Instant::now() + self.core.client.options().drain_timeout;
-        self.core.stop(deadline).await?;
+        let stopped = self.core.stop(deadline).await;
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(task) = task {
             // A batch that outlasts the bound is cut off here; its lease brings it back.
             task.abort();
             let _ = task.await;
         }
-        Ok(())
+        stopped
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{RelayState, task::Core};
 use crate::{
     connection::{ComponentKind, Condition, Part, Report},
-    error::Result,
+    error::{Error, ErrorKind, Result},
     transport::BoxFuture,
 };
 
@@ -17,6 +17,7 @@ const BEHIND: Duration = Duration::from_secs(60);
 impl Part for Core {
     fn stop(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            let was_closed = self.cut_off.is_cancelled();
             self.closing.cancel();
             let ended = async {
                 if self.is_running() {
@@ -26,9 +27,18 @@ impl Part for Core {
                 }
             };
             // Past the deadline the batch in hand is left to its lease.
-            let _ = tokio::time::timeout_at(deadline, ended).await;
+            let finished = tokio::time::timeout_at(deadline, ended).await.is_ok();
             self.cut_off.cancel();
-            Ok(())
+            // A concurrent close can end the task before it has written its marks.
+            if was_closed || (finished && self.notes.is_empty()) {
+                return Ok(());
+            }
+            let text = format!(
+                "close outbox relay {:?}: the drain timeout expired while waiting for the broker \
+                 or the store; unmarked records are published again after their lease expires",
+                self.settings.name
+            );
+            Err(Error::new(ErrorKind::Timeout, text))
         })
     }
 

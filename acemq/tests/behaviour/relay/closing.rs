@@ -8,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use acemq::{HandlerError, MemoryOutboxStore, Message, OutboxRelay, Queue, testing::MemoryBroker};
+use acemq::{
+    ErrorKind, HandlerError, MemoryOutboxStore, Message, OutboxRelay, Queue, testing::MemoryBroker,
+};
 use tokio::time::{Instant, sleep};
 
 use super::bench::{connected, in_queue, pending, record};
@@ -49,9 +51,10 @@ async fn a_batch_that_outlasts_the_drain_timeout_is_cut_off() {
     let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
     sleep(Duration::from_secs(1)).await;
     let started = Instant::now();
-    relay.close().await.unwrap();
+    assert_eq!(relay.close().await.unwrap_err().kind(), ErrorKind::Timeout);
     assert_eq!(started.elapsed(), Duration::from_secs(2));
     assert!(!relay.is_running());
+    relay.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

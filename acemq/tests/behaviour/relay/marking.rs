@@ -142,7 +142,9 @@ async fn close_goes_on_marking_for_as_long_as_it_may_take() {
                 relay.drain_once().await.unwrap_err();
             }
             let closing = Instant::now();
-            relay.close().await.unwrap();
+            // The second relay has nothing to mark: the first one's lease still holds the record.
+            let expected = if marked || started { Ok(()) } else { Err(ErrorKind::Timeout) };
+            assert_eq!(relay.close().await.map_err(|error| error.kind()), expected);
             assert!(closing.elapsed() < Duration::from_secs(may_take), "{:?}", closing.elapsed());
             assert!(!relay.is_running());
             assert_eq!(pending(&store).await == 0, marked);
@@ -161,7 +163,7 @@ async fn closing_the_client_ends_a_relay_whose_store_is_away() {
     store.faults.marks_that_fail.store(u32::MAX, Ordering::SeqCst);
     let relay = OutboxRelay::builder(&mq, store.clone()).start();
     sleep(Duration::from_secs(1)).await;
-    mq.close().await.unwrap();
+    assert_eq!(mq.close().await.unwrap_err().kind(), ErrorKind::Timeout);
     sleep(Duration::from_secs(60)).await;
     assert!(!relay.is_running());
 }
