@@ -1,87 +1,83 @@
-//! The one error type of the library.
+//! The library's error type.
 //!
-//! [`Error`] is opaque: what a caller decides by is its [`kind`](Error::kind), whether trying
-//! again can help ([`is_transient`](Error::is_transient)), whether a message may be at the broker
-//! all the same ([`may_have_been_published`](Error::may_have_been_published)), and the names of
-//! what it concerns. The text says what was being done, to what, what happened and what to do;
-//! the cause, where there is one, is its [`source`](std::error::Error::source), unless the text says
-//! it already: who prints an error with its causes reads each of them once.
+//! [`Error`] is opaque. Branch on [`kind`](Error::kind), [`is_transient`](Error::is_transient) and
+//! [`may_have_been_published`](Error::may_have_been_published). The message names the operation,
+//! the object, the cause and the fix. A cause that the message quotes is not repeated as the
+//! [`source`](std::error::Error::source).
 
 use std::{fmt, iter::successors, sync::Arc};
 
-/// A boxed error of any kind, as handlers, stores and codecs of the user's own return it.
+/// A boxed error, as returned by application handlers, stores and codecs.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A result whose error is [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What went wrong, in the terms of what a caller can do about it.
+/// The category of an [`Error`].
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The broker or the database refused the login. Not transient: correct the credentials.
+    /// The broker or database rejected the credentials. Not transient.
     Authentication,
-    /// The broker has paused publishing (a memory or disk alarm). Transient.
+    /// The broker has blocked publishing because of a memory or disk alarm. Transient.
     Blocked,
     /// The client, consumer or relay has been closed. Not transient.
     Closed,
-    /// A setting, name or URL that cannot work. Not transient: correct it.
+    /// A setting, name or URL is invalid. Not transient.
     Config,
-    /// A queue or exchange exists with other arguments. Not transient: see [`Error::conflict`].
+    /// A queue or exchange exists with different arguments. Not transient: see [`Error::conflict`].
     Conflict,
-    /// No connection could be made. Transient.
+    /// A connection could not be established. Transient.
     Connect,
-    /// Bytes that are not what the codec reads. Not transient.
+    /// The codec cannot decode the data. Not transient.
     Decode,
-    /// A payload or header that cannot be written. Not transient.
+    /// A payload or header cannot be encoded. Not transient.
     Encode,
     /// An interceptor refused the message. Not transient.
     Interceptor,
-    /// The program was to end before all was closed in order: at a second signal, or because what it
-    /// serves failed. See [`Client::run_until_signal`](crate::Client::run_until_signal). Not transient.
+    /// Graceful shutdown was cut short by a second signal, or the application's server failed. See
+    /// [`Client::run_until_signal`](crate::Client::run_until_signal). Not transient.
     Interrupted,
-    /// A limit of the broker or of the connection is reached: channels, connections, queues. Transient:
-    /// others may give some back.
+    /// A limit on channels, connections or queues was reached. Transient.
     LimitReached,
-    /// The connection or channel was lost on the way, or the node of a classic queue is down.
-    /// Transient; a publish may have arrived, see [`Error::may_have_been_published`].
+    /// The connection or channel was lost, or the node hosting a classic queue is down. Transient.
+    /// After a publish, check [`Error::may_have_been_published`].
     Lost,
-    /// An exchange, queue, virtual host, database or table that does not exist. Not transient: make
-    /// it. Or a payload that the claim-check store no longer holds.
+    /// An exchange, queue, virtual host, database, table or claim-check payload does not exist. Not
+    /// transient.
     NotFound,
     /// The broker or the database refused access. Not transient: grant the permission.
     Refused,
-    /// The broker took the message and then said that a queue could not keep it, most often because
-    /// it is full. Another queue of the exchange may have it. Transient.
+    /// The broker nacked the message, usually because a queue is full. Other queues bound to the
+    /// exchange may have received it. Transient.
     Rejected,
-    /// The responder of a request failed, and said so: see [`Requests::request`]. Not transient:
-    /// what it would say the next time is its own affair.
+    /// The responder replied with an error: see [`Requests::request`]. Not transient.
     ///
     /// [`Requests::request`]: crate::Requests::request
     Responder,
     /// A store (outbox, idempotency, schema registry, claim check) failed. Transient.
     Store,
-    /// An answer did not come in time. Transient.
+    /// The operation timed out. Transient.
     Timeout,
-    /// A certificate could not be verified, or TLS could not be agreed on. Not transient.
+    /// Certificate verification or the TLS handshake failed. Not transient.
     Tls,
-    /// A body, header table or name above a limit. Not transient.
+    /// A body, header table or name exceeds a size limit. Not transient.
     TooLarge,
     /// No queue is bound for the message. Not transient: bind one.
     Unroutable,
-    /// Something this transport or store does not do. Not transient.
+    /// The transport or store does not support the operation. Not transient.
     Unsupported,
 }
 
-/// A queue or exchange that exists with another value than the one declared.
+/// A mismatch between a declaration and the existing queue or exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
     /// The argument or property that differs, such as `x-message-ttl` or `durable`.
     pub argument: String,
-    /// What this declaration asked for, as the broker names it.
+    /// The declared value, as reported by the broker.
     pub declared: String,
-    /// What the broker has.
+    /// The existing value.
     pub existing: String,
 }
 
@@ -104,8 +100,8 @@ impl Conflict {
 /// let orders = mq.publisher::<String>("orders", "order.placed");
 /// match orders.send(&"o-1".to_owned()).await {
 ///     Ok(_receipt) => {}
-///     Err(error) if error.kind() == ErrorKind::Unroutable => { /* nobody listens yet */ }
-///     Err(error) if error.is_transient() => { /* the same send may be tried again */ }
+///     Err(error) if error.kind() == ErrorKind::Unroutable => { /* no queue is bound yet */ }
+///     Err(error) if error.is_transient() => { /* retry the send */ }
 ///     Err(error) => return Err(error),
 /// }
 /// # Ok(()) }
@@ -129,10 +125,10 @@ struct Details {
 }
 
 impl Error {
-    /// Makes an error. `message` is lower case, without a full stop, and says what was being
-    /// done, to what, what happened and what to do about it.
+    /// Creates an error, for example in a custom store or codec.
     ///
-    /// Stores and codecs of your own use it to say what kind of failure they met.
+    /// `message` should name the operation, the object, the cause and the fix, in lower case and
+    /// without a full stop.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Details {
             kind,
@@ -149,8 +145,8 @@ impl Error {
         }))
     }
 
-    /// Adds the cause, which becomes this error's [`source`](std::error::Error::source). The message
-    /// does not say what the cause does: who prints both would print it twice.
+    /// Sets the [`source`](std::error::Error::source). If the message already quotes the cause, use
+    /// [`with_quoted_source`](Self::with_quoted_source).
     #[must_use]
     pub fn with_source(mut self, source: impl Into<BoxError>) -> Self {
         let source: BoxError = source.into();
@@ -158,9 +154,8 @@ impl Error {
         self
     }
 
-    /// Adds the cause where the message has its text already. Then it is not the
-    /// [`source`](std::error::Error::source), which is the first of its own causes that the message
-    /// does not say; [`get_ref`](Self::get_ref) has it.
+    /// Attaches a cause that the message already quotes. [`get_ref`](Self::get_ref) returns it,
+    /// while [`source`](std::error::Error::source) skips to the first cause that is not quoted.
     ///
     /// ```
     /// use std::error::Error as _;
@@ -224,20 +219,20 @@ impl Error {
         self
     }
 
-    /// The cause, whether it is the [`source`](std::error::Error::source) or the text says it: for
-    /// looking at what it is, such as the database's own error.
+    /// The underlying cause, even if the message quotes it. Use it to downcast, for example to the
+    /// database driver's error.
     #[must_use]
     pub fn get_ref(&self) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
         self.0.cause.as_deref()
     }
 
-    /// What went wrong.
+    /// The error's category.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// Whether the same call can succeed later without anybody changing anything.
+    /// Whether retrying the same call later can succeed without intervention.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         // No wildcard: a new kind has to be decided here.
@@ -267,33 +262,32 @@ impl Error {
         }
     }
 
-    /// Whether the message may be at the broker although this error was returned: it was written,
-    /// and what became of it is not known. Publishing it again under the same id is safe for
-    /// consumers that are idempotent.
+    /// Whether the message was written to the connection and may have been enqueued despite this
+    /// error. Republishing it with the same id is safe if consumers are idempotent.
     #[must_use]
     pub fn may_have_been_published(&self) -> bool {
         self.0.may_have_been_published
     }
 
-    /// The id of the message this is about.
+    /// The id of the affected message.
     #[must_use]
     pub fn message_id(&self) -> Option<&str> {
         self.0.message_id.as_deref()
     }
 
-    /// The exchange this is about; empty for the default exchange.
+    /// The affected exchange; empty for the default exchange.
     #[must_use]
     pub fn exchange(&self) -> Option<&str> {
         self.0.exchange.as_deref()
     }
 
-    /// The routing key this is about.
+    /// The affected routing key.
     #[must_use]
     pub fn routing_key(&self) -> Option<&str> {
         self.0.routing_key.as_deref()
     }
 
-    /// The queue this is about.
+    /// The affected queue.
     #[must_use]
     pub fn queue(&self) -> Option<&str> {
         self.0.queue.as_deref()

@@ -1,5 +1,15 @@
-//! What the library reports: metrics through the `metrics` facade and spans through `tracing`, with
-//! the names and outcomes of the whole family, so that one dashboard serves every language.
+//! Metrics and tracing.
+//!
+//! acemq records metrics through the `metrics` facade and spans through `tracing`. Names and
+//! outcomes match the AceMQ libraries for other languages, so they can share a dashboard. The
+//! `opentelemetry` feature propagates W3C trace context in message headers.
+//!
+//! ```
+//! # let recorder = metrics::NoopRecorder;
+//! metrics::set_global_recorder(recorder)?;
+//! acemq::describe_metrics();
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod bounded;
 mod consume;

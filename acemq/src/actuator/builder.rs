@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{connection::Client, error::Result};
 
-/// What an [`Actuator`] shows. It ends in [`serve`](Self::serve) or [`serve_at`](Self::serve_at) for
-/// a server of its own, or in [`router`](Self::router) for the application's.
+/// Configures an [`Actuator`]. Finish with [`serve`](Self::serve) or [`serve_at`](Self::serve_at)
+/// for a standalone server, or [`router`](Self::router) to embed the endpoints.
 #[must_use = "nothing is served before `serve`, `serve_at` or `router`"]
 pub struct ActuatorBuilder {
     pub(super) client: Client,
@@ -26,35 +26,34 @@ impl ActuatorBuilder {
         Self { client: client.clone(), others: Vec::new(), application: None, render: None }
     }
 
-    /// Adds another client of the process to health, readiness and liveness: the worst one decides.
-    /// Their connections are told apart by [`client_name`](crate::Connect::client_name).
+    /// Includes another client in health, readiness and liveness. The worst status wins. Use
+    /// [`client_name`](crate::Connect::client_name) to distinguish their connections.
     pub fn also(mut self, client: &Client) -> Self {
         self.others.push(client.clone());
         self
     }
 
-    /// The application's name and version, for `/acemq-info`. Left out unless set.
+    /// Sets the application name and version in `/acemq-info`. Omitted by default.
     pub fn application(mut self, name: impl Into<String>, version: impl Into<String>) -> Self {
         self.application = Some(Application { name: name.into(), version: version.into() });
         self
     }
 
-    /// Serves what this recorder has recorded. Without it, or [`metrics_with`](Self::metrics_with),
-    /// `/acemq-metrics` answers 404 and says why: an actuator installs no recorder by itself.
+    /// Serves this recorder's metrics. The actuator installs no recorder itself: without this or
+    /// [`metrics_with`](Self::metrics_with), `/acemq-metrics` returns 404 with an explanation.
     pub fn metrics(self, recorder: Prometheus) -> Self {
         self.metrics_with(move || recorder.render())
     }
 
-    /// Serves the Prometheus text that `render` returns, for an application that has a recorder of
-    /// its own and does that recorder's upkeep. It is called for one request at a time and may
-    /// block; a panic in it is answered with 500.
+    /// Serves the Prometheus text returned by `render`, for applications that manage their own
+    /// recorder and its upkeep. Calls are serialized and may block. A panic returns 500.
     pub fn metrics_with(mut self, render: impl Fn() -> String + Send + Sync + 'static) -> Self {
         self.render = Some(Arc::new(render));
         self
     }
 
-    /// The paths as a router of axum 0.8, to merge into the application's or to nest in it. It has
-    /// no fallback and starts no task. Timeouts and access control are up to the application's server.
+    /// Returns the endpoints as an axum 0.8 router to merge or nest. It has no fallback and spawns
+    /// no task. Your server is responsible for timeouts and access control.
     ///
     /// ```
     /// use acemq::Actuator;
@@ -71,24 +70,24 @@ impl ActuatorBuilder {
         routes::router(self)
     }
 
-    /// Starts a server at [`Actuator::DEFAULT_ADDRESS`], which only this host reaches.
+    /// Starts a server on the loopback address [`Actuator::DEFAULT_ADDRESS`].
     ///
     /// # Errors
-    /// As [`serve_at`](Self::serve_at).
+    /// See [`serve_at`](Self::serve_at).
     pub async fn serve(self) -> Result<Actuator> {
         self.serve_at(Actuator::DEFAULT_ADDRESS).await
     }
 
-    /// Starts a server at that address: `([0, 0, 0, 0], 9464)` in a container. Port 0 takes a free
-    /// port, which [`Actuator::address`] tells. There is no TLS and no login: whoever reaches the
-    /// address reads the names of queues and the reasons of failures.
+    /// Starts a server on `address`, such as `([0, 0, 0, 0], 9464)` in a container. Port 0 picks a
+    /// free port: see [`Actuator::address`]. There is no TLS or authentication, so anyone who can
+    /// connect can read queue names and failure reasons.
     ///
     /// # Errors
-    /// [`Config`](crate::ErrorKind::Config) if the port is taken or forbidden, or the address is not
-    /// this host's.
+    /// [`Config`](crate::ErrorKind::Config) if the port is in use or not permitted, or the address
+    /// is not local.
     ///
     /// # Cancellation
-    /// Dropping the future starts nothing.
+    /// Dropping the future leaves nothing running.
     pub async fn serve_at(self, address: impl Into<SocketAddr>) -> Result<Actuator> {
         Actuator::start(address.into(), self.router().fallback(routes::not_found)).await
     }

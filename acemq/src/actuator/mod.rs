@@ -1,4 +1,20 @@
-//! Metrics, health and info over HTTP: from a server of its own, or as a router of axum.
+//! HTTP endpoints for Prometheus metrics, health and version information.
+//!
+//! Run [`Actuator`] as a standalone server, or add [`ActuatorBuilder::router`] to an axum
+//! application. The endpoints have no authentication, and the server listens on loopback by
+//! default.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! let mq = acemq::connect("memory://actuator-module").await?;
+//! let actuator = acemq::Actuator::builder(&mq).serve_at(([127, 0, 0, 1], 0)).await?;
+//! println!("http://{}/acemq-health", actuator.address());
+//!
+//! mq.close().await?;
+//! actuator.close().await;
+//! # Ok(()) }
+//! ```
 
 mod builder;
 mod health;

@@ -32,11 +32,11 @@ const ATTEMPTS: &[f64] = &[1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 50.0];
 /// A recorder for the `metrics` facade that renders Prometheus text, for
 /// [`ActuatorBuilder::metrics`](crate::ActuatorBuilder::metrics). Clones are the same recorder.
 ///
-/// The library's metrics are described, and its histograms have buckets, so that they add up over
-/// processes. The application's own metrics are recorded as well; its histograms become summaries.
+/// acemq's metrics have descriptions and bucketed histograms, which can be aggregated across
+/// processes. Application metrics are recorded too, with histograms rendered as summaries.
 ///
-/// A thread sorts samples into their buckets every 2 seconds, so that memory stays bounded when
-/// nobody scrapes. It ends with the last clone; an installed recorder lasts as long as the process.
+/// A background thread aggregates samples every 2 seconds, so memory stays bounded without scrapes.
+/// It exits when the last clone is dropped. An installed recorder lives until the process exits.
 ///
 /// ```
 /// let prometheus = acemq::Prometheus::install()?;
@@ -53,10 +53,10 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Makes one and installs it as the process's global recorder. Call it once, early in `main`.
+    /// Creates a recorder and installs it globally. Call it once, early in `main`.
     ///
     /// # Errors
-    /// [`Config`](ErrorKind::Config) if the process has a recorder already; otherwise as
+    /// [`Config`](ErrorKind::Config) if a global recorder is already installed, or an error from
     /// [`new`](Self::new).
     pub fn install() -> Result<Self> {
         let prometheus = Self::new()?;
@@ -70,10 +70,10 @@ impl Prometheus {
         Ok(prometheus)
     }
 
-    /// Makes one that is not installed: for a layer or a fan-out around it, or as a local recorder.
+    /// Creates a recorder without installing it, for use in a layer, a fan-out or a local scope.
     ///
     /// # Errors
-    /// [`LimitReached`](ErrorKind::LimitReached) if the system refuses another thread.
+    /// [`LimitReached`](ErrorKind::LimitReached) if the background thread cannot be spawned.
     pub fn new() -> Result<Self> {
         let recorder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Full("acemq.consume.attempts".into()), ATTEMPTS)
@@ -98,8 +98,8 @@ impl Prometheus {
         Ok(Self { recorder: Arc::new(recorder), _upkeep: upkeep })
     }
 
-    /// All that was recorded, in Prometheus' text format 0.0.4. Dots and dashes in the names of
-    /// metrics and labels become underscores.
+    /// Renders all metrics in Prometheus text format 0.0.4. Dots and dashes in metric and label
+    /// names become underscores.
     #[must_use]
     pub fn render(&self) -> String {
         self.recorder.handle().render()

@@ -58,7 +58,7 @@ pub(super) fn router<S: Clone + Send + Sync + 'static>(builder: ActuatorBuilder)
 
 pub(super) async fn not_found() -> impl IntoResponse {
     let paths = [METRICS, HEALTH, READINESS, LIVENESS, INFO].join(", ");
-    (StatusCode::NOT_FOUND, format!("there is no such path; there are {paths}\n"))
+    (StatusCode::NOT_FOUND, format!("not found; available paths: {paths}\n"))
 }
 
 async fn uncached(response: Response) -> impl IntoResponse {
@@ -67,7 +67,7 @@ async fn uncached(response: Response) -> impl IntoResponse {
 
 async fn metrics(State(endpoints): State<Arc<Endpoints>>) -> Response {
     let Some(render) = endpoints.render.clone() else {
-        let text = "this actuator has no recorder; give it one: .metrics(Prometheus::install()?)\n";
+        let text = "this actuator has no recorder; add one with .metrics(Prometheus::install()?)\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     };
     let permit = Arc::clone(&endpoints.rendering).acquire_owned().await;
@@ -80,7 +80,7 @@ async fn metrics(State(endpoints): State<Arc<Endpoints>>) -> Response {
         Ok(text) => ([(CONTENT_TYPE, PROMETHEUS_TEXT)], text).into_response(),
         Err(error) => {
             tracing::error!(%error, "rendering the metrics failed");
-            let text = "rendering the metrics failed; the log of the process says why\n";
+            let text = "rendering the metrics failed; see the application log\n";
             (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
         }
     }

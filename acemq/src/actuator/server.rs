@@ -45,10 +45,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// After a failed accept, which without file descriptors would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A small HTTP server with a client's metrics, health and info, for a process that has no web
-/// server. One that has takes [`ActuatorBuilder::router`].
+/// A small HTTP server for a client's metrics, health and info. If the application already has a
+/// web server, use [`ActuatorBuilder::router`].
 ///
-/// | path | answer |
+/// | path | response |
 /// |---|---|
 /// | `/acemq-metrics` | Prometheus text |
 /// | `/acemq-health` | [`Client::health`] as JSON; 503 only when it is down |
@@ -56,11 +56,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// | `/acemq-health/liveness` | [`Client::is_live`]: 200 or 503 |
 /// | `/acemq-info` | library, application, transport and capabilities as JSON |
 ///
-/// A connection serves one request. It has 5 seconds to send it and 30 seconds in all. At most 64
-/// are open: a further one takes the place of the oldest, silent ones first.
+/// Each connection serves one request, with a 5-second read timeout and a 30-second total timeout.
+/// Beyond 64 connections, the oldest is evicted, idle ones first.
 ///
-/// Closing the client does not close the actuator: it answers "live, and not ready" while handlers
-/// drain. Dropping it stops it at once.
+/// The actuator outlives the client, and reports live but not ready while handlers drain. Dropping
+/// it stops the server immediately.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -92,7 +92,7 @@ impl Actuator {
     /// Where [`ActuatorBuilder::serve`] listens: `127.0.0.1:9464`.
     pub const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
 
-    /// Begins an actuator for this client and all that it starts, before or afterwards.
+    /// Creates a builder for this client, including components started later.
     pub fn builder(client: &Client) -> ActuatorBuilder {
         ActuatorBuilder::new(client)
     }
@@ -100,8 +100,8 @@ impl Actuator {
     pub(super) async fn start(address: SocketAddr, router: Router) -> Result<Self> {
         let refused = |error: io::Error| {
             let text = format!(
-                "serve metrics and health at {address}: {error}; choose a free port at an address \
-                 of this host"
+                "serve metrics and health at {address}: {error}; choose a free port on a local \
+                 address"
             );
             Error::new(ErrorKind::Config, text).with_quoted_source(error)
         };
@@ -113,17 +113,17 @@ impl Actuator {
         Ok(Self { address, closing, task })
     }
 
-    /// Where it listens.
+    /// The bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops it. Answers that are under way get 1 second. Afterwards the port is free and its tasks
-    /// have ended.
+    /// Stops the server, allowing 1 second for responses in flight. On return, the port is free and
+    /// all its tasks have exited.
     ///
     /// # Cancellation
-    /// Dropping the future stops it at once.
+    /// Dropping the future stops the server immediately.
     pub async fn close(self) {
         self.closing.cancel();
         self.task.await.ok();
@@ -163,7 +163,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 if !is_logged {
-                    tracing::warn!(%error, "the actuator cannot accept connections; trying again");
+                    tracing::warn!(%error, "the actuator cannot accept connections; retrying");
                     is_logged = true;
                 }
                 sleep(ACCEPT_PAUSE).await;
@@ -197,7 +197,7 @@ impl Connection {
             match timeout(CONNECTION_TIMEOUT, served).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "a request to the actuator failed"),
-                Err(_) => tracing::debug!("a request to the actuator took too long"),
+                Err(_) => tracing::debug!("a request to the actuator timed out"),
             }
         });
         Self { task: AbortOnDropHandle::new(task), has_asked }

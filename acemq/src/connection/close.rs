@@ -32,17 +32,19 @@ fn add(list: &mut Vec<Weak<dyn Part>>, entry: Weak<dyn Part>) {
 }
 
 impl Client {
-    /// Closes everything in order: relays finish the batch in hand; consumers stop taking
-    /// messages, hand back what no handler has begun, and wait for running handlers; requesters
-    /// fail what still waits for a reply; publishes that the broker has not answered yet get their answer; then the connections close. All of
-    /// it shares the drain timeout. Closing twice is no error.
+    /// Shuts down gracefully. Calling it again is harmless. These steps share the drain timeout:
+    ///
+    /// 1. Relays finish their current batch.
+    /// 2. Consumers stop, requeue prefetched messages and wait for running handlers.
+    /// 3. Requesters fail their pending requests.
+    /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) when handlers were still running at the
-    /// bound; their messages go back to the broker. Everything is closed all the same.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if handlers were still running at the
+    /// drain timeout. Their messages are redelivered. The client is closed even on error.
     ///
     /// # Cancellation
-    /// Dropping the future leaves the rest open; call it again to go on.
+    /// Dropping the future leaves the remaining components open. Call it again to finish.
     pub async fn close(&self) -> Result<()> {
         self.close_by(Instant::now() + self.options().drain_timeout).await
     }

@@ -55,33 +55,32 @@ impl Default for Options {
     }
 }
 
-/// Connects to a broker: `amqp://…` and `amqps://…` for RabbitMQ, `memory://NAME` for the broker
-/// inside this process.
+/// Connects to a broker: `amqp://…` or `amqps://…` for RabbitMQ, `memory://NAME` for the in-memory
+/// broker.
 ///
-/// Awaiting the builder dials and fails if the broker cannot be reached; [`Connect::lazy`] makes
-/// the client at once and dials when it is first used. `amqps` verifies the broker's certificate
-/// against the platform's roots, unless [`Connect::tls`] or the address says otherwise.
+/// Await the builder to connect now, or call [`Connect::lazy`] to connect on first use. By default,
+/// `amqps` verifies the broker's certificate against the system trust store. Change that with
+/// [`Connect::tls`] or URL parameters.
 ///
-/// # Addresses
-/// `amqp://user:password@host:port/vhost?name=value&…`, or `amqps`. User, password, virtual host
-/// and values are percent-encoded: `p#1/x` is written `p%231%2Fx`. Without a user it is `guest`
-/// with `guest`, without a virtual host `/`, without a port 5672 or, for `amqps`, 5671. An IPv6
-/// host stands in brackets. Several, separated by commas, are those of one cluster: see
-/// [`Connect::also_at`]. The parameters are RabbitMQ's, and any other is refused:
+/// # URLs
+/// The format is `amqp[s]://user:password@host:port/vhost?name=value&…`. Percent-encode the user,
+/// password, virtual host and values: `p#1/x` becomes `p%231%2Fx`. The defaults are `guest:guest`,
+/// virtual host `/` and port 5672 (5671 for `amqps`). Put an IPv6 host in brackets. Separate the
+/// URLs of a cluster with commas: see [`Connect::also_at`]. Only these parameters are accepted:
 ///
-/// | parameter | what it says |
+/// | parameter | meaning |
 /// |---|---|
-/// | `heartbeat` | seconds between heartbeats, 10 by default; a peer that is silent for twice as long is lost. 0 leaves it to the broker, and where that wants none either, a peer that falls silent is never noticed |
-/// | `connection_timeout` | milliseconds for finding and reaching the host, within [`connect_timeout`](Connect::connect_timeout) |
-/// | `channel_max` | the most channels of a connection |
-/// | `frame_max` | the most bytes of a frame, 4,096 to 1,048,576 (0 is the most), 131,072 by default, or what the broker takes where that is less |
+/// | `heartbeat` | heartbeat interval in seconds, 10 by default. The connection is dropped after two silent intervals. 0 uses the broker's value; if that is also 0, a dead peer is not detected |
+/// | `connection_timeout` | milliseconds for DNS lookup and TCP connect, capped by [`connect_timeout`](Connect::connect_timeout) |
+/// | `channel_max` | maximum channels per connection |
+/// | `frame_max` | maximum frame size in bytes, 4,096 to 1,048,576 (0 selects the maximum). 131,072 by default, capped by the broker's limit |
 /// | `auth_mechanism` | `plain` (default) or `external`: see [`Connect::external_login`] |
-/// | `cacertfile` | PEM file of the authorities to trust instead of the machine's |
+/// | `cacertfile` | PEM file of CAs that replace the system trust store |
 /// | `certfile`, `keyfile` | PEM files of a client certificate and its key |
-/// | `verify` | `verify_peer` (default), or `verify_none` for TLS that verifies nothing |
-/// | `server_name_indication` | the name that the broker's certificate must hold, instead of the host |
+/// | `verify` | `verify_peer` (default), or `verify_none` to skip verification |
+/// | `server_name_indication` | the name to verify in the broker's certificate instead of the host |
 ///
-/// No password is shown in errors, in logs or by `Debug`.
+/// Passwords never appear in errors, logs or `Debug` output.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -97,14 +96,15 @@ impl Default for Options {
 /// ```
 ///
 /// # Errors
-/// [`ErrorKind::Config`] for a URL or a file of TLS that cannot be read, and for settings that
-/// contradict each other; [`ErrorKind::Connect`], [`ErrorKind::Timeout`],
-/// [`ErrorKind::Authentication`], [`ErrorKind::NotFound`] (virtual host), [`ErrorKind::Refused`],
-/// [`ErrorKind::LimitReached`] (connections) and [`ErrorKind::Tls`] for a broker that does not let us in. Where there are several addresses,
-/// it is the error of one, and its text has all of them.
+/// - [`ErrorKind::Config`] for an invalid URL, an unreadable TLS file or conflicting settings.
+/// - [`ErrorKind::Connect`], [`ErrorKind::Timeout`], [`ErrorKind::Authentication`],
+///   [`ErrorKind::NotFound`] (virtual host), [`ErrorKind::Refused`], [`ErrorKind::LimitReached`]
+///   (connections) or [`ErrorKind::Tls`] if connecting fails.
+///
+/// With several URLs, the error has the kind of one failure and its message lists them all.
 ///
 /// # Cancellation
-/// Dropping the future ends the attempt; nothing is left open.
+/// Dropping the future aborts the attempt and leaves nothing open.
 pub fn connect(url: impl Into<String>) -> Connect {
     Connect {
         urls: vec![url.into()],
@@ -116,16 +116,16 @@ pub fn connect(url: impl Into<String>) -> Connect {
     }
 }
 
-/// A client that dials when it is first used. Short for `connect(url).lazy()`.
+/// Creates a client that connects on first use. Shorthand for `connect(url).lazy()`.
 ///
 /// # Errors
-/// [`ErrorKind::Config`] for a URL that cannot be read.
+/// [`ErrorKind::Config`] for an invalid URL.
 pub fn connect_lazy(url: impl Into<String>) -> Result<Client> {
     connect(url).lazy()
 }
 
-/// A connection about to be made. From [`connect`].
-#[must_use = "a connection is made by awaiting it"]
+/// A builder for a [`Client`], returned by [`connect`].
+#[must_use = "await this builder to connect"]
 pub struct Connect {
     urls: Vec<String>,
     #[cfg(feature = "amqp")]
@@ -136,17 +136,18 @@ pub struct Connect {
 }
 
 impl Connect {
-    /// How this client is called: the first part of its messages' origin (`name@host`) and
-    /// AMQP's `connection_name`. Default `acemq`.
+    /// Sets the name used in the message origin (`name@host`) and the AMQP `connection_name`.
+    /// Default `acemq`.
     pub fn client_name(mut self, name: impl Into<String>) -> Self {
         self.options.client_name = name.into();
         self
     }
 
-    /// Another address of the same broker, or of another node of its cluster. Whenever a
-    /// connection is made, each address is tried in turn until one lets us in, beginning with the one
-    /// that worked last, or behind it where its connection was lost; [`StateWatch::address`](crate::StateWatch::address) and the log say which.
-    /// An address that holds several, separated by commas, means the same.
+    /// Adds a failover URL for the same broker or cluster. Equivalent to a comma-separated list.
+    ///
+    /// URLs are tried in order, starting with the last one that worked, or with the next one if
+    /// that connection was lost. [`StateWatch::address`](crate::StateWatch::address) and the log
+    /// show the URL in use.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -164,9 +165,8 @@ impl Connect {
         self
     }
 
-    /// Where the login comes from, instead of the address: [`Credentials`], or a
-    /// [`CredentialsProvider`], which is asked each time a connection is made. Of no effect with
-    /// `memory://`, which has no login.
+    /// Overrides the URL's credentials with [`Credentials`], or with a [`CredentialsProvider`] that
+    /// is called on every connection attempt. Ignored for `memory://`.
     ///
     /// [`Credentials`]: crate::Credentials
     #[cfg(feature = "amqp")]
@@ -175,69 +175,66 @@ impl Connect {
         self
     }
 
-    /// Has the client certificate be the login (SASL EXTERNAL), which takes an `amqps://` address,
-    /// a client certificate ([`Tls::client_certificate_files`]) and at the broker the plugin
-    /// `rabbitmq_auth_mechanism_ssl` with a user of the certificate's name. Of no effect with
-    /// `memory://`.
+    /// Authenticates with the client certificate (SASL EXTERNAL). Requires an `amqps://` URL and
+    /// [`Tls::client_certificate_files`]. The broker needs the `rabbitmq_auth_mechanism_ssl` plugin
+    /// and a user named after the certificate. Ignored for `memory://`.
     #[cfg(feature = "amqp")]
     pub fn external_login(mut self) -> Self {
         self.access.external = true;
         self
     }
 
-    /// How connections to `amqps://` are kept safe; [`Tls::required`] by default. Of no effect with
-    /// `memory://`, which has no network.
+    /// Configures TLS for `amqps://`. Default [`Tls::required`]. Ignored for `memory://`.
     #[cfg(feature = "amqp")]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.access.tls = Some(tls);
         self
     }
 
-    /// The bound of each step of getting ready: asking for the login, dialling an address, opening
-    /// a channel, declaring, starting to consume. Default 10 seconds.
+    /// Sets the timeout for each setup step: loading credentials, connecting to a URL, opening a
+    /// channel, declaring and subscribing. Default 10 seconds.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.options.connect_timeout = timeout.min(LONGEST);
         self
     }
 
-    /// How long a publish waits for a place among those outstanding, for a connection that is
-    /// being made again, and for the broker's confirm: each. Default 10 seconds.
+    /// Sets how long a publish waits for its confirm. The same timeout applies separately to
+    /// waiting for capacity and for a reconnect. Default 10 seconds.
     pub fn confirm_timeout(mut self, timeout: Duration) -> Self {
         self.options.confirm_timeout = timeout.min(LONGEST);
         self
     }
 
-    /// How long a publish waits while the broker has paused publishing. Default 30 seconds.
+    /// Sets how long a publish waits while the connection is blocked. Default 30 seconds.
     pub fn blocked_timeout(mut self, timeout: Duration) -> Self {
         self.options.blocked_timeout = timeout.min(LONGEST);
         self
     }
 
-    /// How long [`Client::close`] waits for running handlers, all consumers together. Default 20
-    /// seconds.
+    /// Sets the total time that [`Client::close`] waits for running handlers. Default 20 seconds.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
         self.options.drain_timeout = timeout.min(LONGEST);
         self
     }
 
-    /// How many publishes may wait for their confirm at once; the next ones wait for a place.
-    /// Default 1,000, at least 1.
+    /// Limits the number of unconfirmed publishes. Further publishes wait for capacity. Default
+    /// 1,000, minimum 1.
     pub fn max_outstanding_publishes(mut self, count: usize) -> Self {
         self.options.max_outstanding_publishes =
             count.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         self
     }
 
-    /// The largest body in bytes that is published. Default: what the broker's version takes
-    /// (128 MiB before RabbitMQ 4.0, 16 MiB from 4.0); set it where the broker is set otherwise.
+    /// Sets the maximum body size in bytes, for a broker with a custom `max_message_size`. Default
+    /// 128 MiB before RabbitMQ 4.0 and 16 MiB from 4.0.
     pub fn largest_body(mut self, bytes: usize) -> Self {
         self.options.largest_body = Some(bytes);
         self
     }
 
-    /// Gives up knowing whether the application's messages arrived: a send returns as soon as the
-    /// message is handed over, and a message that reaches no queue is gone. What the library
-    /// publishes on somebody's behalf (retries, dead letters, outbox records) stays confirmed.
+    /// Stops waiting for publisher confirms. A send returns once the message is queued for writing,
+    /// and lost or unroutable messages are not reported. Retries, dead letters and outbox records
+    /// are still confirmed.
     pub fn without_confirms(mut self) -> Self {
         self.options.confirms = false;
         self
@@ -255,12 +252,12 @@ impl Connect {
         self
     }
 
-    /// Makes the client without dialling; it connects when it is first used, and goes on trying
-    /// while that fails.
+    /// Creates the client without connecting. It connects on first use and retries until it
+    /// succeeds.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a URL that cannot be read, and for settings that contradict each
-    /// other. Files of TLS are read when the client dials.
+    /// [`ErrorKind::Config`] for an invalid URL or conflicting settings. TLS files are not read
+    /// until the client connects.
     pub fn lazy(self) -> Result<Client> {
         let transport = self.transport()?;
         let clock = Clock::start();
@@ -308,7 +305,7 @@ impl Connect {
         for url in &urls {
             if strip_scheme(url, "amqp://").or_else(|| strip_scheme(url, "amqps://")).is_none() {
                 let why = match strip_scheme(url, "memory://") {
-                    Some(_) => "connect: memory:// is one address, beside which there is no other",
+                    Some(_) => "connect: memory:// cannot be combined with other URLs",
                     None => "connect: the URL must begin with amqp://, amqps:// or memory://",
                 };
                 return Err(Error::new(ErrorKind::Config, why));
@@ -319,7 +316,7 @@ impl Connect {
         #[cfg(not(feature = "amqp"))]
         return Err(Error::new(
             ErrorKind::Config,
-            "connect to RabbitMQ: this build has no AMQP; switch the feature `amqp` on",
+            "connect to RabbitMQ: this build has no AMQP support; enable the feature `amqp`",
         ));
     }
 }

@@ -15,12 +15,12 @@ use crate::clock::Clock;
 /// again makes a few in a second.
 const KEPT: usize = 256;
 
-/// Which of a client's two connections.
+/// Identifies one of a client's two connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConnectionRole {
-    /// The one that publishes.
+    /// The connection used to publish.
     Publishing,
-    /// The one that consumes and declares.
+    /// The connection used to consume and declare.
     Consuming,
 }
 
@@ -38,20 +38,19 @@ impl fmt::Display for ConnectionRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionEvent {
-    /// Which connection.
+    /// The connection that changed.
     pub connection: ConnectionRole,
-    /// What it is doing from then on.
+    /// The new state.
     pub state: ConnectionState,
-    /// The broker's address, without its secret, to which it is connected, or was until then.
+    /// The URL of the current or just-lost connection, without the password.
     pub address: Option<String>,
     /// When it changed.
     pub at: SystemTime,
-    /// How many changes came before this one that this reader missed, because it was so many behind
-    /// that they were not kept.
+    /// The number of events dropped before this one because the receiver lagged.
     pub missed: u64,
 }
 
-/// The changes of a client's connections, from [`Client::events`].
+/// A receiver of connection events, returned by [`Client::events`].
 #[derive(Debug)]
 pub struct ConnectionEvents {
     events: broadcast::Receiver<ConnectionEvent>,
@@ -59,10 +58,10 @@ pub struct ConnectionEvents {
 }
 
 impl ConnectionEvents {
-    /// The next change; `None` once the client is closed or gone, and all before it was read.
+    /// Waits for the next event. Returns `None` after the last event of a closed or dropped client.
     ///
     /// # Cancellation
-    /// May be dropped at any await: no change is lost.
+    /// Cancel safe: no event is lost.
     pub async fn next(&mut self) -> Option<ConnectionEvent> {
         loop {
             match self.events.recv().await {
@@ -78,13 +77,12 @@ impl ConnectionEvents {
 }
 
 impl Client {
-    /// Follows every change of both connections, in order, from now on. What a [`StateWatch`] shows is
-    /// the state of the moment: a connection that is lost and is back between two looks at it was
-    /// always connected. Here it was connected, [`Lost`](ConnectionState::Lost),
-    /// [`Recovering`](ConnectionState::Recovering) and connected.
+    /// Subscribes to every state change of both connections, in order. A [`StateWatch`] shows only
+    /// the latest state and can miss a fast reconnect. This reports each
+    /// [`Lost`](ConnectionState::Lost) and [`Recovering`](ConnectionState::Recovering) transition.
     ///
-    /// For logs, alarms and counts. A reader may be 256 changes behind; where it falls further back, the
-    /// next event says how many it [missed](ConnectionEvent::missed). Nothing waits for a reader.
+    /// Use it for logs, alerts and metrics. A slow receiver never blocks the client. If it lags by
+    /// more than 256 events, the next event reports how many it [missed](ConnectionEvent::missed).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -171,9 +171,9 @@ impl LinkKeeper {
         let state = self.shared.state.borrow().clone();
         let reason = match state {
             ConnectionState::Lost(reason) | ConnectionState::Recovering { reason, .. } => {
-                format!("{reason}; attempts go on")
+                format!("{reason}; reconnecting")
             }
-            _ => "connecting takes longer than the caller waits".to_owned(),
+            _ => "timed out while connecting".to_owned(),
         };
         Error::new(ErrorKind::Connect, format!("not connected to the broker ({reason})"))
     }
@@ -274,7 +274,7 @@ impl Shared {
                 LinkState::Ended(reason) => return reason,
             }
             if states.changed().await.is_err() {
-                return "the transport is gone".to_owned();
+                return "the transport has stopped".to_owned();
             }
         }
     }
@@ -300,12 +300,12 @@ impl Shared {
                     if reason == said {
                         tracing::debug!(
                             connection = %self.options.connection_name, attempt, %error,
-                            "connecting failed again; trying again"
+                            "connection attempt failed again; retrying"
                         );
                     } else {
                         tracing::warn!(
                             connection = %self.options.connection_name, attempt, %error,
-                            "connecting failed; trying again"
+                            "connection attempt failed; retrying"
                         );
                         said.clone_from(&reason);
                     }
@@ -337,7 +337,7 @@ impl Shared {
                 Err(error) if concerns_the_queue(error.kind()) => {
                     tracing::error!(
                         connection = %self.options.connection_name, %error,
-                        "a queue of the connection's own did not come back with it"
+                        "failed to redeclare an exclusive queue after reconnecting"
                     );
                 }
                 restored => restored?,

@@ -1,9 +1,20 @@
-//! The client: connect, recover, close.
+//! Connecting, automatic reconnection and graceful shutdown.
 //!
-//! A [`Client`] keeps two broker connections. One consumes and settles and never publishes; the
-//! other publishes, for the application and for the library. Under a memory or disk alarm
-//! RabbitMQ stops reading from a connection that has published, and acks on it would wait for
-//! the end of an alarm that only consuming can end.
+//! [`connect()`] returns a [`Client`] with two broker connections: one publishes, the other
+//! consumes. RabbitMQ stops reading from publishing connections during a memory or disk alarm, so
+//! the separation keeps acknowledgements flowing.
+//!
+//! A lost connection reconnects with exponential backoff, and consumers resubscribe. Observe this
+//! with [`Client::events`]. Shut down with [`Client::close`] or [`Client::run_until_signal`].
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! let mq = acemq::connect("memory://connection-module").client_name("orders").await?;
+//! assert_eq!(mq.publishing().current(), acemq::ConnectionState::Connected);
+//! mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod close;
 mod comeback;
@@ -53,10 +64,10 @@ use crate::{
     transport::{Link, Transport},
 };
 
-/// A connection to a broker, from [`connect`]. Cheap to clone; all clones are the same client.
+/// A broker client, returned by [`connect()`]. Clones are cheap and share the same connections.
 ///
-/// What it starts (consumers, relays) is closed by [`Client::close`]. A client that is dropped
-/// without it closes its connections at once; what was in flight is not waited for.
+/// [`Client::close`] gracefully stops its consumers and relays. Dropping the client instead closes
+/// the connections immediately, without waiting for messages in flight.
 #[derive(Clone)]
 pub struct Client(pub(crate) Arc<Inner>);
 
@@ -76,28 +87,28 @@ pub(crate) struct Inner {
 }
 
 impl Client {
-    /// Follows the state of the connection that publishes.
+    /// Watches the state of the publishing connection.
     #[must_use]
     pub fn publishing(&self) -> StateWatch {
         self.0.publishing.watch()
     }
 
-    /// Follows the state of the connection that consumes.
+    /// Watches the state of the consuming connection.
     #[must_use]
     pub fn consuming(&self) -> StateWatch {
         self.0.consuming.watch()
     }
 
-    /// Whether the broker has paused publishing: it is low on memory or disk. Sends wait for the end
-    /// of it, at most the [blocked timeout](Connect::blocked_timeout); consuming goes on. RabbitMQ
-    /// tells a client once it publishes, and not before.
+    /// Whether a memory or disk alarm has blocked publishing. Sends wait up to the [blocked
+    /// timeout](Connect::blocked_timeout), and consumers keep running. RabbitMQ reports an alarm
+    /// only after the client has tried to publish.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.blocked_reason().is_some()
     }
 
-    /// Why the broker has paused publishing, in its own words, such as `low on memory`; `None` while it
-    /// has not, or while there is no connection that it could have paused.
+    /// The broker's reason for blocking publishing, such as `low on memory`. `None` if the client
+    /// is not blocked or not connected.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -128,14 +139,14 @@ impl Client {
         }
     }
 
-    /// The broker's version as it names it, such as `4.0.5`; `None` while there is no connection, and
-    /// of a broker in memory.
+    /// The broker's version, such as `4.0.5`. `None` while disconnected and for the in-memory
+    /// broker.
     #[must_use]
     pub fn broker_version(&self) -> Option<String> {
         self.0.consuming.current()?.version().map(str::to_owned)
     }
 
-    /// Who this client is, as it stands on messages: `client@host`.
+    /// The origin written on this client's messages: `client@host`.
     #[must_use]
     pub fn origin(&self) -> &str {
         &self.0.origin

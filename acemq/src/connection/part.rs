@@ -19,32 +19,32 @@ pub(crate) trait Part: Send + Sync {
     }
 }
 
-/// What a component is, of those that [`Client::health`](crate::Client::health) names.
+/// The type of a component reported by [`Client::health`](crate::Client::health).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ComponentKind {
     /// One of the client's two connections.
     Connection,
-    /// A consumer of a queue, also one that answers requests or moves scheduled messages.
+    /// A queue consumer, including responders and schedulers.
     Consumer,
     /// A group of consumers of one queue, such as a pipeline's step.
     ConsumerGroup,
-    /// A reader of a stream.
+    /// A stream consumer.
     StreamConsumer,
-    /// What sends requests and reads their replies.
+    /// A request/reply client.
     Requester,
-    /// What publishes the records of an outbox.
+    /// An outbox relay.
     OutboxRelay,
-    /// What goes on with the instances of a durable saga.
+    /// A durable saga worker.
     SagaWorker,
-    /// What purges stores on a schedule.
+    /// A task that periodically purges stores.
     Maintenance,
-    /// A check of the application's own: see [`Client::health_check`](crate::Client::health_check).
+    /// An application check added with [`Client::health_check`](crate::Client::health_check).
     Check,
 }
 
 impl ComponentKind {
-    /// What it is called in a report: `connection`, `consumer`, `consumer group`, `stream consumer`,
+    /// The name used in reports: `connection`, `consumer`, `consumer group`, `stream consumer`,
     /// `requester`, `outbox relay`, `saga worker`, `maintenance` or `check`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

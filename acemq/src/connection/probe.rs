@@ -61,7 +61,7 @@ async fn ask(keeper: &LinkKeeper, bound: Duration) -> Probed {
     match timeout(bound, asked(keeper)).await {
         Ok(probed) => probed,
         Err(_) => Probed::Failed(match keeper.watch().current() {
-            ConnectionState::Idle => format!("connecting takes longer than {bound:?}"),
+            ConnectionState::Idle => format!("connecting timed out after {bound:?}"),
             _ => format!("the broker did not answer within {bound:?}"),
         }),
     }

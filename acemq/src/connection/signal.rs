@@ -22,9 +22,8 @@ use crate::{
 type Serve = Box<dyn FnOnce(StopAsked) -> BoxFuture<'static, Result<(), BoxError>> + Send>;
 
 impl Client {
-    /// Runs until the process is asked to stop, by SIGTERM or by Ctrl-C (SIGINT), and then closes the
-    /// client in order, within its drain timeout, as [`close`](Self::close) does. On Windows it is
-    /// Ctrl-C. It is the last line of a program that only consumes:
+    /// Waits for SIGTERM or Ctrl-C (only Ctrl-C on Windows), then shuts down gracefully like
+    /// [`close`](Self::close). Typically the last line of a consumer service:
     ///
     /// ```no_run
     /// # async fn handle(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
@@ -36,30 +35,29 @@ impl Client {
     /// }
     /// ```
     ///
-    /// Has to be called inside a tokio runtime. Signals are listened for from the call on; one that
-    /// comes earlier ends the process in the system's way, so call it before the consumers start where
-    /// much is done between that and the await.
+    /// Must be called inside a tokio runtime. The call installs the signal handlers, and an earlier
+    /// signal kills the process. If startup is slow, call it before starting consumers and await it
+    /// afterwards.
     ///
-    /// A second signal ends it at once: nothing more is waited for, and the error says what was left.
-    /// What was not settled comes again. A client that somebody closes meanwhile ends it as well,
-    /// without an error.
+    /// A second signal aborts the shutdown with an error that lists the unfinished work.
+    /// Unacknowledged messages are redelivered. If the client is closed elsewhere, the future
+    /// returns `Ok`.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers were still running at the bound, as
-    /// [`close`](Self::close). [`ErrorKind::Interrupted`] after a second signal, and where what is
-    /// [served](RunUntilSignal::serving) fails. [`ErrorKind::Unsupported`] where signals cannot be
-    /// waited for.
+    /// - The errors of [`close`](Self::close), such as [`ErrorKind::Timeout`].
+    /// - [`ErrorKind::Interrupted`] after a second signal, or if the
+    ///   [server](RunUntilSignal::serving) fails.
+    /// - [`ErrorKind::Unsupported`] if the signal handlers cannot be installed.
     ///
     /// # Cancellation
-    /// Dropping the future before a signal came closes nothing; after it, what is not closed yet stays
-    /// open. From the call on those signals never end the process by themselves again, also when the
-    /// future was dropped.
+    /// Dropping the future leaves open anything that has not been closed yet. The signal handlers
+    /// stay installed, so these signals no longer terminate the process.
     pub fn run_until_signal(&self) -> RunUntilSignal {
         RunUntilSignal { clients: vec![self.clone()], serve: None, signals: Signals::listen() }
     }
 }
 
-/// A run until a signal, from [`Client::run_until_signal`].
+/// A graceful shutdown builder, returned by [`Client::run_until_signal`].
 #[must_use = "a signal closes nothing unless this is awaited"]
 pub struct RunUntilSignal {
     clients: Vec<Client>,
@@ -68,16 +66,16 @@ pub struct RunUntilSignal {
 }
 
 impl RunUntilSignal {
-    /// Closes another client as well, at the same time.
+    /// Adds another client to close concurrently.
     pub fn and(mut self, client: &Client) -> Self {
         self.clients.push(client.clone());
         self
     }
 
-    /// Serves something meanwhile that has to end before the clients close, such as an HTTP server
-    /// whose requests publish. It is given a future that completes when it is to end. For that it has
-    /// half of the drain timeout, and the clients have what is left; past it, it is dropped. When it
-    /// ends by itself, the clients are closed as well.
+    /// Runs a server that must stop before the clients close, such as an HTTP server whose handlers
+    /// publish. `serve` receives a future that completes when shutdown starts. The server is
+    /// dropped after half the drain timeout, and the clients get the remaining time. If the server
+    /// exits on its own, the clients are closed too.
     ///
     /// ```no_run
     /// # async fn example(mq: acemq::Client, service: axum::Router) -> anyhow::Result<()> {
@@ -104,7 +102,7 @@ impl RunUntilSignal {
     async fn run(self) -> Result<()> {
         let Self { clients, serve, signals } = self;
         let mut signals = signals.map_err(|cause| {
-            let text = format!("wait for a signal: the system does not allow it: {cause}");
+            let text = format!("install signal handlers: {cause}");
             Error::new(ErrorKind::Unsupported, text).with_quoted_source(cause)
         })?;
         let stop = CancellationToken::new();
@@ -116,7 +114,7 @@ impl RunUntilSignal {
         tokio::select! {
             biased;
             signal = signals.next() => {
-                tracing::info!("asked to stop by {signal}: closing; a second signal ends at once");
+                tracing::info!("received {signal}: shutting down gracefully; a second signal aborts");
             }
             ended = wait(&mut serving) => served = Some(ended),
             () = closed(&clients) => {}
@@ -129,10 +127,7 @@ impl RunUntilSignal {
             if served.is_none() && serving.is_some() {
                 served = timeout_at(began + longest / 2, wait(&mut serving)).await.ok();
                 if served.is_none() {
-                    tracing::warn!(
-                        "what was served did not end in {:?}, and is dropped",
-                        longest / 2
-                    );
+                    tracing::warn!("the server did not stop within {:?}; dropping it", longest / 2);
                 }
             }
             drop(serving);
@@ -142,7 +137,7 @@ impl RunUntilSignal {
             let closed: Result<()> = join_all(closing).await.into_iter().collect();
             match served {
                 Some(Err(cause)) => {
-                    let text = format!("serve until a signal: it failed: {cause}");
+                    let text = format!("run until a signal: the server failed: {cause}");
                     Err(Error::new(ErrorKind::Interrupted, text).with_quoted_source(cause))
                 }
                 _ => closed,
@@ -156,7 +151,7 @@ impl RunUntilSignal {
     }
 }
 
-/// Completes when what is served is to end, from [`RunUntilSignal::serving`].
+/// A future that completes when shutdown starts. See [`RunUntilSignal::serving`].
 pub struct StopAsked(BoxFuture<'static, ()>);
 
 impl Future for StopAsked {
@@ -189,10 +184,15 @@ async fn closed(clients: &[Client]) {
 fn interrupted(signal: &str, clients: &[Client]) -> Error {
     let left: Vec<String> = clients.iter().flat_map(Client::in_hand).collect();
     let left = match &*left {
-        [] => "nothing was in hand".to_owned(),
-        left => format!("left behind: {}; what was not settled comes again", left.join(", ")),
+        [] => "nothing was in flight".to_owned(),
+        left => {
+            format!("unfinished: {}; unacknowledged messages will be redelivered", left.join(", "))
+        }
     };
-    Error::new(ErrorKind::Interrupted, format!("close at a second signal ({signal}): {left}"))
+    Error::new(
+        ErrorKind::Interrupted,
+        format!("shutdown aborted by a second signal ({signal}): {left}"),
+    )
 }
 
 /// What asks a process to stop.

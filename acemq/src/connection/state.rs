@@ -6,18 +6,18 @@ use tokio::sync::watch;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConnectionState {
-    /// Not dialled yet (see [`connect_lazy`](crate::connect_lazy)).
+    /// Not connected yet. See [`connect_lazy`](crate::connect_lazy).
     Idle,
-    /// Connected, and publishing is not paused.
+    /// Connected and not blocked.
     Connected,
-    /// Connected, and the broker has paused publishing for this reason (a memory or disk alarm).
+    /// Connected, but blocked by a memory or disk alarm. Holds the broker's reason.
     Blocked(String),
-    /// Lost, for this reason. [`Recovering`](Self::Recovering) follows at once, so that this is seen
-    /// in [`Client::events`](crate::Client::events) and rarely elsewhere.
+    /// Lost, with the reason. [`Recovering`](Self::Recovering) follows immediately, so this state
+    /// is rarely seen outside [`Client::events`](crate::Client::events).
     Lost(String),
-    /// Lost, and being made again.
+    /// Reconnecting.
     Recovering {
-        /// Which attempt at reconnecting is next, counted from 1.
+        /// The number of the next attempt, starting at 1.
         attempt: u32,
         /// Why it was lost, or why the last attempt failed.
         reason: String,
@@ -26,7 +26,7 @@ pub enum ConnectionState {
     Closed,
 }
 
-/// Follows the state of a connection. From [`Client::publishing`](crate::Client::publishing) and
+/// Watches a connection's state. Returned by [`Client::publishing`](crate::Client::publishing) and
 /// [`Client::consuming`](crate::Client::consuming).
 #[derive(Clone, Debug)]
 pub struct StateWatch {
@@ -35,7 +35,7 @@ pub struct StateWatch {
 }
 
 impl StateWatch {
-    /// The state now; [`ConnectionState::Closed`] once the client is gone.
+    /// The current state, or [`ConnectionState::Closed`] if the client was dropped.
     #[must_use]
     pub fn current(&self) -> ConnectionState {
         match self.state.has_changed() {
@@ -44,8 +44,7 @@ impl StateWatch {
         }
     }
 
-    /// Which of the broker's addresses the connection is made to, without its secret; `None` while
-    /// there is no connection.
+    /// The URL in use, without the password. `None` while disconnected.
     #[must_use]
     pub fn address(&self) -> Option<String> {
         match self.address.has_changed() {
@@ -54,9 +53,9 @@ impl StateWatch {
         }
     }
 
-    /// Waits for the next change and says what it is; [`ConnectionState::Closed`] once the client
-    /// is gone. May be dropped at any await: no change is lost, several may be seen as the last. For
-    /// each of them there is [`Client::events`](crate::Client::events).
+    /// Waits for a change and returns the latest state, or [`ConnectionState::Closed`] if the
+    /// client was dropped. Cancel safe. Rapid changes are coalesced; use
+    /// [`Client::events`](crate::Client::events) to see each one.
     pub async fn changed(&mut self) -> ConnectionState {
         if self.state.changed().await.is_err() {
             return ConnectionState::Closed;
@@ -64,7 +63,7 @@ impl StateWatch {
         self.state.borrow_and_update().clone()
     }
 
-    /// Waits until the state is one that `wanted` accepts, or the client is gone.
+    /// Waits until the state satisfies `wanted` or the client is dropped.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&ConnectionState) -> bool) {
         // An error means that the client is gone: nothing more will change.
         let _ = self.state.wait_for(|state| wanted(state)).await;

@@ -17,19 +17,20 @@ const PROBE: Duration = Duration::from_secs(3);
 const WHOLE: Duration = Duration::from_secs(5);
 
 impl Client {
-    /// How everything that this client has started fares, each by name, and the worst of it.
+    /// Reports the health of each component and the worst status among them.
     ///
-    /// The broker is asked on both connections, on a channel of its own: an answer within 3 seconds
-    /// is up. A client that has not connected yet connects for it. While the broker has paused
-    /// publishing it is not asked, and the connection is up: that is back pressure, and no failure;
-    /// the detail says so. Consumers, groups, readers of streams, requesters, relays, workers of
-    /// sagas that are [owned](crate::SagaWorkerBuilder::owned_by) by the client, and the
-    /// application's [checks](Self::health_check) report by themselves. All of it takes at most 5
-    /// seconds, and what does not answer is down, by name.
+    /// Each connection is probed on a separate channel and is up if the broker responds within 3
+    /// seconds. A lazy client connects first. A blocked connection is not probed: back pressure
+    /// counts as up, with the reason in the detail.
     ///
-    /// What somebody has closed, or dropped, is not reported. For Kubernetes' probes there are
-    /// [`is_ready`](Self::is_ready) and [`is_live`](Self::is_live): not everything that is down is
-    /// mended by a restart.
+    /// The report also covers consumers, groups, stream consumers, requesters, relays,
+    /// [owned](crate::SagaWorkerBuilder::owned_by) saga workers and [application
+    /// checks](Self::health_check). The call takes at most 5 seconds. A component that times out is
+    /// down.
+    ///
+    /// Closed and dropped components are omitted. For Kubernetes probes, use
+    /// [`is_ready`](Self::is_ready) and [`is_live`](Self::is_live), because a restart does not fix
+    /// every failure.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -47,7 +48,7 @@ impl Client {
     /// ```
     ///
     /// # Cancellation
-    /// Dropping the future ends the asking, and nothing else.
+    /// Dropping the future cancels only the checks.
     pub async fn health(&self) -> Health {
         let checks = self.checks();
         let (connections, checked) = tokio::join!(
@@ -65,17 +66,15 @@ impl Client {
         }
     }
 
-    /// Whether to give this process work, as a readiness probe asks: both connections are there, every
-    /// consumer that was started receives, and the client is not closing. It asks nobody and takes no
-    /// time.
+    /// The readiness probe: `true` if both connections are open, every consumer is subscribed and
+    /// the client is not closing. Returns immediately.
     ///
-    /// What its application wants so is ready: a consumer that is paused, a partition that has halted
-    /// ([`OnFailure::stop`](crate::OnFailure::stop)). So is what is held up by something else, which
-    /// holds up the other processes as well: a consumer that waits for its store, publishing that
-    /// the broker has paused, a relay that fails. [`health`](Self::health) names them.
+    /// Paused consumers and halted partitions ([`OnFailure::stop`](crate::OnFailure::stop)) count
+    /// as ready. So do conditions that affect all replicas alike: an unavailable store, blocked
+    /// publishing or a failing relay. [`health`](Self::health) reports them.
     ///
-    /// A client that has not connected yet is not ready, and begins to connect where this is called
-    /// inside a tokio runtime.
+    /// A lazy client is not ready until it connects. Calling this inside a tokio runtime starts
+    /// connecting.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let receives = |component: &HealthComponent| match component.kind {
@@ -89,22 +88,21 @@ impl Client {
             && component::parts(self.reports()).iter().all(receives)
     }
 
-    /// Whether a restart would mend nothing, as a liveness probe asks: `false` only when something that
-    /// works in the background has ended, although nobody has closed it. It asks nobody and takes no
-    /// time.
+    /// The liveness probe: `false` only if a background task has exited unexpectedly. Returns
+    /// immediately.
     ///
-    /// It never depends on the broker, or on a database: a process that is restarted while they are
-    /// away is no better off, and what it had in hand comes again.
+    /// Broker and database outages do not affect liveness. A restart would not fix them and would
+    /// cause redeliveries.
     #[must_use]
     pub fn is_live(&self) -> bool {
         let has_ended = |report: &Report| report.condition == Condition::Ended;
         !self.has_lost_a_keeper() && !self.reports().iter().any(has_ended)
     }
 
-    /// Adds a check of the application's own to [`health`](Self::health), such as a question to its
-    /// database. An error is down, with its text as the detail, and so are a panic and an answer that
-    /// does not come within 5 seconds. A check of the same name takes the other's place; closing the
-    /// client removes all. It must not block its thread.
+    /// Adds an application check, such as a database ping, to [`health`](Self::health). The check
+    /// is down if it fails, panics or takes over 5 seconds; the error becomes the detail. It must
+    /// not block its thread. Reusing a name replaces that check, and closing the client removes all
+    /// checks.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

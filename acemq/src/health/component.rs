@@ -16,7 +16,7 @@ pub(super) fn connection((name, probed): (String, Probed)) -> HealthComponent {
             "the broker has blocked this connection; publishing is paused: {reason}"
         )),
         Probed::Unasked(reason) => of(HealthStatus::Up)
-            .detail(format!("the broker was not asked, since all channels are in use: {reason}")),
+            .detail(format!("probe skipped because all channels are in use: {reason}")),
         Probed::Failed(reason) => of(HealthStatus::Down).detail(reason),
     }
 }
@@ -53,10 +53,7 @@ fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
         Condition::Away(why) => (HealthStatus::Down, Some(why)),
         Condition::Ended => (
             HealthStatus::Down,
-            Some(
-                "its task has ended though nobody closed it: the process has to be restarted"
-                    .into(),
-            ),
+            Some("the background task exited unexpectedly; restart the process".into()),
         ),
     };
     let component = HealthComponent::new(first.kind, first.name, status);
@@ -102,7 +99,10 @@ mod tests {
             (vec![away(), away()], "is down: 2 of 2 members: the queue is gone"),
             (vec![away()], "is down: the queue is gone"),
             (vec![held(), well()], "is degraded: 1 of 2 members: the store is down"),
-            (vec![well(), Condition::Ended], "is degraded: 1 of 2 members: its task has ended"),
+            (
+                vec![well(), Condition::Ended],
+                "is degraded: 1 of 2 members: the background task exited",
+            ),
         ] {
             let reports = conditions.into_iter().map(|condition| member(1, condition));
             let [component] = <[_; 1]>::try_from(parts(reports.collect())).unwrap();

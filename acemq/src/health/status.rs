@@ -7,16 +7,16 @@ use std::{
 
 use crate::connection::ComponentKind;
 
-/// How something fares; the greater, the worse.
+/// A health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum HealthStatus {
-    /// It does its work. Also a connection on which the broker has paused publishing.
+    /// Working. Includes a connection blocked by a broker alarm.
     Up,
-    /// It does a part of its work, or does it late, and nothing is lost: a consumer that waits for its
-    /// store, a partition that has halted, a relay that is behind.
+    /// Partly working or delayed, without data loss. Examples are a consumer waiting for its store,
+    /// a halted partition and a lagging relay.
     Degraded,
-    /// It does not do its work.
+    /// Not working.
     Down,
 }
 
@@ -38,35 +38,34 @@ impl fmt::Display for HealthStatus {
     }
 }
 
-/// How a client and each of its components fare, from [`Client::health`](crate::Client::health).
+/// A health report, returned by [`Client::health`](crate::Client::health).
 ///
-/// Displayed, it is one line that begins with the status and names what is not as it should be.
+/// `Display` prints one line: the status, then each component that has a detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// The worst of the components'.
+    /// The worst component status.
     pub status: HealthStatus,
-    /// Each of them by name: first the two connections, then what the client has started, then the
-    /// application's own checks.
+    /// The two connections, then the components the client started, then the application checks.
     pub components: Vec<HealthComponent>,
-    /// When it was found out.
+    /// When the check ran.
     pub checked_at: SystemTime,
 }
 
-/// How one component fares.
+/// The health of one component.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthComponent {
-    /// What it is.
+    /// The component type.
     pub kind: ComponentKind,
-    /// Its name: a connection's at the broker (`acemq (publishing)`), a consumer's queue, a reader's
-    /// stream, a requester's reply queue, a relay's or a saga's name, a check's.
+    /// The name of the connection (such as `acemq (publishing)`), queue, stream, reply queue,
+    /// relay, saga or check.
     pub name: String,
-    /// How it fares.
+    /// The component's status.
     pub status: HealthStatus,
-    /// What there is to say; always, where it is not up.
+    /// An explanation. Always present unless the status is up.
     pub detail: Option<String>,
-    /// How long the broker took to answer on this connection, where it was asked.
+    /// The round-trip time to the broker, for a probed connection.
     pub round_trip: Option<Duration>,
 }
 

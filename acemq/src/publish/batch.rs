@@ -18,8 +18,7 @@ const AHEAD: usize = 16;
 type Prepare<'a> = BoxFuture<'a, Result<Prepared>>;
 type Send<'a, P> = Box<dyn FnMut(P) -> SendMessage<'a> + std::marker::Send + 'a>;
 
-/// Messages about to be sent, from [`Publisher::send_all`](super::Publisher::send_all). Awaiting
-/// it sends them.
+/// A batch returned by [`Publisher::send_all`](super::Publisher::send_all). Await it to publish.
 #[must_use = "messages are sent by awaiting them"]
 pub struct SendBatch<'a, I: Iterator> {
     payloads: I,
@@ -100,27 +99,27 @@ impl<I: Iterator> fmt::Debug for SendBatch<'_, I> {
     }
 }
 
-/// At least one message of a batch was not confirmed. It knows what became of each.
+/// The per-message results of a batch in which at least one publish failed.
 ///
-/// Converts into [`Error`] with `?`: the first failure's kind, with this text;
-/// [`get_ref`](Error::get_ref) has it then.
+/// `?` converts it into an [`Error`] with the same text and the first failure's kind. Recover it
+/// with [`get_ref`](Error::get_ref).
 #[derive(Debug)]
 pub struct BatchError {
     results: Vec<Result<Receipt>>,
 }
 
 impl BatchError {
-    /// What became of each message, in the order of the payloads.
+    /// The result for each message, in input order.
     pub fn results(&self) -> &[Result<Receipt>] {
         &self.results
     }
 
-    /// The messages that are confirmed, with their place in the batch.
+    /// The confirmed messages, with their index in the batch.
     pub fn confirmed(&self) -> impl Iterator<Item = (usize, &Receipt)> {
         self.results.iter().enumerate().filter_map(|(at, result)| Some((at, result.as_ref().ok()?)))
     }
 
-    /// The messages that are not, with their place in the batch.
+    /// The failed messages, with their index in the batch.
     pub fn failed(&self) -> impl Iterator<Item = (usize, &Error)> {
         self.results
             .iter()

@@ -49,7 +49,7 @@ impl Draft {
 
     pub(crate) fn version(mut self, version: u32) -> Self {
         if version == 0 {
-            self.refuse(Error::new(ErrorKind::Encode, "set the version: it is at least 1"));
+            self.refuse(Error::new(ErrorKind::Encode, "set the version: it must be at least 1"));
         }
         self.envelope.version = version;
         self
@@ -80,7 +80,7 @@ pub(super) fn expiration(after: Duration) -> Result<String> {
     if millis == 0 || millis > u128::from(u32::MAX) {
         return Err(Error::new(
             ErrorKind::Encode,
-            format!("set the expiration: {after:?} is not from 1 millisecond to about 49 days"),
+            format!("set the expiration: {after:?} must be from 1 millisecond to about 49 days"),
         ));
     }
     Ok(millis.to_string())
@@ -90,14 +90,14 @@ pub(super) fn expiration(after: Duration) -> Result<String> {
 /// that is named.
 macro_rules! draft_options {
     ($($draft:ident).+) => {
-        /// The message id. Default: a random UUID. It is what duplicates are recognised by: two
-        /// different messages under one id are one to an idempotent consumer and to an outbox.
+        /// Sets the message id. Default: a random UUID. Idempotent consumers and outboxes
+        /// deduplicate by id, so different messages need different ids.
         pub fn id(mut self, id: impl Into<String>) -> Self {
             self.$($draft).+ = self.$($draft).+.id(id.into());
             self
         }
 
-        /// What the message belongs to. Default: its own id.
+        /// Sets the correlation id. Default: the message id.
         pub fn correlation_id(mut self, id: impl Into<String>) -> Self {
             self.$($draft).+ = self.$($draft).+.change(|envelope| envelope.with_correlation_id(id));
             self
@@ -109,12 +109,12 @@ macro_rules! draft_options {
             self
         }
 
-        /// Caused by that message: carries its correlation on and names its id as the cause.
+        /// Copies the correlation id of `cause` and uses its id as the causation id.
         pub fn caused_by(self, cause: &$crate::Envelope) -> Self {
             self.correlation_id(cause.correlation_id()).causation_id(cause.id())
         }
 
-        /// The message type. Default: the publisher's, which is its routing key, or the
+        /// Sets the message type. Default: the publisher's type (normally its routing key) or the
         /// pipeline's name.
         pub fn message_type(mut self, message_type: impl Into<String>) -> Self {
             let message_type: String = message_type.into();
@@ -122,19 +122,19 @@ macro_rules! draft_options {
             self
         }
 
-        /// The schema version of the message type, from 1.
+        /// Sets the schema version, starting at 1.
         pub fn version(mut self, version: u32) -> Self {
             self.$($draft).+ = self.$($draft).+.version(version);
             self
         }
 
-        /// A claim header, which the library carries and does not read.
+        /// Sets the claim header, which acemq passes on without interpreting.
         pub fn claim(mut self, claim: impl Into<String>) -> Self {
             self.$($draft).+ = self.$($draft).+.change(|envelope| envelope.with_claim(claim));
             self
         }
 
-        /// A header of the application's. A name that begins with `x-acemq-` is an error.
+        /// Adds an application header. A name starting with `x-acemq-` is an error.
         pub fn header(
             mut self,
             name: impl Into<String>,
@@ -144,7 +144,7 @@ macro_rules! draft_options {
             self
         }
 
-        /// A whole map of headers; reserved names in it are left out.
+        /// Adds several headers, skipping reserved names.
         pub fn headers(mut self, headers: $crate::Headers) -> Self {
             self.$($draft).+ = self.$($draft).+.headers(headers);
             self

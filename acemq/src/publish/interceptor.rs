@@ -12,15 +12,15 @@ use crate::{
     small_string::SmallString,
 };
 
-/// A message as an interceptor sees it: addressed, not encoded yet.
+/// An outgoing message before encoding. Interceptors may modify every field.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PublishContext {
-    /// Where it goes; may be changed.
+    /// The target exchange.
     pub exchange: String,
-    /// Where it goes; may be changed.
+    /// The routing key.
     pub routing_key: String,
-    /// Its envelope; may be replaced, with [`Envelope::with_header`] for instance.
+    /// The envelope. Use [`Envelope::with_header`] to add a header.
     pub envelope: Envelope,
 }
 
@@ -44,29 +44,29 @@ impl From<PublishContext> for Addressed {
     }
 }
 
-/// Sees every message that is sent; each method does nothing by default.
+/// Hooks that run around every publish. Each hook does nothing by default.
 ///
-/// Runs once per message, batches included, before encoding. Records that go through an outbox are
-/// not intercepted: their headers are fixed when the record is made.
+/// Runs once per message, including in batches, before encoding. Outbox records are not
+/// intercepted: their headers are fixed when the record is created.
 pub trait PublishInterceptor: Send + Sync + 'static {
-    /// Its place among the interceptors: lower runs first on the way out and last on the way
-    /// back. Equal ones run in the order they were added.
+    /// The sort key. Lower values run first before a publish and last after it. Ties keep their
+    /// registration order.
     fn order(&self) -> i32 {
         0
     }
 
-    /// May change the message. An error (or a panic) refuses it: nothing is sent.
+    /// Inspects or modifies the message before it is published.
     ///
     /// # Errors
-    /// Whatever speaks against sending the message.
+    /// Return an error to cancel the publish. A panic has the same effect.
     fn before_publish(&self, _message: &mut PublishContext) -> Result<(), BoxError> {
         Ok(())
     }
 
-    /// After the message was sent.
+    /// Called after a successful publish.
     fn after_confirm(&self, _message: &PublishContext, _receipt: &Receipt) {}
 
-    /// After sending it failed, or an interceptor after this one refused it.
+    /// Called when the publish fails or a later interceptor rejects the message.
     fn on_error(&self, _message: &PublishContext, _error: &Error) {}
 }
 

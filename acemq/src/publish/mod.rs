@@ -1,8 +1,21 @@
-//! The way out: from a payload to a message that is known to have reached a queue.
+//! Publishing with confirms.
 //!
-//! Awaiting a send means that the broker has the message and routed it to a queue: publisher
-//! confirms and `mandatory` are on unless given away by a long name (`without_confirms`,
-//! `allow_unroutable`).
+//! A successful [`Publisher::send`] means that the broker confirmed the message and routed it to a
+//! queue. Messages are persistent JSON by default. Use [`Publisher::send_all`] for batches.
+//! [`Publisher::without_confirms`] and [`Publisher::allow_unroutable`] opt out of the guarantees.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! let mq = acemq::connect("memory://publish-module").await?;
+//! mq.declare_queue(&acemq::Queue::new("orders")).await?;
+//!
+//! let orders = mq.publisher::<u64>("", "orders");
+//! let receipt = orders.send(&42).header("x-tenant", "acme").await?;
+//! assert!(receipt.confirmed());
+//! mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod batch;
 mod content;

@@ -22,8 +22,8 @@ use crate::{
     transport::Outgoing,
 };
 
-/// Sends messages of type `T` to one exchange under one routing key. From [`Client::publisher`].
-/// Cheap to clone.
+/// Publishes messages of type `T` to one exchange with one routing key. Returned by
+/// [`Client::publisher`]. Cheap to clone.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -40,7 +40,7 @@ use crate::{
 /// #     .queue(Queue::new("orders.new")).bind("orders.new", "orders", "order.*")).await?;
 /// let placed = mq.publisher::<OrderPlaced>("orders", "order.placed");
 /// let order = OrderPlaced { order: "o-1".to_owned() };
-/// placed.send(&order).await?; // the broker has it, in a queue
+/// placed.send(&order).await?; // confirmed and routed
 /// placed.send(&order).correlation_id("checkout-7").header("x-tenant", "acme").await?;
 /// placed.send_all([&order, &order]).await?; // many confirms in flight
 /// # mq.close().await
@@ -67,8 +67,8 @@ pub(super) struct Target {
 }
 
 impl Client {
-    /// A publisher of `T` in JSON to that exchange under that routing key; the empty exchange is
-    /// the default one, which routes to the queue named by the key.
+    /// Creates a JSON publisher for `T`. An empty `exchange` selects the default exchange, which
+    /// routes to the queue named by `routing_key`.
     pub fn publisher<T>(
         &self,
         exchange: impl Into<String>,
@@ -82,10 +82,10 @@ impl Client {
         }
     }
 
-    /// Sends one payload in JSON straight to a queue.
+    /// Publishes one JSON payload directly to a queue.
     ///
     /// # Errors
-    /// As [`Publisher::send`].
+    /// See [`Publisher::send`].
     pub fn send_to_queue<'a, T>(&'a self, queue: &str, payload: &'a T) -> SendMessage<'a>
     where
         T: Sync + ?Sized,
@@ -114,7 +114,7 @@ impl Client {
 }
 
 impl<T, C> Publisher<T, C> {
-    /// The same publisher with another codec.
+    /// Sets the codec. Default [`Json`].
     pub fn codec<D>(self, codec: D) -> Publisher<T, D> {
         Publisher {
             client: self.client,
@@ -124,7 +124,7 @@ impl<T, C> Publisher<T, C> {
         }
     }
 
-    /// The type of its messages. Default: the routing key.
+    /// Sets the message type. Default: the routing key.
     pub fn message_type(self, message_type: impl Into<String>) -> Self {
         let message_type = message_type.into();
         let client = self.client.clone();
@@ -135,23 +135,22 @@ impl<T, C> Publisher<T, C> {
         })
     }
 
-    /// The schema version of its messages, from 1. Default 1.
+    /// Sets the schema version. Default and minimum 1.
     pub fn version(self, version: u32) -> Self {
         self.change(|target| target.version = version)
     }
 
-    /// Its messages do not survive a restart of the broker.
+    /// Publishes non-persistent messages, which a broker restart may discard.
     pub fn transient(self) -> Self {
         self.change(|target| target.options.persistent = false)
     }
 
-    /// The priority of its messages, for queues that have priorities.
+    /// Sets the message priority, for priority queues.
     pub fn priority(self, priority: u8) -> Self {
         self.change(|target| target.options.priority = Some(priority))
     }
 
-    /// How long its messages may wait in a queue before they expire: from 1 millisecond on. A
-    /// classic queue looks at its head only.
+    /// Sets the TTL of every message. See [`SendMessage::expiration`] for the range and behaviour.
     pub fn expiration(self, after: Duration) -> Self {
         self.change(|target| match expiration(after) {
             Ok(text) => target.options.expiration = Some(text),
@@ -159,12 +158,12 @@ impl<T, C> Publisher<T, C> {
         })
     }
 
-    /// A message that reaches no queue is no error: it is gone.
+    /// Lets the broker drop unroutable messages without an error.
     pub fn allow_unroutable(self) -> Self {
         self.change(|target| target.options.mandatory = false)
     }
 
-    /// Sends return as soon as the message is handed over, without knowing whether it arrived.
+    /// Returns from each send without waiting for the confirm. Lost messages are not reported.
     pub fn without_confirms(self) -> Self {
         self.change(|target| target.options.confirmed = false)
     }
@@ -173,23 +172,23 @@ impl<T, C> Publisher<T, C> {
         &self.target.message_type
     }
 
-    /// Where it sends to.
+    /// The target exchange.
     #[must_use]
     pub fn exchange(&self) -> &str {
         &self.target.exchange
     }
 
-    /// Under which key.
+    /// The routing key.
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.target.routing_key
     }
 
-    /// Sends a payload. Awaiting it means that the broker has confirmed the message and routed it
-    /// to a queue; options come before the await.
+    /// Publishes a payload. Set per-message options on the result, then await it. `Ok` means that
+    /// the broker confirmed the message and routed it to a queue.
     ///
-    /// A payload that the codec cannot write does not compile, and the error names the derive or
-    /// the codec that is missing:
+    /// A type that the codec does not support is a compile error, which names the missing derive or
+    /// codec:
     ///
     /// ```compile_fail,E0277
     /// # async fn example(mq: acemq::Client) -> acemq::Result<()> {
@@ -199,17 +198,18 @@ impl<T, C> Publisher<T, C> {
     /// ```
     ///
     /// # Errors
-    /// What the codec meets; [`ErrorKind::Unroutable`](crate::ErrorKind::Unroutable),
-    /// [`NotFound`](crate::ErrorKind::NotFound) (exchange),
-    /// [`TooLarge`](crate::ErrorKind::TooLarge), [`Refused`](crate::ErrorKind::Refused),
-    /// [`Rejected`](crate::ErrorKind::Rejected) for this message;
-    /// [`Blocked`](crate::ErrorKind::Blocked), [`Lost`](crate::ErrorKind::Lost),
-    /// [`Timeout`](crate::ErrorKind::Timeout) for the broker and the way to it, and then
-    /// [`Error::may_have_been_published`] says whether it may have arrived.
+    /// - Any codec error.
+    /// - [`Unroutable`](crate::ErrorKind::Unroutable), [`NotFound`](crate::ErrorKind::NotFound)
+    ///   (exchange), [`TooLarge`](crate::ErrorKind::TooLarge),
+    ///   [`Refused`](crate::ErrorKind::Refused) or [`Rejected`](crate::ErrorKind::Rejected) if this
+    ///   message is not accepted.
+    /// - [`Blocked`](crate::ErrorKind::Blocked), [`Lost`](crate::ErrorKind::Lost) or
+    ///   [`Timeout`](crate::ErrorKind::Timeout) for broker and network failures. Check
+    ///   [`Error::may_have_been_published`].
     ///
     /// # Cancellation
-    /// Dropped before the message is handed over, nothing is sent; afterwards it goes out and its
-    /// confirm is not seen.
+    /// Dropping the future cancels the publish only if the message has not yet been queued for
+    /// writing.
     pub fn send<'a>(&'a self, payload: &'a T) -> SendMessage<'a>
     where
         T: Sync,
@@ -222,14 +222,15 @@ impl<T, C> Publisher<T, C> {
         )
     }
 
-    /// Sends payloads with many confirms in flight, in their order as long as the connection
-    /// lasts. Not atomic: it waits for all of them, and its error says which ones are confirmed.
+    /// Publishes a batch with pipelined confirms. Order is preserved unless the connection is lost.
+    /// The batch is not atomic: it waits for every result, and the error lists the confirmed
+    /// messages.
     ///
     /// # Errors
     /// [`BatchError`](super::BatchError) when at least one was not confirmed.
     ///
     /// # Cancellation
-    /// What was handed over by then goes out, the rest does not.
+    /// Only messages already queued for writing are published.
     pub fn send_all<'a, I>(&'a self, payloads: I) -> SendBatch<'a, I::IntoIter>
     where
         T: Sync + 'a,
@@ -239,12 +240,12 @@ impl<T, C> Publisher<T, C> {
         SendBatch::new(payloads.into_iter(), Box::new(move |payload| self.send(payload)))
     }
 
-    /// Makes an outbox record of a payload: the same message that [`send`](Self::send) would
-    /// send, without interceptors. No connection is needed, and it is made before the transaction
-    /// opens, since encoding may wait.
+    /// Builds an outbox record of the message that [`send`](Self::send) would publish, without
+    /// running interceptors. Needs no connection. Encoding may wait, so call it before opening the
+    /// transaction.
     ///
     /// # Errors
-    /// What the codec meets, and what [`OutboxRecord::new`](crate::OutboxRecord::new) refuses.
+    /// Any error from the codec or [`OutboxRecord::new`](crate::OutboxRecord::new).
     pub fn record<'a>(&'a self, payload: &'a T) -> MakeRecord<'a>
     where
         T: Sync,

@@ -14,9 +14,9 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// An outbox record about to be made, from [`Publisher::record`](super::Publisher::record).
-/// Awaiting it makes it.
-#[must_use = "a record is made by awaiting it"]
+/// An outbox record builder, returned by [`Publisher::record`](super::Publisher::record). Await it
+/// to get the record.
+#[must_use = "await this builder to create the record"]
 pub struct MakeRecord<'a> {
     target: Arc<Target>,
     content: Content<'a>,
@@ -36,8 +36,8 @@ impl<'a> MakeRecord<'a> {
         if options.priority.is_some() || options.expiration.is_some() || !options.persistent {
             return Err(Error::new(
                 ErrorKind::Unsupported,
-                "make an outbox record: the table has no priority, expiration or delivery mode; \
-                 use a publisher without them",
+                "create an outbox record: the outbox does not store priority, expiration or \
+                 delivery mode; use a publisher without them",
             ));
         }
         let envelope = self.draft.finish()?;

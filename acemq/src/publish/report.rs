@@ -32,7 +32,7 @@ impl Report {
     }
 
     pub(super) fn failed(&mut self, error: Error) -> Error {
-        tracing::debug!(%error, "a message was not sent");
+        tracing::debug!(%error, "publish failed");
         self.outcome = PublishOutcome::of(&error);
         self.span.end_publish(Some(&error));
         error

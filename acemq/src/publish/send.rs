@@ -23,7 +23,7 @@ use crate::{
     transport::{BoxFuture, Outgoing, Properties},
 };
 
-/// What is known about a message that was sent.
+/// The result of a successful publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     message_id: SmallString,
@@ -60,8 +60,7 @@ impl SendOptions {
     }
 }
 
-/// A message about to be sent, from [`Publisher::send`](super::Publisher::send). Awaiting it sends
-/// it.
+/// A message builder, returned by [`Publisher::send`](super::Publisher::send). Await it to publish.
 #[must_use = "a message is sent by awaiting it"]
 pub struct SendMessage<'a> {
     client: &'a Client,
@@ -80,27 +79,27 @@ impl<'a> SendMessage<'a> {
 
     draft_options!(draft);
 
-    /// Where an answer is expected, written as the property and as the header `acemq-reply-to`.
+    /// Sets the reply address in both the AMQP property and the `acemq-reply-to` header.
     pub fn reply_to(mut self, address: impl Into<String>) -> Self {
         self.draft.envelope.reply_to = Some(address.into());
         self
     }
 
-    /// The message does not survive a restart of the broker.
+    /// Makes the message non-persistent, so a broker restart may discard it.
     pub fn transient(mut self) -> Self {
         self.options.persistent = false;
         self
     }
 
-    /// The message's priority, for queues that have priorities.
+    /// Sets the message priority, for priority queues.
     pub fn priority(mut self, priority: u8) -> Self {
         self.options.priority = Some(priority);
         self
     }
 
-    /// How long the message may wait in a queue before it expires: from 1 millisecond on. Then the broker
-    /// drops it, or dead-letters it where the queue says so, once it is at the head of the queue. It is
-    /// this message's alone: copies of it (retries, dead letters, replays) have none.
+    /// Sets the message TTL, rounded down to milliseconds. The send fails unless it is between 1
+    /// millisecond and about 49 days. The broker drops or dead-letters an expired message when it
+    /// reaches the head of the queue. Retries, dead letters and replays do not inherit the TTL.
     pub fn expiration(mut self, after: Duration) -> Self {
         match expiration(after) {
             Ok(text) => self.options.expiration = Some(text),
@@ -109,13 +108,13 @@ impl<'a> SendMessage<'a> {
         self
     }
 
-    /// If the message reaches no queue, that is no error: it is gone.
+    /// Lets the broker drop the message without an error if it is unroutable.
     pub fn allow_unroutable(mut self) -> Self {
         self.options.mandatory = false;
         self
     }
 
-    /// Returns as soon as the message is handed over, without knowing whether it arrived.
+    /// Returns without waiting for the confirm. A lost message is not reported.
     pub fn without_confirm(mut self) -> Self {
         self.options.confirmed = false;
         self

@@ -20,7 +20,7 @@ use crate::{
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A requester that starts when it is awaited, from [`Client::requester`].
+/// A builder returned by [`Client::requester`]. Await it to start the requester.
 #[must_use = "a requester starts by awaiting it"]
 pub struct RequesterBuilder {
     client: Client,
@@ -29,38 +29,36 @@ pub struct RequesterBuilder {
 }
 
 impl Client {
-    /// Sets up a requester. One is enough for all that a program asks, of whomever: it has one
-    /// reply queue and one channel, and any number of requests in flight. See [`Requester`].
+    /// Creates a [`Requester`]. One is usually enough: it multiplexes any number of requests and
+    /// destinations over one reply queue and one channel.
     ///
-    /// Awaiting it means that the reply queue is there and its replies are read.
+    /// Awaiting the builder declares the reply queue and subscribes to it.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] without the permission to make a queue; [`ErrorKind::Config`] for a
-    /// timeout of zero; [`ErrorKind::Closed`] on a closed client; and what the connection meets.
+    /// [`ErrorKind::Refused`] without permission to declare a queue, [`ErrorKind::Config`] for a
+    /// zero timeout, [`ErrorKind::Closed`] on a closed client, or a connection error.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future leaves nothing running.
     pub fn requester(&self) -> RequesterBuilder {
         RequesterBuilder { client: self.clone(), timeout: DEFAULT_TIMEOUT, direct: false }
     }
 }
 
 impl RequesterBuilder {
-    /// How long its requests wait for their replies, all in all, unless they say otherwise.
-    /// Default 30 seconds.
+    /// Sets the default timeout for a request, including publishing it. Default 30 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Has replies come without a queue, by RabbitMQ's direct reply-to: on the very channel that
-    /// publishes the requests, so nothing has to be made or read for them. It asks no permission
-    /// to make a queue, and is a little faster.
+    /// Uses RabbitMQ direct reply-to: replies arrive on the publishing channel instead of a queue.
+    /// This is slightly faster and needs no permission to declare queues.
     ///
-    /// What it gives away: when the connection is lost, or its channel is closed, the requests in
-    /// flight can not be answered any more, and fail at once with [`ErrorKind::Lost`]; and no
-    /// responder learns that whoever asked is gone. A client has one such requester at a time, and
-    /// the memory broker has none: [`ErrorKind::Unsupported`].
+    /// If the connection or channel closes, requests in flight fail immediately with
+    /// [`ErrorKind::Lost`]. Responders cannot detect that the requester has gone. A second direct
+    /// requester on the same client, or any on the in-memory broker, fails with
+    /// [`ErrorKind::Unsupported`].
     pub fn direct_reply_to(mut self) -> Self {
         self.direct = true;
         self

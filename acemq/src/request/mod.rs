@@ -1,8 +1,28 @@
-//! Request and reply: questions that are answered over queues.
+//! Request/reply (RPC) over queues.
 //!
-//! A [`Requester`] has one reply queue, to which the replies to all of its requests come, and
-//! matches them by the correlation id. The other side is a consumer that
-//! [`respond`](crate::ConsumerBuilder::respond)s.
+//! A [`Requester`] receives all replies on one queue and matches them to requests by correlation
+//! id. The server side is a consumer started with [`respond`](crate::ConsumerBuilder::respond).
+//! Requests time out after 30 seconds by default.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{HandlerError, Message, Queue};
+//!
+//! async fn double(request: Message<u64>) -> Result<u64, HandlerError> {
+//!     Ok(*request.payload() * 2)
+//! }
+//!
+//! let mq = acemq::connect("memory://request-module").await?;
+//! mq.declare_queue(&Queue::new("double").dead_letters()).await?;
+//! let _responder = mq.consumer::<u64>("double").respond(double).await?;
+//!
+//! let requester = mq.requester().await?;
+//! let requests = requester.to::<u64, u64>("", "double");
+//! assert_eq!(requests.request(&21).await?, 42);
+//! mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod builder;
 mod replies;

@@ -116,7 +116,7 @@ impl Replies {
         if timeout.is_zero() {
             return Err(Error::new(
                 ErrorKind::Config,
-                "start a requester: its timeout is zero, which no reply would meet",
+                "start a requester: the timeout must be greater than zero",
             ));
         }
         let lost = Address::Lost { reason: "not yet subscribed".to_owned() };
@@ -204,7 +204,7 @@ impl Replies {
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Refused) => {
                 // The broker holds it for a connection whose end it has not seen. What is to go
                 // there is not for us any more.
-                tracing::warn!(queue = %name, %error, "the reply queue is replaced by another");
+                tracing::warn!(queue = %name, %error, "cannot declare the reply queue; using a new name");
                 name = new_name();
                 *self.name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&name);
                 self.waiting.abandon();
@@ -252,11 +252,11 @@ impl Replies {
         loop {
             match self.subscribe().await {
                 Ok(source) => {
-                    tracing::info!(queue = %self.queue(), "the requester has a reply queue again");
+                    tracing::info!(queue = %self.queue(), "reply queue recovered");
                     return source;
                 }
                 Err(error) => {
-                    tracing::warn!(queue = %self.queue(), %error, "no reply queue; trying again");
+                    tracing::warn!(queue = %self.queue(), %error, "reply queue recovery failed; retrying");
                     self.set_address(Address::Lost { reason: error.to_string() });
                 }
             }
@@ -288,7 +288,7 @@ impl Replies {
             self.counters.unmatched.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(
                 correlation_id = &*correlation_id,
-                "a reply came that nobody waits for"
+                "discarding a reply that matches no pending request"
             );
         }
     }
@@ -324,9 +324,9 @@ impl Part for Replies {
         }
         let condition = match &*self.address.borrow() {
             Address::Queue { .. } => Condition::Works(None),
-            Address::Lost { reason } => {
-                Condition::HeldUp(format!("no replies come, and requests wait: {reason}"))
-            }
+            Address::Lost { reason } => Condition::HeldUp(format!(
+                "the reply queue is unavailable and requests are waiting: {reason}"
+            )),
             Address::Closed => Condition::Ended,
         };
         Some(Report::new(ComponentKind::Requester, &self.queue(), condition))

@@ -10,17 +10,17 @@ use super::{Requests, replies::Replies};
 use crate::error::ErrorKind;
 use crate::{connection::Part as _, error::Result};
 
-/// Sends requests and gives each its reply, from [`Client::requester`](crate::Client::requester).
-/// Cheap to clone; all clones are the same requester.
+/// A request/reply (RPC) client, returned by [`Client::requester`](crate::Client::requester).
+/// Clones are cheap and share the same reply queue.
 ///
-/// It has a reply queue of its own, which goes with it or with its connection, and is made again
-/// when the connection was lost, or the queue deleted, while it lives. Requests that were in flight
-/// go on waiting then: a reply that is sent afterwards finds its way, and one that went with the
-/// queue is missed until the timeout, whose error says so.
+/// The reply queue is exclusive and is deleted with the requester or its connection. It is
+/// redeclared after a reconnect or deletion. Pending requests keep waiting and receive replies sent
+/// after that. If a reply was lost with the queue, the request times out and the error mentions the
+/// loss.
 ///
-/// One requester serves any number of callers at once, whatever they ask and whomever, since a
-/// reply is matched by the correlation id that only its request had. A second one costs another
-/// queue and another channel, and is for who wants to close it apart from the first.
+/// Replies are matched by correlation id, so one requester serves any number of concurrent callers
+/// and destinations. A second requester costs another queue and channel, and is useful only if it
+/// must be closed separately.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -65,19 +65,19 @@ impl Drop for Inner {
     }
 }
 
-/// A requester's counters at one moment, from [`Requester::counters`].
+/// A snapshot returned by [`Requester::counters`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequesterCounters {
-    /// Requests whose reply came in time and could be read.
+    /// Requests whose reply arrived in time and was decoded.
     pub answered: u64,
-    /// Requests whose reply did not come in time.
+    /// Requests that timed out.
     pub timed_out: u64,
-    /// Requests that failed in any other way, those given up by their callers included.
+    /// Requests that failed for another reason or were cancelled.
     pub failed: u64,
-    /// Replies that nobody waited for: late ones, second ones, and those to nobody's request.
+    /// Late, duplicate or unknown replies.
     pub unmatched: u64,
-    /// Requests that wait for their reply.
+    /// Requests waiting for a reply.
     pub in_flight: u64,
 }
 
@@ -90,9 +90,9 @@ impl Requester {
         &self.0.replies
     }
 
-    /// Requests of type `Q`, answered with an `A`, to whoever responds there; the empty exchange is
-    /// the default one, which routes to the queue named by the key. Requests go out in JSON, and
-    /// replies are read in the format that each names, unless other codecs are chosen.
+    /// Creates a sender for requests of type `Q` with replies of type `A`. An empty `exchange`
+    /// routes to the queue named by `routing_key`. By default, requests are encoded as JSON and
+    /// replies are decoded by content type.
     pub fn to<Q, A>(
         &self,
         exchange: impl Into<String>,
@@ -101,28 +101,28 @@ impl Requester {
         Requests::new(self.clone(), exchange.into(), routing_key.into())
     }
 
-    /// The queue that replies come to. Another one may take its place after a lost connection.
+    /// The reply queue's name. It may change after a reconnect.
     #[must_use]
     pub fn reply_queue(&self) -> String {
         (*self.0.replies.queue()).to_owned()
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> RequesterCounters {
         self.0.replies.read_counters()
     }
 
-    /// Fails every request that waits, at once, with [`ErrorKind::Closed`], and gives the reply
-    /// queue up. Every clone is closed with it. Closing twice is no error;
-    /// [`Client::close`](crate::Client::close) closes it after the consumers, whose handlers may be
-    /// waiting for replies.
+    /// Closes the requester and all its clones, and releases the reply queue. Pending requests fail
+    /// immediately with [`ErrorKind::Closed`]. Calling it again is harmless.
+    /// [`Client::close`](crate::Client::close) closes requesters after consumers, whose handlers
+    /// may be waiting for replies.
     ///
     /// # Errors
-    /// None today.
+    /// Currently never fails.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let replies = &self.0.replies;
         replies.stop(Instant::now() + replies.client.options().drain_timeout).await

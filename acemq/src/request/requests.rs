@@ -12,9 +12,9 @@ use crate::{
     telemetry::RequestMeter,
 };
 
-/// Sends requests of type `Q` to one exchange under one routing key, and reads an `A` in reply.
-/// From [`Requester::to`]. Cheap to clone.
-#[must_use = "nothing is asked by this alone"]
+/// Sends requests of type `Q` to one exchange and routing key, and decodes replies as `A`. Returned
+/// by [`Requester::to`]. Cheap to clone.
+#[must_use = "call `request` to send a request"]
 pub struct Requests<Q, A, C = Json, D = AnyFormat> {
     requester: Requester,
     publisher: Publisher<Q, C>,
@@ -34,7 +34,7 @@ impl<Q, A> Requests<Q, A> {
 }
 
 impl<Q, A, C, D> Requests<Q, A, C, D> {
-    /// The same with another codec for the requests. Default [`Json`].
+    /// Sets the request codec. Default [`Json`].
     pub fn codec<E>(self, codec: E) -> Requests<Q, A, E, D> {
         Requests {
             requester: self.requester,
@@ -45,7 +45,7 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
         }
     }
 
-    /// The same with another codec for the replies. Default [`AnyFormat`].
+    /// Sets the reply codec. Default [`AnyFormat`].
     pub fn reply_codec<E>(self, codec: E) -> Requests<Q, A, C, E> {
         Requests {
             requester: self.requester,
@@ -56,7 +56,7 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
         }
     }
 
-    /// The type of the requests. Default: the routing key.
+    /// Sets the message type. Default: the routing key.
     pub fn message_type(mut self, message_type: impl Into<String>) -> Self {
         self.publisher = self.publisher.message_type(message_type);
         let meters = self.requester.replies().client.meters();
@@ -65,22 +65,23 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
         self
     }
 
-    /// Asks, and waits for the reply. The request is confirmed and routed as every message is, and
-    /// its publish interceptors see it; options come before the await.
+    /// Sends a request and waits for the reply. Set options on the result, then await it. Requests
+    /// use publisher confirms, mandatory routing and publish interceptors.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when no reply came in time: then [`Error::may_have_been_published`]
-    /// tells whether the request went out, and if so, the work may be waiting, under way, or done.
-    /// [`ErrorKind::Responder`] when the responder said that it failed;
-    /// [`get_ref`](crate::Error::get_ref) has its own words. [`ErrorKind::Decode`] for a reply that cannot be read as an `A`.
-    /// [`ErrorKind::Closed`] once the requester is closed, for those that wait as well.
-    /// [`ErrorKind::Lost`] for a reply queue that was lost and could not be made again under its
-    /// name. [`ErrorKind::Conflict`] for a request under the id of another one that still waits. And
-    /// whatever [`Publisher::send`] meets, [`ErrorKind::Unroutable`] where nobody responds.
+    /// - [`ErrorKind::Timeout`] if no reply arrived in time. If [`Error::may_have_been_published`]
+    ///   is true, the request may be queued, in progress or completed.
+    /// - [`ErrorKind::Responder`] if the responder failed. [`get_ref`](crate::Error::get_ref)
+    ///   returns its message.
+    /// - [`ErrorKind::Decode`] if the reply is not a valid `A`.
+    /// - [`ErrorKind::Closed`] if the requester closes before the reply arrives.
+    /// - [`ErrorKind::Lost`] if the reply queue could not be recovered under the same name.
+    /// - [`ErrorKind::Conflict`] if a pending request has the same id.
+    /// - Any error of [`Publisher::send`], such as [`ErrorKind::Unroutable`].
     ///
     /// # Cancellation
-    /// Nobody waits for the reply then; when it comes, it is counted and thrown away. Dropped before
-    /// the request is handed over, nothing is sent.
+    /// If the request was already queued for writing, its reply is counted as unmatched and
+    /// discarded. Otherwise nothing is sent.
     ///
     /// [`Error::may_have_been_published`]: crate::Error::may_have_been_published
     pub fn request<'a>(&'a self, payload: &'a Q) -> SendRequest<'a, A>

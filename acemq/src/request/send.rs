@@ -26,8 +26,8 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// Reads a reply's payload.
 pub(super) type Decoder<A> = Box<dyn FnOnce(Arc<Received>) -> BoxFuture<'static, Result<A>> + Send>;
 
-/// A request about to be sent, from [`Requests::request`](super::Requests::request). Awaiting it
-/// sends it, and gives the reply's payload.
+/// A request builder, returned by [`Requests::request`](super::Requests::request). Await it to send
+/// the request and get the reply payload.
 #[must_use = "a request is sent by awaiting it"]
 pub struct SendRequest<'a, A> {
     replies: &'a Arc<Replies>,
@@ -48,64 +48,63 @@ impl<'a, A> SendRequest<'a, A> {
         Self { timeout: replies.timeout.min(LONGEST), replies, meter, message, decode }
     }
 
-    /// How long to wait for the reply, from the call on. Default: the requester's.
+    /// Sets the timeout, including publishing. Default: the requester's timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout.min(LONGEST);
         self
     }
 
-    /// The message id, which is the correlation id as well. Default: a random UUID. A request that
-    /// is sent again under its id, after a timeout, say, is one request to a responder that
-    /// recognises ids.
+    /// Sets the message id, which is also the correlation id. Default: a random UUID. Reuse the id
+    /// when retrying so that an idempotent responder can deduplicate the request.
     pub fn id(self, id: impl Into<String>) -> Self {
         self.change(|message| message.id(id))
     }
 
-    /// Names that message as the cause. The correlation id stays the request's own, by which its
-    /// reply is matched.
+    /// Uses the id of `cause` as the causation id. The correlation id is unchanged because it
+    /// identifies the reply.
     pub fn caused_by(self, cause: &Envelope) -> Self {
         self.change(|message| message.causation_id(cause.id()))
     }
 
-    /// The schema version of the request's type, from 1.
+    /// Sets the schema version, starting at 1.
     pub fn version(self, version: u32) -> Self {
         self.change(|message| message.version(version))
     }
 
-    /// A header of the application's. A name that begins with `x-acemq-` is an error.
+    /// Adds an application header. A name starting with `x-acemq-` is an error.
     pub fn header(self, name: impl Into<String>, value: impl Into<HeaderValue>) -> Self {
         self.change(|message| message.header(name, value))
     }
 
-    /// A whole map of headers; reserved names in it are left out.
+    /// Adds several headers, skipping reserved names.
     pub fn headers(self, headers: Headers) -> Self {
         self.change(|message| message.headers(headers))
     }
 
-    /// The request does not survive a restart of the broker.
+    /// Makes the request non-persistent, so a broker restart may discard it.
     pub fn transient(self) -> Self {
         self.change(SendMessage::transient)
     }
 
-    /// The request's priority, for queues that have priorities.
+    /// Sets the request priority, for priority queues.
     pub fn priority(self, priority: u8) -> Self {
         self.change(|message| message.priority(priority))
     }
 
-    /// How long the request may wait in the queue before it expires: from 1 millisecond on. With
-    /// the timeout for it, hardly any work is begun that nobody waits for. A queue with
-    /// dead letters puts there what has expired.
+    /// Sets the request's TTL: see [`SendMessage::expiration`]. Set it to the timeout so that
+    /// responders skip most abandoned requests. Expired requests go to the dead-letter queue, if
+    /// there is one.
     pub fn expiration(self, after: Duration) -> Self {
         self.change(|message| message.expiration(after))
     }
 
-    /// Sends it and gives the whole reply: its envelope and headers beside the payload.
+    /// Sends the request and returns the full reply, including its envelope and headers.
     ///
     /// # Errors
-    /// As [`Requests::request`](super::Requests::request).
+    /// See [`Requests::request`](super::Requests::request).
     ///
     /// # Cancellation
-    /// As there.
+    /// Same as awaiting the request.
     pub async fn message(self) -> Result<Message<A>> {
         let Self { replies, meter, message, decode, timeout } = self;
         let mut report = Report::new(replies, meter);
@@ -170,13 +169,13 @@ async fn ask(
         Ok(slot) => slot,
         Err(Refused::Closed) => return Err(replies.closed(&what)),
         Err(Refused::Taken) => {
-            let why = "another request with that correlation id waits for its reply";
+            let why = "a request with this correlation id is already pending; use a unique id";
             return Err(Error::new(ErrorKind::Conflict, format!("{what}: {why}")));
         }
     };
     // Whatever is lost from here on is told to those that wait.
     if *replies.queue() != *address || replies.direct && replies.losses() != losses {
-        let why = "the place that its reply was to come to was lost; it was not sent";
+        let why = "the reply address was lost; the request was not sent";
         return Err(Error::new(ErrorKind::Lost, format!("{what}: {why}")));
     }
     let handed_over = prepared.hand_over(&mut Patience::default()).await?;
@@ -199,14 +198,14 @@ fn no_reply(replies: &Replies, what: &str, abandoned: Abandoned) -> Error {
             let text = format!("{}; {UNKNOWN}", replies.closed(what));
             return Error::new(ErrorKind::Closed, text).maybe_published(true);
         }
-        Abandoned::Lost if replies.direct => "the channel was lost on which its reply was to come",
-        Abandoned::Lost => "the reply queue was lost with its connection; another took its place",
+        Abandoned::Lost if replies.direct => "the direct reply-to channel was lost",
+        Abandoned::Lost => "the reply queue was lost with its connection and replaced",
     };
     Error::new(ErrorKind::Lost, format!("{what}: {why}; {UNKNOWN}")).maybe_published(true)
 }
 
 /// What is not known of a request that has no reply.
-const UNKNOWN: &str = "the request may be waiting, under way, or done";
+const UNKNOWN: &str = "the request may be queued, in progress or completed";
 
 /// Reads a reply: the responder's failure, or its payload.
 async fn read<A>(
@@ -231,7 +230,7 @@ async fn read<A>(
     match decode(Arc::clone(&received)).await {
         Ok(payload) => Ok(Message::new(payload, received)),
         Err(error) => {
-            let text = format!("{what}: its reply could not be read: {error}");
+            let text = format!("{what}: cannot decode the reply: {error}");
             Err(Error::new(error.kind(), text).with_quoted_source(error))
         }
     }
@@ -241,15 +240,15 @@ fn timed_out(replies: &Replies, timeout: Duration, progress: &Progress) -> Error
     let what = progress.what.as_deref().unwrap_or("send a request");
     let text = match progress.handed_over {
         Some(losses) if losses != replies.losses() => format!(
-            "{what}: no reply within {timeout:?}; the reply queue was lost meanwhile, and the reply \
-             may have gone with it; {UNKNOWN}"
+            "{what}: no reply within {timeout:?}; the reply queue was lost meanwhile, possibly \
+             with the reply; {UNKNOWN}"
         ),
         Some(_) => format!("{what}: no reply within {timeout:?}; {UNKNOWN}"),
         None => match replies.trouble() {
             Some(reason) => format!(
                 "{what}: there was no reply queue for {timeout:?} ({reason}); it was not sent"
             ),
-            None => format!("{what}: it could not be sent within {timeout:?}; it was not sent"),
+            None => format!("{what}: publishing timed out after {timeout:?}; it was not sent"),
         },
     };
     Error::new(ErrorKind::Timeout, text).maybe_published(progress.handed_over.is_some())

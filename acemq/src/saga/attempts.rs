@@ -74,7 +74,7 @@ impl Attempts<'_> {
             }
             tracing::info!(
                 saga = %self.saga, step = %self.step, attempt, %error,
-                "{} failed and is tried again", self.part.noun()
+                "{} failed; retrying", self.part.noun()
             );
             attempt += 1;
         }
@@ -92,9 +92,7 @@ pub(super) async fn once<T>(
     match AssertUnwindSafe(bounded).catch_unwind().await {
         Ok(Ok(Ok(made))) => Ok(made),
         Ok(Ok(Err(error))) => Err(Failed { error, in_doubt: false }),
-        Ok(Err(_elapsed)) => {
-            Err(in_doubt(format!("it took longer than {limit:?} and was stopped")))
-        }
+        Ok(Err(_elapsed)) => Err(in_doubt(format!("timed out after {limit:?}"))),
         Err(panic) => Err(in_doubt(format!("it panicked: {}", panic_text(&*panic)))),
     }
 }

@@ -12,16 +12,16 @@ use super::{
 use crate::error::ErrorKind;
 use crate::{consume::HandlerError, error::Result, retry::RetryPolicy};
 
-/// A saga that has no step yet, from [`Saga::named`]. It is given an `In`.
-#[must_use = "a saga is made by `build`, after its steps"]
+/// A builder for a saga with input `In`, returned by [`Saga::named`].
+#[must_use = "add steps and call `build` to create the saga"]
 pub struct SagaBuilder<In> {
     name: String,
     input: PhantomData<fn(In)>,
 }
 
-/// A saga about to be built, and its latest step, from [`SagaBuilder::step`]: the saga is given an
-/// `In`, and the step makes an `N` of a `Cur`.
-#[must_use = "a saga is made by `build`"]
+/// Configures the latest step, which maps `Cur` to `N`, of a saga with input `In`. Returned by
+/// [`SagaBuilder::step`].
+#[must_use = "call `build` to create the saga"]
 pub struct SagaStepBuilder<In, Cur, N> {
     before: Steps<In, Cur>,
     options: StepOptions,
@@ -29,13 +29,13 @@ pub struct SagaStepBuilder<In, Cur, N> {
 }
 
 impl<In> Saga<In, In> {
-    /// Declares a saga of that name, which results and logs show. Its steps follow.
+    /// Starts building an in-process saga. The name appears in results and logs.
     pub fn named(name: impl Into<String>) -> SagaBuilder<In> {
         SagaBuilder { name: name.into(), input: PhantomData }
     }
 
-    /// Declares a saga of that name whose instances are in a store and survive a crash. Its settings
-    /// and steps follow.
+    /// Starts building a durable saga, whose instances are persisted in `store` and survive a
+    /// crash.
     pub fn durable<S: SagaStore>(name: impl Into<String>, store: S) -> DurableSagaBuilder<In, S> {
         DurableSagaBuilder::new(name.into(), store)
     }
@@ -56,12 +56,12 @@ impl<In> SagaBuilder<In> {
 }
 
 impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
-    /// Undoes the step, given what it has made, when a later one fails. A step without a
-    /// compensation is passed over.
+    /// Sets the compensation, which receives this step's output if a later step fails. Steps
+    /// without a compensation are skipped.
     ///
-    /// It should be safe to run twice where it is retried. One that fails for good is logged,
-    /// listed in [`SagaResult::unresolved`](super::SagaResult::unresolved), and keeps no other from
-    /// running.
+    /// Make it idempotent if it is retried. A permanent failure is logged and listed in
+    /// [`SagaResult::unresolved`](super::SagaResult::unresolved), and the remaining compensations
+    /// still run.
     pub fn compensate_with<F, Fut>(mut self, function: F) -> Self
     where
         F: Fn(N) -> Fut + Send + Sync + 'static,
@@ -71,17 +71,16 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         self
     }
 
-    /// Undoes the step, given what it was given, if it fails and may have been done all the same: an
-    /// attempt took too long, or panicked on the way.
+    /// Sets a compensation for when this step fails with an unknown outcome, after a timeout or
+    /// panic. It receives the step's input.
     ///
-    /// A step that fails is not compensated, since there is nothing to undo. That is not so for a
-    /// payment whose answer did not come in time. This runs then, before the compensations of the
-    /// steps before, and like one of them: with their retries and timeout, and among what is
-    /// compensated or unresolved. It has to do with both, that the step was done and that it was not,
-    /// and the step itself may arrive later still; so let the order's own number tell that apart.
+    /// A failed step is not normally compensated, but a payment that timed out may have gone
+    /// through. This function runs before the compensations of earlier steps. It uses the
+    /// compensation retry policy and timeout, and is reported like a compensation. It must work
+    /// whether the step took effect, did not, or takes effect later, so identify the operation by a
+    /// business key such as the order number.
     ///
-    /// Without it such a step is a failure that [needs
-    /// attention](super::SagaResult::needs_attention).
+    /// Without it, an in-doubt step [needs attention](super::SagaResult::needs_attention).
     pub fn when_in_doubt<F, Fut>(mut self, function: F) -> Self
     where
         F: Fn(Cur) -> Fut + Send + Sync + 'static,
@@ -91,31 +90,31 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         self
     }
 
-    /// How often the step is tried before the saga gives up on it. Default: once.
+    /// Sets the step's retry policy. Default: no retries.
     ///
-    /// Each attempt is given the same input. All waits are spent in the process, and
+    /// Every attempt receives the same input. Delays are spent in the process, and
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
-    /// [`HandlerError::fatal`] is not tried again.
+    /// [`HandlerError::fatal`] is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.options.limits.retry = policy;
         self
     }
 
-    /// How long an attempt at the step may take. Past it, its future is dropped and it has failed.
-    /// Default 30 seconds.
+    /// Sets the timeout per attempt, after which the attempt is cancelled and fails. Default 30
+    /// seconds.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.options.limits.timeout = limit;
         self
     }
 
-    /// How often the step's compensation is tried before it counts as unresolved. Default: once. As
-    /// [`retry`](Self::retry).
+    /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
+    /// unresolved. Default: no retries.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
         self.options.compensation_limits.retry = policy;
         self
     }
 
-    /// How long an attempt at the step's compensation may take. Default 30 seconds.
+    /// Sets the timeout per compensation attempt. Default 30 seconds.
     pub fn compensation_timeout(mut self, limit: Duration) -> Self {
         self.options.compensation_limits.timeout = limit;
         self
@@ -128,11 +127,11 @@ where
     Cur: Clone + Send + Sync + 'static,
     N: Clone + Send + Sync + 'static,
 {
-    /// Adds a step: an `async fn(N) -> Result<M, HandlerError>`, or a closure. It is given what the
-    /// step before has made, and makes what the next one is given.
+    /// Adds a step: an `async fn(N) -> Result<M, HandlerError>` or a closure. Its input is the
+    /// previous step's output.
     ///
-    /// A function that panics or takes too long has failed, as one that returns an error. Retried
-    /// steps have to be safe to run twice: an attempt that took too long may have been done.
+    /// A panic or timeout counts as a failure. Retried steps must be idempotent, because an attempt
+    /// that timed out may have taken effect.
     ///
     /// ```compile_fail,E0631
     /// # use acemq::{HandlerError, Saga};
@@ -152,11 +151,11 @@ where
         self.settled().then(name.into(), function)
     }
 
-    /// Makes the saga, which can be run as often as wanted.
+    /// Builds a reusable saga.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a saga or step without a name, two steps of one name, a timeout of
-    /// zero, and a retry policy that contradicts itself.
+    /// [`ErrorKind::Config`] for an empty saga or step name, duplicate step names, a zero timeout
+    /// or an invalid retry policy.
     pub fn build(self) -> Result<Saga<In, N>> {
         let steps = self.settled();
         steps.check()?;
@@ -189,13 +188,13 @@ impl<In, Cur> Steps<In, Cur> {
     /// Refuses what cannot work.
     fn check(&self) -> Result<()> {
         if self.saga.is_empty() {
-            return Err(refused(&self.saga, "it has no name"));
+            return Err(refused(&self.saga, "the saga name is empty"));
         }
         let mut seen = HashSet::new();
         for step in &self.options {
             step.check(&self.saga)?;
             if !seen.insert(&*step.name) {
-                let why = format!("two of its steps are called \"{}\"", step.name);
+                let why = format!("duplicate step name \"{}\"", step.name);
                 return Err(refused(&self.saga, &why));
             }
         }

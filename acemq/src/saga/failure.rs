@@ -4,11 +4,10 @@ use std::{fmt, sync::Arc};
 
 use crate::consume::HandlerError;
 
-/// Why a step failed, or could not be undone: from [`SagaResult::failure`] and
+/// The failure of a step or compensation. Returned by [`SagaResult::failure`] and
 /// [`SagaResult::unresolved`].
 ///
-/// As an error it names the step, and its [`source`](std::error::Error::source) is what the step
-/// returned.
+/// The message names the step, and the [`source`](std::error::Error::source) is the step's error.
 ///
 /// [`SagaResult::failure`]: super::SagaResult::failure
 /// [`SagaResult::unresolved`]: super::SagaResult::unresolved
@@ -49,7 +48,7 @@ impl StepFailure {
 
     /// A step that was not begun, since nobody waits for the run any more.
     pub(super) fn not_begun(step: Arc<str>) -> Self {
-        let error = HandlerError::transient("nobody waits for this run any more");
+        let error = HandlerError::transient("the run was cancelled");
         Self::new(step, Part::Action, 0, false, error)
     }
 
@@ -59,34 +58,33 @@ impl StepFailure {
         &self.step
     }
 
-    /// How often it was tried.
+    /// The number of attempts.
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// Why the last attempt failed, with the causes, on one line: the text of an error, of a panic,
-    /// or that it took too long.
+    /// The last attempt's error, panic or timeout, with its causes, on one line.
     #[must_use]
     pub fn reason(&self) -> String {
         self.error.to_string()
     }
 
-    /// Whether it may have been done all the same: an attempt took too long, or panicked on the way.
-    /// One that returned an error says that it was not.
+    /// Whether the step may have taken effect because an attempt timed out or panicked. An attempt
+    /// that returns an error is assumed to have had no effect.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.in_doubt
     }
 
-    /// Whether it said that trying again does not help ([`HandlerError::fatal`]).
+    /// Whether the error was a [`HandlerError::fatal`].
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         self.error.is_fatal()
     }
 
-    /// As the error of a consumer's handler, fatal if [`is_fatal`](Self::is_fatal), so that a
-    /// message whose saga has failed is retried or dead-lettered as the step asks for.
+    /// Converts to a consumer handler error, preserving [`is_fatal`](Self::is_fatal), so that the
+    /// step decides whether the message is retried or dead-lettered.
     pub fn into_handler_error(self) -> HandlerError {
         if self.is_fatal() { HandlerError::fatal(self) } else { HandlerError::transient(self) }
     }

@@ -10,8 +10,8 @@ use super::{
     step::StepOptions,
 };
 
-/// Steps that are taken one after the other, and of which the finished ones are undone, the last one
-/// first, when one fails. It is given an `In` and makes an `Out`.
+/// An in-process saga with input `In` and output `Out`. Steps run in order. If one fails, the
+/// completed steps are compensated in reverse order.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -25,7 +25,7 @@ use super::{
 /// struct Paid { order: Order, payment: u64 }
 ///
 /// async fn take_payment(order: Order) -> Result<Paid, HandlerError> {
-///     Ok(Paid { order, payment: 4_711 }) // what the next step, and the refund, are given
+///     Ok(Paid { order, payment: 4_711 }) // input to the next step and to the refund
 /// }
 /// async fn refund(paid: Paid) -> Result<(), HandlerError> {
 ///     println!("refunding {}", paid.payment);
@@ -55,15 +55,14 @@ use super::{
 /// # Ok(()) }
 /// ```
 ///
-/// **What goes from step to step** is what each returns; its type is checked. One type for the whole
-/// saga does as well, and a step that only acts returns what it was given. A failed attempt leaves
-/// nothing in it, since each attempt has a copy of its own. What is large belongs in an
-/// [`Arc`].
+/// **Each step's output is the next step's input**, checked at compile time. A step that only has
+/// side effects can return its input. Every attempt gets its own clone, so a failed attempt cannot
+/// modify the value. Wrap large values in an [`Arc`].
 ///
-/// **It is no transaction.** The payment is taken and seen before the refund is made. And a run is in
-/// memory: a crash leaves it where it was. Where that must not be, let it be
-/// [durable](Saga::durable); steps that only go forward survive it as a pipeline
-/// ([`Client::pipeline`]), and messages as an outbox ([`OutboxRelay`]).
+/// **A saga is not a transaction.** The payment is visible before it is refunded. The run's state
+/// is in memory, so a crash leaves it uncompensated. To survive crashes, use a [durable
+/// saga](Saga::durable), a [`Client::pipeline`] for steps without compensation, or an
+/// [`OutboxRelay`] for messages.
 ///
 /// Cloning it is cheap.
 ///
@@ -86,30 +85,27 @@ impl<In, Out> Saga<In, Out> {
         Self { name: saga.into(), steps: options.into(), path: path.into(), left }
     }
 
-    /// Its name.
+    /// The saga's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The names of its steps, in their order.
+    /// The step names, in order.
     pub fn steps(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().map(|step| &*step.name)
     }
 
-    /// Takes the steps. Whatever goes wrong on the way is in the result.
+    /// Runs the saga. Failures are reported in the result.
     ///
     /// # Cancellation
-    /// Dropping the future cancels the run, as a handler's timeout, `select!` or a client that hangs
-    /// up does. Half a saga is not left behind for that: the step in hand is let to its end, no
-    /// other step or retry begins, and what was finished is compensated, in a task of its own, which
-    /// ends by itself. If the step in hand was the last one and succeeds, the saga is complete. What
-    /// became of it is in the log, and [`drain`](Self::drain) waits for it. To have a run go on
-    /// forward instead, give it a task: `tokio::spawn(saga.run(input))`. A future that is dropped
-    /// before it was first polled has begun nothing.
+    /// Dropping the future, for example on a handler timeout or in `select!`, cancels the run. A
+    /// background task lets the current attempt finish and then compensates the completed steps. If
+    /// that attempt completes the last step, the saga is complete instead. The outcome is logged,
+    /// and [`drain`](Self::drain) waits for it. To avoid cancellation, use
+    /// `tokio::spawn(saga.run(input))`. A future that was never polled does nothing.
     ///
-    /// A runtime that ends on the way ends the run where it is; what it has not undone by then is
-    /// logged as an error.
+    /// If the runtime shuts down during a run, the uncompensated steps are logged as an error.
     pub fn run(&self, input: In) -> RunSaga<Out>
     where
         In: Send + 'static,
@@ -118,12 +114,12 @@ impl<In, Out> Saga<In, Out> {
         RunSaga::new(Arc::clone(&self.name), Arc::clone(&self.path), input, self.left.clone())
     }
 
-    /// Waits for the runs of this saga, and of its clones, whose futures were dropped: until each
-    /// has been compensated, or is complete. That takes as long as the timeouts and retries of
-    /// steps and compensations let it. Call it before the process ends.
+    /// Waits until all cancelled runs of this saga and its clones have finished. The wait is
+    /// bounded by the timeouts and retry policies of the steps and compensations. Call it before
+    /// the process exits.
     ///
     /// # Cancellation
-    /// Dropping the future changes nothing for the runs.
+    /// Dropping the future does not affect the runs.
     pub async fn drain(&self) {
         self.left.wait().await;
     }

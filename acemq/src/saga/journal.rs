@@ -83,7 +83,7 @@ impl Journal {
         self.under_way = None;
         match made {
             Ok((made, undo)) => {
-                tracing::debug!(saga = %self.saga, step = %name, "a step is completed");
+                tracing::debug!(saga = %self.saga, step = %name, "step completed");
                 self.completed.push((**name).to_owned());
                 self.undo.extend(undo);
                 Ok(made)
@@ -105,7 +105,7 @@ impl Journal {
             saga = %self.saga, step = %failure.step(), attempts = failure.attempts(),
             in_doubt = failure.is_in_doubt(), reason = failure.reason(),
             compensations = self.undo.len(),
-            "a saga has failed; what it has done is undone"
+            "saga failed; compensating"
         );
         let never = CancellationToken::new();
         while let Some(undo) = self.undo.pop() {
@@ -121,14 +121,14 @@ impl Journal {
             self.under_way = None;
             match undone {
                 Ok(()) => {
-                    tracing::debug!(saga = %self.saga, step = %name, "a step is compensated");
+                    tracing::debug!(saga = %self.saga, step = %name, "step compensated");
                     self.compensated.push((**name).to_owned());
                 }
                 Err(failure) => {
                     tracing::error!(
                         saga = %self.saga, step = %name, attempts = failure.attempts(),
                         reason = failure.reason(),
-                        "a compensation failed: the step stays done, and somebody has to look at it"
+                        "a compensation failed; the step needs manual resolution"
                     );
                     self.unresolved.push(failure);
                 }
@@ -157,8 +157,8 @@ impl Drop for Journal {
         let left: Vec<&str> = std::iter::once(&**under_way).chain(undo).collect();
         tracing::error!(
             saga = %self.saga, steps = left.join(", "),
-            "the runtime has ended while a saga ran: these steps are done, or half done, and \
-             somebody has to look at them"
+            "the runtime shut down during a saga; these steps may have taken effect and need \
+             manual resolution"
         );
     }
 }

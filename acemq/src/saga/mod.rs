@@ -1,11 +1,37 @@
-//! Sagas: work in several steps, of which the finished ones are undone when a later one fails.
+//! Sagas: multi-step workflows with compensation.
 //!
-//! A saga is no transaction. After the payment was taken the money has moved, and whoever looks
-//! sees it; the refund is a new fact and no erasure. So a step has to be one that can be undone by
-//! doing something.
+//! Steps run in order. If one fails, the completed steps are compensated in reverse order. A saga
+//! has no isolation: a payment is visible until a separate refund reverses it.
 //!
-//! [`Saga`] lives in the process: the state of a run is in memory, and a crash leaves it where it
-//! was. [`DurableSaga`] has its state in a store, and any process goes on with it.
+//! [`Saga`] keeps its state in memory and does not survive a crash. [`DurableSaga`] saves its
+//! progress in a [`store`], so that a [`SagaWorker`] in any process can resume it.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{HandlerError, Saga};
+//!
+//! async fn charge(order: u64) -> Result<u64, HandlerError> {
+//!     Ok(order)
+//! }
+//! async fn refund(_order: u64) -> Result<(), HandlerError> {
+//!     Ok(())
+//! }
+//! async fn ship(_order: u64) -> Result<(), HandlerError> {
+//!     Err(HandlerError::fatal("out of stock"))
+//! }
+//!
+//! let checkout = Saga::named("checkout")
+//!     .step("charge", charge)
+//!     .compensate_with(refund)
+//!     .step("ship", ship)
+//!     .build()?;
+//!
+//! let result = checkout.run(42).await;
+//! assert_eq!(result.failed_at(), Some("ship"));
+//! assert_eq!(result.compensated(), ["charge"]);
+//! # Ok(()) }
+//! ```
 
 mod attempts;
 mod builder;

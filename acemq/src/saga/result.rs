@@ -4,10 +4,10 @@ use std::{fmt, sync::Arc};
 
 use super::StepFailure;
 
-/// How a run of a saga ended, from [`Saga::run`](super::Saga::run).
+/// The outcome of [`Saga::run`](super::Saga::run).
 ///
-/// [`needs_attention`](Self::needs_attention) is what to alert on.
-#[must_use = "a saga that failed says so here"]
+/// Alert on [`needs_attention`](Self::needs_attention).
+#[must_use = "the saga may have failed"]
 pub struct SagaResult<T> {
     pub(super) saga: Arc<str>,
     pub(super) output: Result<T, StepFailure>,
@@ -29,7 +29,7 @@ impl<T> SagaResult<T> {
         self.output.is_ok()
     }
 
-    /// What the last step made, if the saga is complete.
+    /// The last step's output, if the saga completed.
     #[must_use]
     pub fn output(&self) -> Option<&T> {
         self.output.as_ref().ok()
@@ -47,22 +47,20 @@ impl<T> SagaResult<T> {
         self.output.as_ref().err()
     }
 
-    /// The steps that have succeeded, in their order: all of them if the saga is complete, else those
-    /// before the one that failed.
+    /// The steps that succeeded, in execution order.
     #[must_use]
     pub fn completed(&self) -> &[String] {
         &self.completed
     }
 
-    /// The steps whose compensation has succeeded, in the order in which they ran: the last step
-    /// first. Steps without one are not among them.
+    /// The steps whose compensation succeeded, last step first. Excludes steps without a
+    /// compensation.
     #[must_use]
     pub fn compensated(&self) -> &[String] {
         &self.compensated
     }
 
-    /// The steps whose compensation failed, and why, in the order in which they were tried. Their
-    /// effects were to be undone and are not; no retry resolves that, a person does.
+    /// The failed compensations, in execution order. Their steps must be undone manually.
     #[must_use]
     pub fn unresolved(&self) -> &[StepFailure] {
         &self.unresolved
@@ -74,9 +72,9 @@ impl<T> SagaResult<T> {
         !self.unresolved.is_empty()
     }
 
-    /// Whether something may be left of a saga that failed: a compensation failed, or the step that
-    /// failed may have been done all the same ([`StepFailure::is_in_doubt`]) and nothing has undone
-    /// it ([`when_in_doubt`](super::SagaStepBuilder::when_in_doubt)).
+    /// Whether a failed saga may have left effects behind: a compensation failed, or the failed
+    /// step is [in doubt](StepFailure::is_in_doubt) and no
+    /// [`when_in_doubt`](super::SagaStepBuilder::when_in_doubt) handler undid it.
     #[must_use]
     pub fn needs_attention(&self) -> bool {
         let left_in_doubt = self.failure().is_some_and(|failure| {
@@ -85,11 +83,11 @@ impl<T> SagaResult<T> {
         self.has_unresolved() || left_in_doubt
     }
 
-    /// What the last step made, or the failure of the step that failed. It does not tell what was
-    /// undone: look at [`needs_attention`](Self::needs_attention) first.
+    /// Converts to the last step's output. This discards the compensation results, so check
+    /// [`needs_attention`](Self::needs_attention) first.
     ///
     /// # Errors
-    /// [`failure`](Self::failure).
+    /// The [`failure`](Self::failure), if a step failed.
     pub fn into_result(self) -> Result<T, StepFailure> {
         self.output
     }
@@ -103,7 +101,7 @@ impl<T> fmt::Display for SagaResult<T> {
         let Err(failure) = &self.output else { return f.write_str("is complete") };
         write!(f, "failed at \"{}\": {}", failure.step(), failure.reason())?;
         if failure.is_in_doubt() {
-            f.write_str(" (it may have been done all the same)")?;
+            f.write_str(" (it may have taken effect)")?;
         }
         list(f, "; compensated: ", &self.compensated)?;
         let left = |failure: &StepFailure| format!("{} ({})", failure.step(), failure.reason());

@@ -14,9 +14,9 @@ use tracing::{Instrument as _, field::Empty};
 use super::{journal::Journal, path::Path, result::SagaResult};
 use crate::transport::BoxFuture;
 
-/// A saga that runs when it is awaited, from [`Saga::run`](super::Saga::run).
+/// The future returned by [`Saga::run`](super::Saga::run).
 ///
-/// It has to be awaited inside a tokio runtime.
+/// Must be awaited inside a tokio runtime.
 ///
 /// # Cancellation
 /// Dropping it after it has begun cancels the run: see [`Saga::run`](super::Saga::run).
@@ -95,14 +95,14 @@ impl<T: 'static> Future for RunSaga<T> {
     }
 }
 
-/// Half a saga is what a saga is there to prevent, so it is not left where it was.
+/// Finishes the current step and compensates in a background task.
 impl<T: 'static> Drop for RunSaga<T> {
     fn drop(&mut self) {
         let (Some(running), Some(runtime)) = (self.running.take(), &self.runtime) else { return };
         self.unheard.cancel();
         tracing::info!(
             saga = %self.saga,
-            "nobody waits for this run any more: the step in hand ends, and what was done is undone"
+            "saga run cancelled; finishing the current step, then compensating"
         );
         self.left.spawn_on(async move { drop(running.await) }, runtime);
     }

@@ -48,12 +48,12 @@ impl StepOptions {
     pub(super) fn check(&self, saga: &str) -> Result<()> {
         let Self { name, limits, compensation_limits } = self;
         if name.is_empty() {
-            return Err(refused(saga, "one of its steps has no name"));
+            return Err(refused(saga, "a step name is empty"));
         }
         for limits in [limits, compensation_limits] {
             limits.retry.check()?;
             if limits.timeout.is_zero() {
-                let why = format!("a timeout of the step \"{name}\" is zero, so nothing succeeds");
+                let why = format!("the timeouts of step \"{name}\" must be greater than zero");
                 return Err(refused(saga, &why));
             }
         }

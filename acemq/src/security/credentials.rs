@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::error::{BoxError, Error, ErrorKind, Result};
 
-/// A login: a password, and the user unless that is the address's.
+/// A password and an optional user name, which defaults to the URL's user.
 ///
 /// ```
 /// use acemq::Credentials;
@@ -29,17 +29,17 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// A user and the password.
+    /// Creates credentials from a user name and password.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self { user: Some(user.into()), password: password.into() }
     }
 
-    /// A password for the user that the address names, which is `guest` where it names none.
+    /// Creates credentials for the URL's user, or for `guest` if the URL has none.
     pub fn password_only(password: impl Into<String>) -> Self {
         Self { user: None, password: password.into() }
     }
 
-    /// The user; `None` if that is the address's.
+    /// The user name, or `None` to use the URL's user.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
@@ -66,13 +66,12 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Where a client's login comes from. It is asked each time a connection is made, so that a
-/// password that was changed is used from the next one on, and stands above what the address
-/// holds.
+/// A source of credentials that overrides the URL. It is called on every connection attempt, so a
+/// rotated password takes effect at the next reconnect.
 ///
-/// Given to [`Connect::credentials`](crate::Connect::credentials), which takes [`Credentials`] as
-/// well. A provider that fails fails the attempt: [`connect`](crate::connect()) returns the error,
-/// and a connection that was lost asks again at its next attempt.
+/// Pass it to [`Connect::credentials`](crate::Connect::credentials). If the provider fails,
+/// [`connect`](crate::connect()) returns the error. A reconnecting client calls the provider again
+/// on its next attempt.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -129,13 +128,13 @@ impl LoginFile {
 }
 
 impl CredentialsProvider {
-    /// Always these.
+    /// Always returns `credentials`.
     #[must_use]
     pub fn fixed(credentials: Credentials) -> Self {
         Self(Source::Fixed(credentials))
     }
 
-    /// The values of two environment variables.
+    /// Reads the user name and password from environment variables.
     pub fn environment(
         user_variable: impl Into<String>,
         password_variable: impl Into<String>,
@@ -144,25 +143,24 @@ impl CredentialsProvider {
         Self(Source::Environment { user, password: password_variable.into() })
     }
 
-    /// The value of an environment variable, for the user that the address names.
+    /// Reads the password for the URL's user from an environment variable.
     pub fn environment_password(password_variable: impl Into<String>) -> Self {
         Self(Source::Environment { user: None, password: password_variable.into() })
     }
 
-    /// What a file holds, read each time: `password`, for the user that the address names, or
-    /// `user:password`. White space at its end is left out. A password with a colon in it is
-    /// written with its user. A file that does not answer fails an attempt after
-    /// [`connect_timeout`](crate::Connect::connect_timeout); until it does answer, one thread waits for
-    /// it.
+    /// Reads a file containing `user:password`, or just `password` for the URL's user. Trailing
+    /// whitespace is ignored. A password containing a colon needs the first form. A read that hangs
+    /// fails the attempt after [`connect_timeout`](crate::Connect::connect_timeout) and occupies
+    /// one thread until it returns.
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self(Source::File(LoginFile { path: path.into(), reading: Arc::new(Semaphore::new(1)) }))
     }
 
-    /// What a function returns. Each call is bounded by
-    /// [`connect_timeout`](crate::Connect::connect_timeout), after which its future is dropped.
+    /// Calls an async function. Its future is dropped after
+    /// [`connect_timeout`](crate::Connect::connect_timeout).
     ///
-    /// Where its error is an [`Error`], that error's kind is the attempt's; any other is taken for
-    /// a store of secrets that cannot be reached ([`ErrorKind::Connect`]).
+    /// If the function returns an [`Error`], its kind is preserved. Other errors are treated as an
+    /// unavailable secret store ([`ErrorKind::Connect`]).
     pub fn function<F, Fut>(function: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -182,14 +180,16 @@ impl CredentialsProvider {
                 let path = &file.path;
                 let text = file.read().await.map_err(|error| {
                     let why = format!(
-                        "ask for the login: the file {}: {error}; write password or user:password into it, and let this process read it",
+                        "load credentials: the file {}: {error}; it must be readable and contain \
+                         password or user:password",
                         path.display()
                     );
                     Error::new(ErrorKind::Authentication, why).with_quoted_source(error)
                 })?;
                 if text.trim_end().is_empty() {
                     let why = format!(
-                        "ask for the login: the file {} is empty; write password or user:password into it",
+                        "load credentials: the file {} is empty; it must contain password or \
+                         user:password",
                         path.display()
                     );
                     return Err(Error::new(ErrorKind::Authentication, why));
@@ -201,7 +201,7 @@ impl CredentialsProvider {
         };
         let texts = [Some(&*credentials.password), credentials.user()];
         if texts.into_iter().flatten().any(|text| text.contains('\0')) {
-            let why = "ask for the login: it holds a NUL, which no login can carry";
+            let why = "load credentials: the user name and password must not contain a NUL";
             return Err(Error::new(ErrorKind::Authentication, why));
         }
         Ok(credentials)
@@ -215,7 +215,7 @@ fn variable(name: &str) -> Result<String> {
             // Not the error itself, which shows the value.
             env::VarError::NotUnicode(_) => "is not UTF-8",
         };
-        let text = format!("ask for the login: the environment variable {name} {why}");
+        let text = format!("load credentials: the environment variable {name} {why}");
         Error::new(ErrorKind::Authentication, text)
     })
 }
@@ -229,7 +229,7 @@ async fn asked(function: &Function) -> Result<Credentials> {
         Err(_) => "the function panicked".into(),
     };
     let kind = error.downcast_ref::<Error>().map_or(ErrorKind::Connect, Error::kind);
-    Err(Error::new(kind, format!("ask for the login: {error}")).with_quoted_source(error))
+    Err(Error::new(kind, format!("load credentials: {error}")).with_quoted_source(error))
 }
 
 impl From<Credentials> for CredentialsProvider {

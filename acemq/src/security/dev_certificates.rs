@@ -35,17 +35,16 @@ ssl_options.fail_if_no_peer_cert = false
 listeners.tcp.default = 5672
 ";
 
-/// Makes an authority for development, and certificates by it for a broker and for clients.
+/// Generates a development CA with broker and client certificates.
 ///
-/// They carry a mark by which every library of the family refuses them, unless it is told to take
-/// them ([`Tls::allow_development_certificates`](crate::Tls::allow_development_certificates)): the
-/// authority's key lies beside them. Where the environment variable `ACEMQ_ENV` begins with
-/// `prod`, nothing is made.
+/// The CA key is stored next to the certificates, so they are marked as development-only. Every
+/// AceMQ library rejects them by default: see
+/// [`Tls::allow_development_certificates`](crate::Tls::allow_development_certificates). Generation
+/// fails if the `ACEMQ_ENV` environment variable starts with `prod`.
 ///
-/// In the folder are then `ca.crt` and `ca.key`, `server.crt` and `server.key`, `client.crt` and
-/// `client.key` (its name is `acemq-client`), all in PEM, and a `rabbitmq.conf` for a broker that
-/// finds the folder as `/certs`. Keys are ECDSA P-256 and readable by their owner only. What was
-/// there under these names is replaced.
+/// The output is `ca.crt`, `ca.key`, `server.crt`, `server.key`, `client.crt` (common name
+/// `acemq-client`) and `client.key` in PEM format, plus a `rabbitmq.conf` that expects them in
+/// `/certs`. Keys are ECDSA P-256 and readable only by their owner. Existing files are overwritten.
 ///
 /// ```
 /// # fn main() -> acemq::Result<()> {
@@ -66,30 +65,29 @@ pub struct DevelopmentCertificates {
 }
 
 impl DevelopmentCertificates {
-    /// For a broker on `localhost`, for 30 days.
+    /// Creates a generator for `localhost` with 30 days of validity.
     pub fn new() -> Self {
         Self { brokers: Vec::new(), days: 30 }
     }
 
-    /// A name or an IP address of the broker. May be called again; without it, it is `localhost`.
-    /// `localhost` takes 127.0.0.1 and `::1` with it.
+    /// Adds a host name or IP address to the broker certificate. Default `localhost`, which also
+    /// covers 127.0.0.1 and `::1`.
     pub fn broker(mut self, name: impl Into<String>) -> Self {
         self.brokers.push(name.into());
         self
     }
 
-    /// For how many days they hold, at least 1.
+    /// Sets the validity in days. Default 30, minimum 1.
     pub fn days(mut self, days: u16) -> Self {
         self.days = days.max(1);
         self
     }
 
-    /// Makes them, and writes them to a folder, which is made where there is none. Blocks for
-    /// some milliseconds.
+    /// Generates the files in `folder`, creating it if necessary. Blocks for a few milliseconds.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] under a production environment; [`ErrorKind::Config`] for a name
-    /// that no certificate can hold and for a folder that cannot be written to.
+    /// [`ErrorKind::Refused`] in a production environment. [`ErrorKind::Config`] for an invalid
+    /// host name or an unwritable folder.
     pub fn write_to(&self, folder: impl AsRef<Path>) -> Result<()> {
         let folder = folder.as_ref();
         refuse_production(env::var_os(ENVIRONMENT).as_deref())?;
@@ -148,7 +146,9 @@ impl DevelopmentCertificates {
         params.not_before = now - Duration::HOUR;
         params.not_after = now + Duration::days(self.days.into());
         let mut serial = [0; 16];
-        SystemRandom::new().fill(&mut serial).map_err(|_| "no random numbers")?;
+        SystemRandom::new()
+            .fill(&mut serial)
+            .map_err(|_| "the system random number generator failed")?;
         params.serial_number = Some(SerialNumber::from_slice(&serial));
         params.distinguished_name.remove(DnType::CommonName);
         params.distinguished_name.push(DnType::OrganizationName, MARKER);
@@ -169,13 +169,14 @@ fn refuse_production(environment: Option<&OsStr>) -> Result<()> {
         return Ok(());
     }
     let text = format!(
-        "make development certificates: {ENVIRONMENT} is {name:?}, and in production they are of no use; have a real authority sign some"
+        "generate development certificates: {ENVIRONMENT} is {name:?}; use certificates from a \
+         trusted CA in production"
     );
     Err(Error::new(ErrorKind::Refused, text))
 }
 
 fn failed(error: BoxError) -> Error {
-    Error::new(ErrorKind::Config, format!("make development certificates: {error}"))
+    Error::new(ErrorKind::Config, format!("generate development certificates: {error}"))
         .with_quoted_source(error)
 }
 

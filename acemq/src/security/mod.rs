@@ -1,8 +1,24 @@
-//! Who this client is to a broker, and how it knows the broker.
+//! Credentials and TLS.
 //!
-//! [`Credentials`] and where they come from ([`CredentialsProvider`]), the settings of TLS
-//! ([`Tls`]) with what is done by them, and certificates for development. Used by the transport,
-//! and using nothing but errors.
+//! By default, credentials come from the URL and `amqps://` uses the system trust store. Use
+//! [`CredentialsProvider`] to load or rotate secrets, and [`Tls`] for a private CA or mutual TLS.
+//! Both are reloaded on every reconnect and ignored for `memory://`. The `dev-certificates` feature
+//! adds `DevelopmentCertificates` for local testing.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! # #[cfg(feature = "amqp")] {
+//! use acemq::{CredentialsProvider, Tls};
+//!
+//! let mq = acemq::connect("memory://security-module") // amqps://orders@host in production
+//!     .credentials(CredentialsProvider::file("/run/secrets/rabbitmq"))
+//!     .tls(Tls::required().authority_file("/etc/orders/ca.pem"))
+//!     .await?;
+//! mq.close().await?;
+//! # }
+//! # Ok(()) }
+//! ```
 
 #[cfg(feature = "amqp")]
 mod credentials;

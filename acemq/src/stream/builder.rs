@@ -36,7 +36,7 @@ const DEFAULT_PREFETCH: u16 = 100;
 const DEFAULT_CHECKPOINT_EVERY: u64 = 100;
 const DEFAULT_CHECKPOINT_WITHIN: Duration = Duration::from_secs(1);
 
-/// A consumer of a stream about to be started, from [`Client::stream_consumer`].
+/// A stream consumer builder, returned by [`Client::stream_consumer`].
 ///
 /// ```
 /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
@@ -51,7 +51,7 @@ const DEFAULT_CHECKPOINT_WITHIN: Duration = Duration::from_secs(1);
 ///     .stream_consumer::<String>("orders.log")
 ///     .from(StreamOffset::First)
 ///     .reader("billing")
-///     .checkpoint(MemoryStreamCheckpoints::new()) // acemq_sql::SqlStreamCheckpoints lasts
+///     .checkpoint(MemoryStreamCheckpoints::new()) // in production: SqlStreamCheckpoints
 ///     .start(project)
 ///     .await?;
 /// // … until the service stops:
@@ -59,12 +59,13 @@ const DEFAULT_CHECKPOINT_WITHIN: Duration = Duration::from_secs(1);
 /// # Ok(()) }
 /// ```
 ///
-/// Messages are handled in the order of the stream, one after the other unless there is more
-/// [`concurrency`](Self::concurrency). Each message that comes is at an offset
-/// ([`Message::stream_offset`]). After a lost connection it goes on with the oldest message that is not
-/// finished, and no handler that was begun is begun again; where nothing was handled yet, with the
-/// place it began at, also where that was an end of the stream. After a restart it goes on behind the
-/// reader's checkpoint, if it has one, and begins at [`from`](Self::from) otherwise.
+/// Messages are handled in offset order ([`Message::stream_offset`]), one at a time unless you
+/// raise the [`concurrency`](Self::concurrency).
+///
+/// After a reconnect, the consumer resumes at the oldest unfinished message without rerunning
+/// handlers that had started. If nothing was handled yet, it resumes at its original start
+/// position. After a process restart, it resumes at the checkpoint, or at [`from`](Self::from) if
+/// there is none.
 #[must_use = "a stream consumer does nothing until it is started"]
 pub struct StreamConsumerBuilder<T, C = AnyFormat> {
     settings: Settings,
@@ -89,9 +90,8 @@ struct Settings {
 }
 
 impl Client {
-    /// Sets up a consumer of a stream whose messages carry a `T`, in the format that each names, see
-    /// [`AnyFormat`], unless another [`codec`](StreamConsumerBuilder::codec) is chosen. The stream has
-    /// to exist, see [`Stream`](crate::Stream).
+    /// Creates a consumer for an existing [`Stream`](crate::Stream). Payloads are decoded as `T` by
+    /// content type ([`AnyFormat`]) unless you set a [`codec`](StreamConsumerBuilder::codec).
     pub fn stream_consumer<T>(&self, stream: impl Into<String>) -> StreamConsumerBuilder<T> {
         StreamConsumerBuilder {
             settings: Settings {
@@ -115,42 +115,41 @@ impl Client {
 }
 
 impl<T, C> StreamConsumerBuilder<T, C> {
-    /// Where a reader without a checkpoint begins. Default [`StreamOffset::Next`].
+    /// Sets the start position used when there is no checkpoint. Default [`StreamOffset::Next`].
     ///
-    /// [`Next`](StreamOffset::Next) is everything that is published after the start was awaited, also
-    /// where the connection is lost before the first of it came. A few messages from just before may
-    /// then come as well; and on a stream that answers so slowly that it looked empty at the start, all
-    /// there are. With a checkpoint store its place, or that of [`Last`](StreamOffset::Last), is saved
-    /// before the start is done.
+    /// [`Next`](StreamOffset::Next) covers every message published after startup, even if the
+    /// connection is lost before the first delivery. In that case a few earlier messages may also
+    /// arrive, or all of them if the stream responded so slowly at startup that it appeared empty.
+    /// With a checkpoint store, the position of `Next` or [`Last`](StreamOffset::Last) is saved
+    /// during startup.
     pub fn from(mut self, offset: StreamOffset) -> Self {
         self.settings.from = offset;
         self
     }
 
-    /// How many messages the broker sends before the first of them is settled. Default 100, at least
-    /// 1. RabbitMQ before 4.0 sends whole chunks, so that there may be as many more as the last one has.
+    /// Sets the maximum number of unacknowledged messages. Default 100, minimum 1.
+    /// RabbitMQ before 4.0 delivers whole chunks and may exceed the limit by up to one chunk.
     pub fn prefetch(mut self, count: u16) -> Self {
         self.settings.prefetch = count;
         self
     }
 
-    /// How many handlers run at once. Default 1, in the order of the stream. With more they begin in
-    /// that order and finish in any; what was finished beyond
-    /// [`last_handled_offset`](StreamConsumer::last_handled_offset) comes again after a restart, and
-    /// is remembered until then: a handler that never ends lets that grow with all that is finished
-    /// behind it, so set a [`handler_timeout`](Self::handler_timeout).
+    /// Sets the number of concurrent handlers. Default 1. Handlers start in offset order but may
+    /// finish in any order. Messages finished beyond
+    /// [`last_handled_offset`](StreamConsumer::last_handled_offset) are tracked in memory and
+    /// redelivered after a restart. Set a [`handler_timeout`](Self::handler_timeout) so that a
+    /// stuck handler cannot make that set grow without bound.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.settings.concurrency = handlers;
         self
     }
 
-    /// Reads only the messages whose header [`STREAM_FILTER_VALUE`](super::STREAM_FILTER_VALUE) is
-    /// this text; called again, or that one. RabbitMQ leaves out whole chunks without any, from 3.13
-    /// on; what else is in a chunk is left out here.
+    /// Handles only messages whose [`STREAM_FILTER_VALUE`](super::STREAM_FILTER_VALUE) header
+    /// equals `value`. Call it again to accept more values. Requires RabbitMQ 3.13. The broker
+    /// skips chunks without a match, and the client filters the rest.
     ///
-    /// Since a filter leaves messages out, those that the stream has removed before they were read are
-    /// noticed at a start and after a lost connection only, and the [`gap`](StreamConsumer::gap) may be
-    /// one of messages that were not asked for.
+    /// With a filter, a retention [`gap`](StreamConsumer::gap) is detected only at startup and
+    /// after a reconnect, and may consist entirely of non-matching messages.
     ///
     /// ```
     /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
@@ -173,81 +172,83 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         self
     }
 
-    /// Beside those that a [`filter`](Self::filter) is for, reads the messages without such a header.
+    /// Also handles messages that have no [`filter`](Self::filter) header.
     pub fn match_unfiltered(mut self) -> Self {
         self.settings.filter.get_or_insert_default().unfiltered = true;
         self
     }
 
-    /// What becomes of a message that fails. Default [`OnFailure::stop`]: it is left as it is, and the
-    /// consumer stops; [`StreamConsumer::stopped_by`] says why. With [`OnFailure::skip`] it is passed
-    /// over, with a warning and a count: a stream has no dead-letter queue, and it stays in the stream.
-    /// [`OnFailure::retry_in_place`] tries it again before the one or the other; never by publishing
-    /// it, which would append a copy to the stream.
+    /// Sets the failure policy. Streams have no dead-letter queue: a failed message stays in the
+    /// stream.
     ///
-    /// A message that cannot be decoded, and one whose handler says [`HandlerError::fatal`], is not
-    /// tried again. A handler that panics or runs too long has failed.
+    /// - [`OnFailure::stop`] (default) stops the consumer. See [`StreamConsumer::stopped_by`].
+    /// - [`OnFailure::skip`] logs a warning, counts the message and continues.
+    /// - [`OnFailure::retry_in_place`] first retries in the process, because republishing would
+    ///   append a duplicate.
+    ///
+    /// Decode errors and [`HandlerError::fatal`] are not retried. A handler panic or timeout counts
+    /// as a failure.
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.settings.on_failure = on_failure;
         self
     }
 
-    /// How long a handler may run. Past it the handler is dropped at its next await, and the message
-    /// has failed. Default: no limit of ours; the broker's own (30 minutes by default) closes the
-    /// channel.
+    /// Sets the handler timeout. On expiry the handler is cancelled at its next await and the
+    /// message fails. By default only the broker's consumer timeout (normally 30 minutes) applies,
+    /// which closes the channel.
     pub fn handler_timeout(mut self, limit: Duration) -> Self {
         self.settings.handler_timeout = Some(limit);
         self
     }
 
-    /// Under which name its place in the stream is kept. Those of the same name share one place: they
-    /// are one reader, of which one process should run at a time.
+    /// Sets the name under which the checkpoint is stored. Consumers with the same name share a
+    /// checkpoint, so run only one of them at a time.
     pub fn reader(mut self, name: impl Into<String>) -> Self {
         self.settings.reader = Some(name.into().into());
         self
     }
 
-    /// Where its place in the stream is kept, so that it goes on there after a restart. The place is
-    /// what is finished, without gaps; it is saved every 100 messages and every second, see
-    /// [`checkpoint_every`](Self::checkpoint_every), and at the close. What was handled since comes
-    /// again after a crash, and to a second process under the same name: what may not happen twice is
-    /// for [`start_in_transaction`](Self::start_in_transaction).
+    /// Sets the checkpoint store, so that the consumer resumes after a restart. A checkpoint covers
+    /// the contiguous finished messages. It is saved [periodically](Self::checkpoint_every) and on
+    /// close. Messages after it are handled again after a crash, or by a second process with the
+    /// same reader name. For exactly-once effects, use
+    /// [`start_in_transaction`](Self::start_in_transaction).
     ///
-    /// While the store is away the stream is read on, and saving is tried again.
+    /// If the store is unavailable, consumption continues and the save is retried.
     pub fn checkpoint(mut self, store: impl StreamCheckpointStore) -> Self {
         self.settings.store = Some(Arc::new(store));
         self
     }
 
-    /// After how many messages, and how long after one at the latest, the place is saved. Default 100
-    /// and 1 second; at least 1 and 1 millisecond.
+    /// Saves the checkpoint after `messages` messages or `within`, whichever comes first. Default
+    /// 100 and 1 second; minimum 1 and 1 millisecond.
     pub fn checkpoint_every(mut self, messages: u64, within: Duration) -> Self {
         self.settings.pace = (messages.max(1), within.max(Duration::from_millis(1)));
         self
     }
 
-    /// The same consumer with another codec, which then reads just what it accepts. Default
-    /// [`AnyFormat`].
+    /// Sets the codec, which determines the accepted content types. Default [`AnyFormat`].
     pub fn codec<D>(self, codec: D) -> StreamConsumerBuilder<T, D> {
         StreamConsumerBuilder { settings: self.settings, codec, payload: PhantomData }
     }
 
-    /// Starts to read. Awaiting it means that the broker has accepted the subscription; where it begins
-    /// at an end of the stream, that end is looked up before, which takes half a second for an empty
-    /// stream.
+    /// Starts the consumer. The future completes when the broker accepts the subscription. Starting
+    /// at `Next` or `Last` first looks up the end of the stream, which takes half a second if it is
+    /// empty.
     ///
     /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. It runs in a
     /// tracing span `consume` with the offset.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] for a stream that does not exist; [`ErrorKind::Unsupported`] for a broker
-    /// without streams (the memory transport, RabbitMQ before 3.9), and for a filter where there is
-    /// none (before 3.13); [`ErrorKind::Config`] for settings that cannot work, among them an offset
-    /// beyond `i64::MAX`, and for a queue that is no stream; the error of a checkpoint store that cannot
-    /// be read; [`ErrorKind::Refused`], and what the connection meets.
+    /// - [`ErrorKind::NotFound`] if the stream does not exist.
+    /// - [`ErrorKind::Unsupported`] on the in-memory broker, on RabbitMQ before 3.9, or with a
+    ///   filter before 3.13.
+    /// - [`ErrorKind::Config`] for invalid settings, such as an offset above `i64::MAX`, or a queue
+    ///   that is not a stream.
+    /// - [`ErrorKind::Refused`], a connection error or a checkpoint store error.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future leaves nothing running.
     pub fn start<F, Fut>(self, handler: F) -> StartStreamConsumer
     where
         T: Send + 'static,
@@ -261,29 +262,28 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         StartStreamConsumer { settings, handle, fault }
     }
 
-    /// Starts to read with a handler whose writes and the reader's checkpoint are one transaction: each
-    /// message that is not skipped takes effect exactly once in that database, through any crash, and whatever other
-    /// processes read under the same name. The store is `acemq_sql::SqlStreamCheckpoints`, or a
-    /// [`TransactionalCheckpointStore`] of your own.
+    /// Starts a consumer that commits the handler's writes and the checkpoint in one transaction.
+    /// Each message that is not skipped takes effect exactly once in that database, despite crashes
+    /// or other processes with the same reader name. Use `acemq_sql::SqlStreamCheckpoints` or a
+    /// custom [`TransactionalCheckpointStore`].
     ///
-    /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`, as
-    /// that of [`ConsumerBuilder::start_in_transaction`](crate::ConsumerBuilder::start_in_transaction):
-    /// it gives the transaction back to have it committed. Before it runs, the transaction moves the
-    /// checkpoint to the message's offset; where that is not beyond the one that is there, the message
-    /// has had its effect, and the handler does not run. What the database undoes for the sake of
-    /// another runs again, up to five times, before it counts as a failure. While the database is away
-    /// the stream waits.
+    /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`
+    /// and returns the transaction to commit it, as in
+    /// [`ConsumerBuilder::start_in_transaction`](crate::ConsumerBuilder::start_in_transaction). The
+    /// transaction first advances the checkpoint. If the checkpoint is already past the message,
+    /// the handler does not run. Deadlocks and serialization failures get up to five runs before
+    /// counting as a failure. Consumption pauses while the database is unavailable.
     ///
-    /// One message is handled at a time. A message that is skipped moves the checkpoint as well, a
-    /// moment later.
+    /// Messages are handled one at a time. A skipped message advances the checkpoint at the next
+    /// periodic save.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start), and [`ErrorKind::Config`] without a
-    /// [`reader`](Self::reader), with more [`concurrency`](Self::concurrency) than 1, and beside
-    /// [`checkpoint`](Self::checkpoint).
+    /// The errors of [`start`](Self::start). [`ErrorKind::Config`] if [`reader`](Self::reader) is
+    /// missing, [`concurrency`](Self::concurrency) exceeds 1 or [`checkpoint`](Self::checkpoint) is
+    /// also set.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future leaves nothing running.
     pub fn start_in_transaction<S, F, Fut>(mut self, store: S, handler: F) -> StartStreamConsumer
     where
         T: Send + 'static,
@@ -293,8 +293,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
         let twice = self.settings.store.is_some().then_some(
-            "it has a checkpoint store beside the one in whose transactions it handles messages; leave \
-             out `checkpoint`",
+            "`start_in_transaction` already takes a checkpoint store; remove `checkpoint`",
         );
         let store = Arc::new(store);
         self.settings.store = Some(Arc::clone(&store) as Arc<dyn ErasedCheckpoints>);
@@ -315,33 +314,28 @@ impl Settings {
     fn fault(&self) -> Option<&'static str> {
         let named = self.reader.as_ref().is_some_and(|reader| !reader.is_empty());
         let faults = [
-            (self.stream.is_empty(), "the stream has no name"),
-            (
-                self.prefetch == 0,
-                "the prefetch is 0, which would be no bound at all; it is at least 1",
-            ),
-            (self.concurrency == 0, "the concurrency is 0; it is at least 1"),
+            (self.stream.is_empty(), "the stream name is empty"),
+            (self.prefetch == 0, "the prefetch is 0 (unlimited); it must be at least 1"),
+            (self.concurrency == 0, "the concurrency is 0; it must be at least 1"),
             (
                 self.in_transactions && self.concurrency > 1,
-                "it has more than one handler at a time and one checkpoint, which each moves in a \
-                 transaction of its own; leave the concurrency at 1",
+                "transactional handlers share one checkpoint; leave the concurrency at 1",
             ),
             (
                 self.on_failure.attempts == 0,
-                "it has no attempt at handling a message; there is at least 1",
+                "`on_failure` allows no attempt; it must allow at least 1",
             ),
             (
                 self.filter.as_ref().is_some_and(|filter| filter.values.is_empty()),
-                "it matches what no filter is for and has no filter; leave `match_unfiltered` out",
+                "`match_unfiltered` requires a filter; add `filter` or remove it",
             ),
             (
                 self.store.is_some() && !named,
-                "it has a checkpoint store and no name for its place there; give it one with `reader`",
+                "a checkpoint store requires a reader name; set one with `reader`",
             ),
             (
                 self.reader.is_some() && self.store.is_none(),
-                "it has a name for its place in the stream and no store for it; give it one with \
-                 `checkpoint`",
+                "a reader name requires a checkpoint store; set one with `checkpoint`",
             ),
         ];
         let fault = faults.into_iter().find_map(|(is, fault)| is.then_some(fault));
@@ -349,7 +343,7 @@ impl Settings {
     }
 }
 
-/// A consumer of a stream that starts when it is awaited, from [`StreamConsumerBuilder::start`].
+/// Returned by [`StreamConsumerBuilder::start`]. Await it to start the consumer.
 #[must_use = "a stream consumer starts by awaiting it"]
 pub struct StartStreamConsumer {
     settings: Settings,
@@ -380,7 +374,7 @@ impl StartStreamConsumer {
 
     fn refuse(&self, why: &str) -> Error {
         let stream = &self.settings.stream;
-        Error::new(ErrorKind::Config, format!("start to read stream \"{stream}\": {why}"))
+        Error::new(ErrorKind::Config, format!("start consuming stream \"{stream}\": {why}"))
             .with_queue(&**stream)
     }
 

@@ -14,26 +14,25 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// Keeps how far the readers of streams have come, by the name of the stream and of the reader.
+/// Stores consumer checkpoints by stream and reader name.
 ///
-/// `acemq_sql::SqlStreamCheckpoints` is one, on PostgreSQL, MariaDB and SQLite. Implementors may write
-/// these as `async fn`. A failure must be an error, never an answer.
+/// `acemq_sql::SqlStreamCheckpoints` implements it for PostgreSQL, MariaDB and SQLite. Methods can
+/// be written as `async fn`. Report failures as errors, never as a default value.
 ///
-/// A checkpoint is the offset of the next message to handle: everything below it was handled, or did
-/// not belong to the reader. 0 is a reader that begins with the first message that there ever was.
+/// A checkpoint is the offset of the next message to handle. All lower offsets were handled or
+/// excluded. 0 is the start of the stream.
 pub trait StreamCheckpointStore: Send + Sync + 'static {
-    /// The offset that is next; `None` for a reader that has no checkpoint.
+    /// Returns the reader's checkpoint, if it has one.
     ///
     /// # Errors
-    /// A store that is away or refuses.
+    /// Fails if the store is unavailable or rejects the operation.
     fn load(&self, stream: &str, reader: &str) -> impl Future<Output = Result<Option<u64>>> + Send;
 
-    /// The offset that is next. A reader that has no checkpoint is given this one first: of several
-    /// processes that ask at once, all are answered the same. So a reader of what is yet to come has
-    /// its place before it has handled anything.
+    /// Returns the reader's checkpoint, inserting `next` if there is none. Concurrent callers must
+    /// all get the same value. This fixes a new reader's position before its first message.
     ///
     /// # Errors
-    /// A store that is away or refuses.
+    /// Fails if the store is unavailable or rejects the operation.
     fn load_or_insert(
         &self,
         stream: &str,
@@ -41,11 +40,10 @@ pub trait StreamCheckpointStore: Send + Sync + 'static {
         next: u64,
     ) -> impl Future<Output = Result<u64>> + Send;
 
-    /// Saves the offset that is next. A checkpoint never goes back: a lower offset than the one that
-    /// is there changes nothing, and is no error.
+    /// Advances the checkpoint to `next`. A value below the stored one is ignored without an error.
     ///
     /// # Errors
-    /// A store that is away or refuses.
+    /// Fails if the store is unavailable or rejects the operation.
     fn save(
         &self,
         stream: &str,
@@ -53,37 +51,35 @@ pub trait StreamCheckpointStore: Send + Sync + 'static {
         next: u64,
     ) -> impl Future<Output = Result<()>> + Send;
 
-    /// Removes a reader's checkpoint, so that it begins anew; `false` where there was none. For a
-    /// stream that was deleted and made again, or a projection that is to be built again.
+    /// Deletes the checkpoint and returns whether it existed. Use it after recreating a stream or
+    /// to rebuild a projection.
     ///
     /// # Errors
-    /// A store that is away or refuses.
+    /// Fails if the store is unavailable or rejects the operation.
     fn forget(&self, stream: &str, reader: &str) -> impl Future<Output = Result<bool>> + Send;
 }
 
-/// A store of checkpoints in whose transactions handlers run, so that what they write and the
-/// checkpoint commit together.
+/// A checkpoint store that commits a handler's writes and the checkpoint in one transaction.
 ///
-/// `acemq_sql::SqlStreamCheckpoints` is one. Each function may be dropped at any await; what it has
-/// begun must then be rolled back.
+/// Implemented by `acemq_sql::SqlStreamCheckpoints`. Any future may be dropped at an await, and
+/// must then roll back its work.
 pub trait TransactionalCheckpointStore: StreamCheckpointStore {
-    /// An open transaction as a handler is given it, see
+    /// The transaction passed to the handler. See
     /// [`TransactionalStore::Transaction`](crate::TransactionalStore::Transaction).
     type Transaction: Send + 'static;
 
-    /// What the consumer keeps of a transaction while its handler has it. Dropping it rolls the
-    /// transaction back.
+    /// A guard that the consumer keeps while the handler owns the transaction. Dropping it rolls
+    /// back.
     type Hold: Send + Sync + 'static;
 
-    /// Begins a transaction, and moves the reader's checkpoint in it from the message at this offset,
-    /// or from before it, to the next.
+    /// Begins a transaction and advances the checkpoint in it to `offset + 1`.
     ///
-    /// [`TransactionClaim::AlreadyConfirmed`] where the checkpoint is beyond the message already: it
-    /// has had its effect. Where another open transaction has the checkpoint, it is waited for,
-    /// for about `wait` and no longer; then [`TransactionClaim::InProgress`].
+    /// Returns [`TransactionClaim::AlreadyConfirmed`] if the checkpoint is already past `offset`.
+    /// If another transaction has locked the checkpoint, waits up to about `wait` and then returns
+    /// [`TransactionClaim::InProgress`].
     ///
     /// # Errors
-    /// A database that is away or refuses. The consumer keeps the message and asks again.
+    /// Any database error. The consumer keeps the message and retries.
     fn begin(
         &self,
         stream: &str,
@@ -92,21 +88,21 @@ pub trait TransactionalCheckpointStore: StreamCheckpointStore {
         wait: Duration,
     ) -> impl Future<Output = Result<TransactionClaim<Self::Transaction, Self::Hold>>> + Send;
 
-    /// Commits what a handler gave back, the checkpoint with it.
+    /// Commits the transaction returned by the handler, including the checkpoint.
     ///
     /// # Errors
-    /// [`CommitError`] says whether it is known that nothing was committed.
+    /// [`CommitError`] distinguishes a rollback from an unknown outcome.
     fn commit(
         &self,
         hold: Self::Hold,
         transaction: Self::Transaction,
     ) -> impl Future<Output = Result<(), CommitError>> + Send;
 
-    /// Rolls back what a handler did not give back, and returns when that is done.
+    /// Rolls back a transaction that the handler did not return, and waits for completion.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
-    /// Whether an error of a handler, or of a commit, is the database's having undone the transaction
-    /// for the sake of another, or having lost it: then the handler runs again at once.
+    /// Whether a handler or commit error is a deadlock, a serialization failure or a lost
+    /// transaction. If so, the handler is rerun immediately.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 }
 
@@ -147,8 +143,8 @@ impl<S: StreamCheckpointStore> ErasedCheckpoints for S {
     }
 }
 
-/// Checkpoints in this process's memory, for tests: they go with the process, and so does the place
-/// of every reader. Clones share them.
+/// An in-memory checkpoint store for tests. Checkpoints are shared by clones and lost when the
+/// process exits.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -157,7 +153,7 @@ impl<S: StreamCheckpointStore> ErasedCheckpoints for S {
 ///
 /// let checkpoints = MemoryStreamCheckpoints::new();
 /// checkpoints.save("orders.log", "billing", 41).await?;
-/// checkpoints.save("orders.log", "billing", 7).await?; // never back
+/// checkpoints.save("orders.log", "billing", 7).await?; // ignored: lower than 41
 /// assert_eq!(checkpoints.load("orders.log", "billing").await?, Some(41));
 /// assert_eq!(checkpoints.load_or_insert("orders.log", "audit", 5).await?, 5);
 /// # Ok(()) }
@@ -166,12 +162,11 @@ impl<S: StreamCheckpointStore> ErasedCheckpoints for S {
 pub struct MemoryStreamCheckpoints(Arc<Mutex<HashMap<(String, String), u64>>>);
 
 impl MemoryStreamCheckpoints {
-    /// None yet. That it does not last is logged as a warning.
+    /// Creates an empty store and logs a warning that it is not durable.
     #[must_use]
     pub fn new() -> Self {
         tracing::warn!(
-            "checkpoints in memory are for tests: they end with this process, and every reader begins \
-             anew after it"
+            "in-memory stream checkpoints are for tests: they are lost when the process exits"
         );
         Self(Arc::default())
     }

@@ -8,29 +8,29 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{StreamCounters, runtime::Core};
 use crate::{connection::Part as _, consume::ConsumerState, error::Result};
 
-/// Why a consumer of a stream has stopped by itself, from [`StreamConsumer::stopped_by`].
+/// Why a stream consumer halted. Returned by [`StreamConsumer::stopped_by`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamStop {
-    /// A message failed, and [`OnFailure`](crate::OnFailure) says to stop. It was left as it is: a
-    /// consumer that begins at its offset has it first.
+    /// A message failed and the [`OnFailure`](crate::OnFailure) policy is to stop. A consumer
+    /// started at this offset receives the message again.
     #[non_exhaustive]
     Failed {
-        /// Where it is.
+        /// The message's offset.
         offset: u64,
-        /// The message that failed.
+        /// The message id.
         message_id: String,
-        /// How many attempts it has had.
+        /// The number of attempts.
         attempts: u32,
-        /// Why the last of them failed.
+        /// The last attempt's error.
         reason: String,
     },
-    /// The stream was deleted, so that the reader's checkpoint is a place in what is no more. For a
-    /// new stream of the same name remove it: see
-    /// [`StreamCheckpointStore::forget`](super::StreamCheckpointStore::forget).
+    /// The stream was deleted, so the checkpoint is stale. Call
+    /// [`StreamCheckpointStore::forget`](super::StreamCheckpointStore::forget) before consuming a
+    /// new stream with the same name.
     #[non_exhaustive]
     MadeAnew {
-        /// Up to where the old stream was handled; `None` before its first message.
+        /// The last offset handled in the deleted stream, if any.
         last_handled: Option<u64>,
     },
 }
@@ -54,30 +54,30 @@ impl fmt::Display for StreamStop {
             Self::MadeAnew { last_handled } => {
                 f.write_str("the stream was deleted; the reader's checkpoint ")?;
                 if let Some(last) = last_handled {
-                    write!(f, "behind {last} ")?;
+                    write!(f, "after offset {last} ")?;
                 }
-                f.write_str("is a place in what it was: remove it to read a new one")
+                f.write_str("is stale; remove it with `forget` to consume a recreated stream")
             }
         }
     }
 }
 
-/// Messages that the stream had removed before their reader came to them, from
+/// A range of messages removed by retention before they were consumed. Returned by
 /// [`StreamConsumer::gap`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamGap {
-    /// The offset that would have been next.
+    /// The first missing offset.
     pub expected: u64,
-    /// The oldest that there was; what is between the two is gone.
+    /// The oldest offset still available.
     pub oldest: u64,
 }
 
-/// A running consumer of a stream, from
+/// A running stream consumer, returned by
 /// [`StreamConsumerBuilder::start`](super::StreamConsumerBuilder::start).
 ///
-/// Dropping it stops it at once: running handlers are dropped at their next await, and the place of
-/// its reader is what was saved last. [`close`](Self::close) lets them finish and saves it.
+/// Dropping it cancels running handlers at their next await without saving a checkpoint. Use
+/// [`close`](Self::close) for a graceful shutdown.
 #[must_use = "dropping a stream consumer stops it"]
 pub struct StreamConsumer {
     core: Arc<Core>,
@@ -89,62 +89,62 @@ impl StreamConsumer {
         Self { core, _task: task }
     }
 
-    /// The stream it reads.
+    /// The stream's name.
     #[must_use]
     pub fn stream(&self) -> &str {
         &self.core.stream
     }
 
-    /// What it is doing now. One that has stopped by itself is
+    /// The current state. A consumer that stopped itself stays
     /// [`Halted`](crate::ConsumerState::Halted) until it is closed.
     #[must_use]
     pub fn state(&self) -> ConsumerState {
         self.core.state.borrow().clone()
     }
 
-    /// Follows what it is doing.
+    /// Watches the state.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<ConsumerState> {
         self.core.state.subscribe()
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> StreamCounters {
         self.core.counters.read()
     }
 
-    /// The offset up to which everything that came is handled, or was passed over: a reader that
-    /// begins at the next one misses nothing, and sees again what was handled beyond it by other
-    /// handlers at the same time. Before the first message it is just before the reader's place, where
-    /// a checkpoint or an end of the stream gave it one, and otherwise `None`.
+    /// The offset up to which every message was handled or skipped. Resuming at the next offset
+    /// misses nothing, but may repeat work of concurrent handlers. Before the first message, this
+    /// is the offset preceding the checkpoint or the resolved `Next` or `Last` position, and
+    /// otherwise `None`.
     #[must_use]
     pub fn last_handled_offset(&self) -> Option<u64> {
         self.core.progress().handled()
     }
 
-    /// Why it has stopped by itself, if it has.
+    /// Why the consumer halted, if it did.
     #[must_use]
     pub fn stopped_by(&self) -> Option<StreamStop> {
         self.core.stop.get().cloned()
     }
 
-    /// The last time that messages were missing because the stream had removed them by its largest age
-    /// or size. It is logged as well, and the reader goes on with what there is.
+    /// The most recent gap caused by age or size retention. The consumer logs each gap and
+    /// continues with the oldest available message.
     #[must_use]
     pub fn gap(&self) -> Option<StreamGap> {
         *self.core.gap()
     }
 
-    /// Stops reading, waits for running handlers within the client's drain timeout, and saves the
-    /// reader's place. A second call waits for the first and has its answer.
+    /// Stops consuming, waits for running handlers up to the client's drain timeout, and saves the
+    /// checkpoint. A second call waits for the first and returns the same result.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) when handlers were still running at the bound:
-    /// they were stopped, and their messages come again. The consumer is closed all the same.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if handlers had to be cancelled. Their
+    /// messages are handled again after a restart. The consumer is closed even on error.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.core.stop(Instant::now() + self.core.client.options().drain_timeout).await
     }

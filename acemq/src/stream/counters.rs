@@ -2,28 +2,26 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A stream consumer's counters at one moment, from
-/// [`StreamConsumer::counters`](super::StreamConsumer::counters).
+/// A snapshot returned by [`StreamConsumer::counters`](super::StreamConsumer::counters).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamCounters {
-    /// Messages that their handler was done with.
+    /// Messages handled successfully.
     pub handled: u64,
-    /// Messages that had taken effect before, in a transaction: the handler did not run, or it had run
-    /// here, and it was found out later that its transaction had committed.
+    /// Messages whose transaction had already committed, including commits by this consumer whose
+    /// outcome was initially unknown.
     pub duplicates: u64,
-    /// Messages that failed or could not be read, and were passed over.
+    /// Messages skipped after a handler or decode failure.
     pub skipped: u64,
-    /// Messages that came and did not match the filter.
+    /// Delivered messages that did not match the filter.
     pub filtered: u64,
-    /// Failed attempts after which there was another.
+    /// Failed attempts that were retried.
     pub retried: u64,
-    /// How often messages were missing that the stream had removed, see
-    /// [`StreamGap`](super::StreamGap).
+    /// Retention gaps detected. See [`StreamGap`](super::StreamGap).
     pub gaps: u64,
-    /// How often it lost its channel, with a connection or alone, and had to read again.
+    /// Channel or connection losses that required resubscribing.
     pub losses: u64,
-    /// Messages that a handler has begun and that are not decided yet.
+    /// Messages currently being handled.
     pub in_flight: u64,
 }
 

@@ -2,9 +2,8 @@
 
 use crate::envelope::{HeaderValue, Headers};
 
-/// The header of a message whose text a filter looks at, see
-/// [`StreamConsumerBuilder::filter`](super::StreamConsumerBuilder::filter): publish with
-/// `.header(STREAM_FILTER_VALUE, "eu")`.
+/// The header matched by [`StreamConsumerBuilder::filter`](super::StreamConsumerBuilder::filter).
+/// Publish with `.header(STREAM_FILTER_VALUE, "eu")`.
 pub const STREAM_FILTER_VALUE: &str = "x-stream-filter-value";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

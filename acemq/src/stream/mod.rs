@@ -1,12 +1,26 @@
-//! Reading streams.
+//! Consuming RabbitMQ streams, with offsets and checkpoints.
 //!
-//! A stream is a log that keeps its messages, and each reader has a place of its own in it. RabbitMQ
-//! keeps no such place for AMQP 0-9-1 consumers, and takes nothing back: what was not acknowledged when
-//! a channel closes just comes again to who begins there. So the reader's place is kept here, by
-//! [`progress`], and by a [`StreamCheckpointStore`] beyond the process.
+//! A [`Stream`](crate::Stream) is an append-only log that consumers read independently. RabbitMQ
+//! does not store offsets for AMQP 0-9-1 consumers, so acemq tracks them across reconnects. Add a
+//! [`StreamCheckpointStore`] to resume after a process restart.
 //!
-//! Nothing is ever published on behalf of a failed message, since a copy would be appended to the
-//! stream; and nothing is ever rejected, since RabbitMQ ends the connection for that.
+//! A failed message stops the consumer by default. It is never republished, which would append a
+//! duplicate, or rejected, which would make RabbitMQ close the connection.
+//!
+//! Streams require RabbitMQ 3.9 or later. The in-memory broker does not support them.
+//!
+//! ```
+//! use acemq::{Client, HandlerError, Message, StreamConsumer, StreamOffset};
+//!
+//! async fn print(message: Message<String>) -> Result<(), HandlerError> {
+//!     println!("{:?}: {}", message.stream_offset(), message.payload());
+//!     Ok(())
+//! }
+//!
+//! async fn print_history(mq: &Client) -> acemq::Result<StreamConsumer> {
+//!     mq.stream_consumer::<String>("orders.log").from(StreamOffset::First).start(print).await
+//! }
+//! ```
 
 mod builder;
 mod checkpoint;

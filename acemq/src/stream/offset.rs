@@ -4,27 +4,25 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::envelope::HeaderValue;
 
-/// Where in a stream a reader begins, see
+/// A start position in a stream. See
 /// [`StreamConsumerBuilder::from`](super::StreamConsumerBuilder::from).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamOffset {
-    /// With the oldest message there is.
+    /// The oldest available message.
     First,
-    /// With the newest chunk of messages, which is one or more: RabbitMQ stores what arrives
-    /// together in a chunk.
+    /// The newest chunk. RabbitMQ stores messages that arrive together as one chunk.
     Last,
-    /// With what is published from now on. The default.
+    /// The next message published. This is the default.
     #[default]
     Next,
-    /// With the message at this offset, counted from 0; at most `i64::MAX`. Where it was removed
-    /// already, with the oldest there is, and the [gap](super::StreamGap) is reported. Where it is yet
-    /// to come, it is waited for.
+    /// An offset from 0 to `i64::MAX`. If retention removed it, the consumer starts at the oldest
+    /// message and reports a [gap](super::StreamGap). If it does not exist yet, the consumer waits
+    /// for it.
     Offset(u64),
-    /// With what was published at that time, by the broker's clock, in whole seconds. The chunk that
-    /// it is in is read from its beginning, so that a few older messages may come first. A time
-    /// yet to come is as [`Next`](Self::Next), but without a place of its own: what is published while
-    /// the reader is away before its first message is not read.
+    /// A time on the broker's clock, rounded down to seconds. Reading starts at a chunk boundary,
+    /// so a few older messages may arrive first. A future time acts like [`Next`](Self::Next),
+    /// except that messages published during a disconnect before the first delivery are missed.
     Time(SystemTime),
 }
 
@@ -36,9 +34,7 @@ impl StreamOffset {
             Self::Last => "last".into(),
             Self::Next => "next".into(),
             Self::Offset(offset) => i64::try_from(offset)
-                .map_err(
-                    |_| "the offset is larger than any: it has to fit a signed 64-bit integer",
-                )?
+                .map_err(|_| "the offset is too large: it must fit a signed 64-bit integer")?
                 .into(),
             Self::Time(time) => {
                 let since = time.duration_since(UNIX_EPOCH);

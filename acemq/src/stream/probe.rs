@@ -98,7 +98,7 @@ impl Core {
         quiet: Duration,
     ) -> Result<Option<Found>> {
         let failed = |why: &str| {
-            let what = format!("look where stream \"{}\" begins or ends: {why}", self.stream);
+            let what = format!("look up the offsets of stream \"{}\": {why}", self.stream);
             Error::new(ErrorKind::Lost, what).with_queue(&*self.stream)
         };
         match timeout(quiet, poll_fn(|context| channel.poll_next(context))).await {
@@ -106,7 +106,7 @@ impl Core {
                 channel.settler().ack(delivery.tag);
                 let properties = delivery.properties;
                 let offset = stream_offset(&properties.headers)
-                    .ok_or_else(|| failed("a message came without its offset"))?;
+                    .ok_or_else(|| failed("a delivery has no stream offset"))?;
                 Ok(Some(Found { offset, id: properties.message_id.map(Into::into) }))
             }
             Ok(ConsumeEvent::Ended(end)) => Err(failed(&end.to_string())),

@@ -98,7 +98,7 @@ impl Core {
                     self.subscribe_until_done().await
                 }
                 Left::MadeAnew => {
-                    self.lost("the stream was made anew".to_owned());
+                    self.lost("the stream was recreated".to_owned());
                     self.begin_anew();
                     self.subscribe_until_done().await
                 }
@@ -115,7 +115,7 @@ impl Core {
     fn lost(&self, reason: String) {
         self.progress().lose();
         count(&self.counters.losses);
-        tracing::warn!(stream = %self.stream, %reason, "the consumer of a stream lost its channel");
+        tracing::warn!(stream = %self.stream, %reason, "stream consumer lost its channel");
         self.state.send_replace(ConsumerState::Recovering { attempt: 1, reason });
     }
 
@@ -136,7 +136,7 @@ impl Core {
                 event = poll_fn(|context| subscribed.channel.poll_next(context)) => match event {
                     ConsumeEvent::Delivery(delivery) => {
                         let Some(offset) = stream_offset(&delivery.properties.headers) else {
-                            tracing::error!(stream = %self.stream, "a message came without its offset");
+                            tracing::error!(stream = %self.stream, "a delivery has no stream offset");
                             subscribed.settler.ack(delivery.tag);
                             continue;
                         };
@@ -220,7 +220,7 @@ impl Core {
     /// Something beside a handler panicked, such as a subscriber to logs. It
     /// is not known how far the message has come, and it must not hold up the others in silence.
     fn panicked(&self, offset: u64, generation: u64, message_id: String) {
-        let reason = "what is around its handler panicked".to_owned();
+        let reason = "message processing panicked outside the handler".to_owned();
         if self.is_of_this_stream(generation) {
             self.stop_for(StreamStop::Failed { offset, message_id, attempts: 1, reason });
         }

@@ -101,7 +101,7 @@ impl Core {
             if let Err(error) = self.save_checkpoint().await {
                 tracing::warn!(
                     stream = %self.stream, reader = %it.reader, %error,
-                    "the place in a stream was not saved; it is tried again"
+                    "failed to save the stream checkpoint; retrying"
                 );
                 tokio::select! {
                     biased;

@@ -153,11 +153,11 @@ impl Core {
         loop {
             match self.try_again().await {
                 Ok(subscribed) => {
-                    tracing::info!(stream = %self.stream, attempt, "reading again");
+                    tracing::info!(stream = %self.stream, attempt, "resubscribed to the stream");
                     return Some(subscribed);
                 }
                 Err(error) => {
-                    tracing::warn!(stream = %self.stream, attempt, %error, "reading again failed");
+                    tracing::warn!(stream = %self.stream, attempt, %error, "failed to resubscribe");
                     if is_gone(&error) {
                         self.begin_anew();
                         if self.closing.is_cancelled() {
@@ -186,15 +186,14 @@ impl Core {
         if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| had_a_place) {
             tracing::error!(
                 stream = %self.stream, reader = %checkpoints.reader, handled,
-                "the stream was deleted, and the reader's checkpoint is a place in what it was; the \
-                 consumer stops"
+                "the stream was deleted and its checkpoint is stale; stopping the consumer"
             );
             return self.stop_for(StreamStop::MadeAnew { last_handled: handled });
         }
         if !self.made_anew.swap(true, Ordering::AcqRel) || had_a_place {
             tracing::warn!(
                 stream = %self.stream, handled,
-                "the stream was deleted; what is there under its name is read from the beginning"
+                "the stream was deleted; its replacement will be read from the beginning"
             );
         }
         progress.begin_anew();
@@ -247,7 +246,7 @@ impl Core {
                 let oldest = oldest.min(offset);
                 tracing::warn!(
                     stream = %self.stream, expected, oldest,
-                    "the stream has removed messages before this reader came to them"
+                    "stream retention removed messages before they were consumed"
                 );
                 count(&self.counters.gaps);
                 *self.gap() = Some(StreamGap { expected, oldest });
@@ -255,7 +254,7 @@ impl Core {
             Ok(_) => {}
             Err(error) => tracing::warn!(
                 stream = %self.stream, expected, %error,
-                "messages are missing in a stream, and it is not known whether they were removed"
+                "stream offsets are missing; cannot check whether retention removed them"
             ),
         }
     }

@@ -18,14 +18,11 @@ pub(crate) fn require_streams(
         return Ok(());
     }
     let why = match (client.transport_name(), needed) {
-        ("memory", _) => "the memory transport has no streams; use RabbitMQ, from 3.9 on",
+        ("memory", _) => "the memory transport has no streams; use RabbitMQ 3.9 or later",
         (_, Streams::Filtered) => {
-            "this broker does not filter streams, which RabbitMQ does from 3.13 on; leave the filter \
-             out, and look at the messages in the handler"
+            "stream filters require RabbitMQ 3.13 or later; upgrade, or filter in the handler"
         }
-        (_, Streams::Known | Streams::Unknown) => {
-            "this broker has no streams, which RabbitMQ has from 3.9 on"
-        }
+        (_, Streams::Known | Streams::Unknown) => "streams require RabbitMQ 3.9 or later",
     };
     Err(Error::new(ErrorKind::Unsupported, format!("{doing} stream {stream:?}: {why}"))
         .with_queue(stream))

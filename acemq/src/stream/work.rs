@@ -73,7 +73,7 @@ impl Core {
             Decision::Skipped { reason } => {
                 tracing::warn!(
                     stream = %self.stream, offset, message_id = envelope.id(), reason,
-                    "a message of a stream failed and is passed over"
+                    "stream message failed; skipping it"
                 );
                 count(&self.counters.skipped);
                 self.finish(offset, generation, false);
@@ -82,7 +82,7 @@ impl Core {
             Decision::Stops { attempts, reason } => {
                 tracing::error!(
                     stream = %self.stream, offset, message_id = envelope.id(), attempts, reason,
-                    "a message of a stream failed; its consumer stops"
+                    "stream message failed; stopping the consumer"
                 );
                 let message_id = envelope.id().to_owned();
                 self.stop_for(StreamStop::Failed { offset, message_id, attempts, reason });
@@ -120,7 +120,7 @@ impl Core {
                     attempts += 1;
                     tracing::info!(
                         stream = %self.stream, offset, message_id = received.envelope.id(), reason,
-                        "a message of a stream failed and is tried again in its place"
+                        "stream message failed; retrying in place"
                     );
                     count(&self.counters.retried);
                     let (attempt, delay) = (received.envelope.attempt(), self.on_failure.delay);
@@ -210,7 +210,7 @@ impl Core {
                 if calm {
                     tracing::warn!(
                         stream = %self.stream, reason,
-                        "the checkpoint store fails; the stream waits, and it is asked again and again"
+                        "the checkpoint store failed; pausing the stream consumer and retrying"
                     );
                     *state = ConsumerState::Waiting { reason };
                 }

@@ -23,8 +23,8 @@ pub(super) const OUTBOX_LAG: &str = "acemq.outbox.lag";
 pub(super) const SCHEDULE_TOTAL: &str = "acemq.schedule.total";
 pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
 
-/// Describes every metric to the installed recorder, with its unit. Call it once, after
-/// installing the recorder. `docs/telemetry.md` lists the metrics and their labels.
+/// Registers the description and unit of every metric. Call it once, after installing the recorder.
+/// `docs/reference/telemetry.md` lists the metrics and their labels.
 ///
 /// ```
 /// # let recorder = metrics::NoopRecorder;
@@ -36,27 +36,27 @@ pub fn describe_metrics() {
     let counters = [
         (PUBLISH_TOTAL, "messages sent, by outcome"),
         (CONSUME_TOTAL, "deliveries settled, by outcome"),
-        (RETRIED_TOTAL, "messages sent on to their next attempt"),
-        (DEAD_LETTERED_TOTAL, "messages set aside in a dead-letter or parking queue"),
-        (SET_ASIDE_FAILED, "copies to a dead-letter or parking queue that did not land"),
-        (RUNG_MISSING, "retries that found their waiting queue missing"),
+        (RETRIED_TOTAL, "messages scheduled for retry"),
+        (DEAD_LETTERED_TOTAL, "messages dead-lettered or parked"),
+        (SET_ASIDE_FAILED, "failed publishes to a dead-letter or parking queue"),
+        (RUNG_MISSING, "retries whose delay queue was missing"),
         (PIPELINE_RUN_TOTAL, "pipeline runs that ended, by outcome"),
         (OUTBOX_TOTAL, "outbox records published or failed"),
-        (REQUEST_TOTAL, "requests that have come to their end, by outcome"),
-        (SCHEDULE_TOTAL, "what schedulers did with messages, by outcome"),
+        (REQUEST_TOTAL, "finished requests, by outcome"),
+        (SCHEDULE_TOTAL, "scheduler operations, by outcome"),
     ];
     let seconds = [
-        (PUBLISH_DURATION, "time from the call of send to the broker's verdict"),
+        (PUBLISH_DURATION, "time from send to the publisher confirm or failure"),
         (CONSUME_DURATION, "time from delivery to settlement"),
-        (REQUEST_DURATION, "time from the call of a request to its reply, or to its failure"),
-        (PIPELINE_RUN_DURATION, "time from the sending into a pipeline to the end of the run"),
-        (OUTBOX_LAG, "time from the making of an outbox record to its confirm"),
+        (REQUEST_DURATION, "time from a request to its reply or failure"),
+        (PIPELINE_RUN_DURATION, "time from the start to the end of a pipeline run"),
+        (OUTBOX_LAG, "time from the creation of an outbox record to its confirm"),
         (SCHEDULE_LAG, "time from when a scheduled message was due to its delivery"),
     ];
     let gauges = [
-        (CONSUME_IN_FLIGHT, "deliveries taken and not yet settled"),
-        (CONSUME_WAITING_FOR_STORE, "deliveries that wait for an idempotency store that is down"),
-        (CONSUME_HALTED, "keys and partitions that have halted and that nobody has resumed"),
+        (CONSUME_IN_FLIGHT, "deliveries received and not yet settled"),
+        (CONSUME_WAITING_FOR_STORE, "deliveries waiting for an unavailable idempotency store"),
+        (CONSUME_HALTED, "halted keys and partitions"),
     ];
     with_recorder(|recorder| {
         for (name, text) in counters {
@@ -71,7 +71,7 @@ pub fn describe_metrics() {
         recorder.describe_histogram(
             CONSUME_ATTEMPTS.into(),
             Some(Unit::Count),
-            "which attempt it was that began".into(),
+            "attempt number of each delivery".into(),
         );
     });
 }

@@ -184,6 +184,6 @@ impl MessageSpan {
 
 impl Drop for MessageSpan {
     fn drop(&mut self) {
-        self.end(PublishOutcome::Failed, Some(Cause::Reason("it was given up before its end")));
+        self.end(PublishOutcome::Failed, Some(Cause::Reason("the operation was cancelled")));
     }
 }

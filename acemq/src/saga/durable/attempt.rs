@@ -72,8 +72,7 @@ impl<S: SagaStore> Engine<S> {
             }
         };
         let (Some(work), Some(given)) = (work, given) else {
-            let text =
-                format!("go on with saga {}: its state contradicts itself", held.claim.key());
+            let text = format!("resume saga {}: inconsistent state", held.claim.key());
             return Ended::Unreadable(Error::new(ErrorKind::Decode, text));
         };
         let context = StepContext {
@@ -128,20 +127,19 @@ impl<S: SagaStore> Engine<S> {
                 true => "before the saga's deadline".to_owned(),
                 false => format!("within {:?}", self.limits(turn).timeout),
             };
-            let reason = format!("no reply came {waited}");
+            let reason = format!("no reply arrived {waited}");
             return Some(Failure { reason, in_doubt: true, fatal: false });
         }
         if tries.crashed > self.settings.max_crashes {
             let reason = format!(
-                "{} attempts at it were ended by a crash, or by a lease that ran out; {} are \
-                 borne",
+                "{} attempts ended in a crash or an expired lease; `max_crashes` is {}",
                 tries.crashed, self.settings.max_crashes
             );
             return Some(Failure { reason, in_doubt, fatal: true });
         }
         if !turn.is_undo() && held.is_late(now) {
             let deadline = self.settings.deadline.unwrap_or_default();
-            let reason = format!("the saga took longer than its deadline of {deadline:?}");
+            let reason = format!("the saga exceeded its deadline of {deadline:?}");
             return Some(Failure { reason, in_doubt, fatal: true });
         }
         None
@@ -168,7 +166,7 @@ impl<S: SagaStore> Engine<S> {
             None => {
                 tracing::warn!(
                     saga = %self.saga, id = %held.id,
-                    "{} was stopped: the lease on its saga ran out while it ran", part(turn)
+                    "{} was cancelled because the saga's lease expired", part(turn)
                 );
                 return Ended::Lost;
             }
@@ -206,7 +204,7 @@ impl<S: SagaStore> Engine<S> {
                 fatal: error.is_fatal(),
             },
             Ok(Called::Unwritable(error)) => Failure {
-                reason: format!("it was done, and what it made cannot be kept: {error}"),
+                reason: format!("the step succeeded but its output cannot be stored: {error}"),
                 in_doubt: leaves_doubt,
                 fatal: true,
             },
@@ -223,8 +221,8 @@ impl<S: SagaStore> Engine<S> {
     /// it, and a compensation to a person, who can resolve it or have it run once more.
     fn unreadable(&self, held: &Held, turn: Turn, error: &Error, stops: bool) -> Ended {
         let text = format!(
-            "go on with saga {}: what its step \"{}\" is given is not what this program's step \
-             takes: {error}",
+            "resume saga {}: the stored value does not match the input type of step \"{}\": \
+             {error}",
             held.claim.key(),
             self.steps[turn.step()].options.name
         );
@@ -258,7 +256,7 @@ impl<S: SagaStore> Engine<S> {
                 RunEnded::Undone(failed) => {
                     tracing::info!(
                         saga = %self.saga, id = %held.id, runs, reason = %failed.error,
-                        "the database undid the transaction of {}; it runs again", part(turn)
+                        "the database rolled back the transaction of {}; retrying", part(turn)
                     );
                     sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
                     pause *= 2;
@@ -312,7 +310,8 @@ impl<S: SagaStore> Engine<S> {
             }
             Ok(Called::Unwritable(error)) => {
                 let _ = timeout(LONGEST_ROLLBACK, open.roll_back()).await;
-                let error = HandlerError::fatal(format!("what it made cannot be kept: {error}"));
+                let error =
+                    HandlerError::fatal(format!("the step's output cannot be stored: {error}"));
                 return RunEnded::Failed(Failed { error, in_doubt: false });
             }
         };
@@ -329,13 +328,13 @@ impl<S: SagaStore> Engine<S> {
             Ok(Ok(false)) => return RunEnded::Ended(Ended::Lost),
             Ok(Err(error)) => error,
             Err(_) => {
-                let text = format!("commit a step: no answer within {LONGEST_COMMIT:?}");
+                let text = format!("commit a step: timed out after {LONGEST_COMMIT:?}");
                 CommitError::Unknown(Error::new(ErrorKind::Store, text))
             }
         };
         tracing::info!(
             saga = %self.saga, id = %held.id, error = %why(&error),
-            "the transaction of {} was not committed, or may not have been", part(turn)
+            "the commit of {} failed or has an unknown outcome", part(turn)
         );
         match error {
             CommitError::RolledBack(error) if !error.is_transient() => {

@@ -18,9 +18,9 @@ const SHORTEST_LEASE: Duration = Duration::from_millis(50);
 const LONGEST_LEASE: Duration = Duration::from_secs(24 * 60 * 60);
 const MAX_CRASHES: u32 = 5;
 
-/// A durable saga that has no step yet, from [`Saga::durable`](crate::Saga::durable). It is given an
-/// `In`.
-#[must_use = "a saga is made by `build`, after its steps"]
+/// A builder for a durable saga with input `In`, returned by
+/// [`Saga::durable`](crate::Saga::durable).
+#[must_use = "add steps and call `build` to create the saga"]
 pub struct DurableSagaBuilder<In, S> {
     parts: Parts<S>,
     input: PhantomData<fn(In)>,
@@ -33,27 +33,26 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         Self { parts, input: PhantomData }
     }
 
-    /// How long an instance is held before another process may go on with it, which is how long a
-    /// crash holds it up. It is renewed while a step takes longer. Default 60 seconds, at least 50
-    /// milliseconds and at most a day.
+    /// Sets the lease duration, which is how long a crash delays an instance before another process
+    /// takes over. The lease is renewed while a step runs. Default 60 seconds, clamped to between
+    /// 50 milliseconds and one day.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.parts.settings.lease = lease.clamp(SHORTEST_LEASE, LONGEST_LEASE);
         self
     }
 
-    /// How long an instance may go forward, from when it was begun, by the store's clock. Past it
-    /// the step in hand has failed, and what was done is undone, which has no deadline. It is stored
-    /// with the instance, so that a crash does not forget it. Default none.
+    /// Limits the total time for an instance's steps, from its creation on the store's clock. At
+    /// the deadline, the current step fails and compensation starts. Compensation has no deadline.
+    /// The deadline is stored and survives a crash. Default: none.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.parts.settings.deadline = Some(deadline);
         self
     }
 
-    /// How often a step, or a compensation, is run again although a crash ended it, beside what its
-    /// retry policy says of failures. Past it, it has failed, so that a step which kills its process
-    /// does not do so for ever. Default 5.
+    /// Sets how many times a step or compensation is rerun after a crash, independently of its
+    /// retry policy. Beyond that it fails, which prevents a crash loop. Default 5.
     ///
-    /// A step that outlives its lease counts as well: nobody has seen its end.
+    /// An expired lease counts as a crash.
     pub fn max_crashes(mut self, crashes: u32) -> Self {
         self.parts.settings.max_crashes = crashes;
         self
@@ -75,7 +74,7 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         self.parts.then(name.into(), work::local(function))
     }
 
-    /// Adds the first step, which is given an open transaction. See
+    /// Adds a first step that runs in a transaction. See
     /// [`DurableStepBuilder::step_in_transaction`].
     pub fn step_in_transaction<N, F, Fut>(
         self,

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-/// What a step, or a compensation, of a durable saga is told beside its input: which instance it is
-/// for, and how often it was begun before.
+/// Identifies the instance and attempt for a durable step or compensation.
 ///
-/// A step runs at least once. After a crash it runs again, and nobody can say how far it came. So
-/// name what it makes by the [`key`](Self::key), which is the same for each attempt.
+/// Steps run at least once, and a crash can interrupt them at any point. Use [`key`](Self::key) to
+/// make their effects idempotent.
 #[derive(Clone, Debug)]
 pub struct StepContext {
     pub(super) saga: Arc<str>,
@@ -22,7 +21,7 @@ impl StepContext {
         &self.saga
     }
 
-    /// The instance's id, as it was given to [`run`](super::DurableSaga::run) or
+    /// The instance id passed to [`run`](super::DurableSaga::run) or
     /// [`begin`](super::DurableSaga::begin).
     #[must_use]
     pub fn id(&self) -> &str {
@@ -35,15 +34,15 @@ impl StepContext {
         &self.step
     }
 
-    /// How often this step, or this compensation, was begun in this instance, this time included:
-    /// from 1 on. Attempts that a crash ended count.
+    /// The attempt number of this step or compensation, starting at 1. Includes attempts
+    /// interrupted by a crash.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// `<saga>/<id>/<step>`: the same for each attempt, and for the step's compensation. What a
-    /// service takes as an idempotency key.
+    /// The idempotency key `<saga>/<id>/<step>`. It is the same for every attempt and for the
+    /// step's compensation.
     #[must_use]
     pub fn key(&self) -> String {
         format!("{}/{}/{}", self.saga, self.id, self.step)

@@ -43,8 +43,8 @@ pub(super) fn result<Out: DeserializeOwned>(
             let made = journal.steps.last().and_then(|entry| entry.made.as_deref());
             Ok(from_json(made.unwrap_or("null")).map_err(|error| {
                 let text = format!(
-                    "read what the last step of saga {key} has made: the saga is complete, and \
-                     its result is not what this program's saga makes: {error}"
+                    "decode the output of saga {key}: the saga is complete, but the stored value \
+                     does not match its output type: {error}"
                 );
                 Error::new(error.kind(), text)
             })?)
@@ -85,13 +85,13 @@ impl<S: SagaStore> Engine<S> {
             Ok(journal) => {
                 journal.steps.into_iter().map(|entry| entry.name).collect::<Vec<_>>().join(", ")
             }
-            Err(_) => "a list that cannot be read".to_owned(),
+            Err(_) => "unreadable".to_owned(),
         };
         let ours: Vec<&str> = self.steps.iter().map(|step| &*step.options.name).collect();
         format!(
-            "go on with instance {:?} of saga \"{}\": it was begun with the steps [{theirs}], and \
-             this program has [{}]; it is left as it is: let a program with its own list finish it, \
-             and give a saga with other steps another name",
+            "resume instance {:?} of saga \"{}\": it was started with the steps [{theirs}], but \
+             this process has [{}]; it is left unchanged. Finish it with the original steps, and \
+             rename a saga when its steps change",
             id_of(&self.saga, &stored.key),
             self.saga,
             ours.join(", ")

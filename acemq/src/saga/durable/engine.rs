@@ -207,7 +207,7 @@ impl<S: SagaStore> Engine<S> {
         let journal = journal_of(stored)?;
         let theirs = journal.steps.iter().map(|entry| &*entry.name);
         if !theirs.eq(self.steps.iter().map(|step| &*step.options.name)) {
-            return Err(unreadable(stored, "its steps are others than its row says"));
+            return Err(unreadable(stored, "the steps do not match the stored fingerprint"));
         }
         Ok(journal)
     }
@@ -215,14 +215,13 @@ impl<S: SagaStore> Engine<S> {
     fn over(&self, held: Held, write: &SagaWrite) -> Driven {
         let (saga, id) = (&*self.saga, &*held.id);
         match write.status {
-            SagaStatus::Completed => tracing::debug!(saga, id, "a saga is complete"),
+            SagaStatus::Completed => tracing::debug!(saga, id, "saga completed"),
             SagaStatus::Unresolved => tracing::error!(
                 saga,
                 id,
-                "a saga is over and something is left of it: somebody has to look at it, and to say \
-                 so by `resolve`"
+                "saga ended with unresolved steps; fix them manually and call `resolve`"
             ),
-            _ => tracing::info!(saga, id, "a saga that failed is undone"),
+            _ => tracing::info!(saga, id, "saga compensated"),
         }
         self.signal.wake();
         Driven::Over(write.status, Box::new(held.journal))
@@ -280,7 +279,7 @@ impl<S: SagaStore> Engine<S> {
                 attempt,
                 reason,
                 ?pause,
-                "{} of a saga failed and is tried again",
+                "{} of a saga failed; retrying",
                 part(turn)
             );
             let mut write = self.onward(&mut journal, now, stops || !pause.is_zero());
@@ -298,7 +297,7 @@ impl<S: SagaStore> Engine<S> {
                 step = name,
                 attempts = attempt,
                 reason,
-                "a compensation failed: the step stays done, and somebody has to look at it"
+                "a compensation failed; the step needs manual resolution"
             );
         } else {
             tracing::warn!(
@@ -308,7 +307,7 @@ impl<S: SagaStore> Engine<S> {
                 attempts = attempt,
                 reason,
                 in_doubt = journal.steps[turn.step()].action.in_doubt,
-                "a saga has failed; what it has done is undone"
+                "saga failed; compensating"
             );
         }
         let write = self.onward(&mut journal, now, stops);
@@ -374,11 +373,11 @@ impl<S: SagaStore> Engine<S> {
     ) -> Result<Driven> {
         tracing::error!(
             saga = %self.saga, id = id_of(&self.saga, claim.key()), %error,
-            "a saga cannot be gone on with and is left as it is; the next look is in {SET_ASIDE:?}"
+            "cannot resume the saga; leaving it unchanged and retrying in {SET_ASIDE:?}"
         );
         let write = SagaWrite::new(status, state, SagaNext::After(SET_ASIDE));
-        if let Err(error) = answer("put a saga down", self.store.write(claim, &write)).await {
-            tracing::debug!(key = claim.key(), %error, "it is not put down; its lease runs out");
+        if let Err(error) = answer("release a saga", self.store.write(claim, &write)).await {
+            tracing::debug!(key = claim.key(), %error, "failed to release the saga; its lease will expire");
         }
         Err(error)
     }

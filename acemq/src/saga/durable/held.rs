@@ -71,8 +71,8 @@ pub(super) fn unreadable(stored: &StoredSaga, fault: &str) -> Error {
     Error::new(
         ErrorKind::Decode,
         format!(
-            "read the state of saga {}: {fault}; it is left as it is, and somebody has to look at its \
-             row",
+            "read the state of saga {}: {fault}; it is left unchanged, inspect its row in the \
+             store",
             stored.key
         ),
     )

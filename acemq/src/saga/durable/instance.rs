@@ -8,7 +8,7 @@ use super::{
     journal::{Entry, Stage, Tries, from_micros},
 };
 
-/// An instance of a durable saga, as it was when it was looked at. Times are by the store's clock.
+/// A snapshot of a durable saga instance. Times use the store's clock.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct SagaInstance {
@@ -16,24 +16,23 @@ pub struct SagaInstance {
     pub saga: String,
     /// The instance's id.
     pub id: String,
-    /// Where it stands.
+    /// The instance's status.
     pub status: SagaStatus,
-    /// What it was given: JSON.
+    /// The input, as JSON.
     pub input: String,
-    /// Its steps, in their order.
+    /// The steps, in order.
     pub steps: Vec<SagaStep>,
-    /// Whether a process holds it.
+    /// Whether a process holds the lease.
     pub is_held: bool,
-    /// From when on it may be taken: until then it waits, or a process holds it. `None` when it is
-    /// over.
+    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished.
     pub due_at: Option<SystemTime>,
-    /// Until when it is to have gone forward.
+    /// The deadline for its steps.
     pub deadline_at: Option<SystemTime>,
-    /// When it was begun.
+    /// When it was created.
     pub created_at: SystemTime,
-    /// When it was last written: when it ended, if it is over.
+    /// When it was last written. For a finished instance, when it finished.
     pub updated_at: SystemTime,
-    /// What is wrong with its state, where that cannot be read; then there are no steps here.
+    /// The error, if the stored state is unreadable. `steps` is then empty.
     pub fault: Option<String>,
 }
 
@@ -41,59 +40,59 @@ pub struct SagaInstance {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct SagaStep {
-    /// Its name.
+    /// The step's name.
     pub name: String,
-    /// Where it stands.
+    /// The step's status.
     pub status: SagaStepStatus,
-    /// What it has made: JSON.
+    /// The output, as JSON.
     pub made: Option<String>,
-    /// The attempts at it.
+    /// Attempts to run the step.
     pub attempts: StepAttempts,
-    /// The attempts at its compensation, or at what sees to it when it is in doubt.
+    /// Attempts to run its compensation or in-doubt handler.
     pub compensation: StepAttempts,
-    /// Whether it may have been done although it failed.
+    /// Whether the step may have taken effect despite failing.
     pub is_in_doubt: bool,
-    /// What whoever resolved it by hand has noted.
+    /// The note recorded on manual resolution.
     pub note: Option<String>,
 }
 
-/// Where a step of an instance stands.
+/// The status of a step in an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SagaStepStatus {
-    /// It is undone by its compensation.
+    /// The compensation succeeded.
     Compensated,
-    /// It is done.
+    /// The step succeeded.
     Done,
-    /// It has failed.
+    /// The step failed.
     Failed,
-    /// It runs, waits for its next attempt, or its turn has not come.
+    /// The step has not started, is running or is waiting for a retry.
     Pending,
-    /// A person has said that it is not unresolved any more.
+    /// The step was resolved manually.
     Resolved,
-    /// Its compensation has failed, or it may have been done and nothing asks.
+    /// The compensation failed, or the step is in doubt and has no in-doubt handler.
     Unresolved,
-    /// Its message is sent, and the reply is awaited.
+    /// The step sent its message and is waiting for the reply.
     Waiting,
 }
 
-/// The attempts at a step or at its compensation.
+/// Attempt statistics for a step or compensation.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct StepAttempts {
-    /// How many have begun.
+    /// Attempts started.
     pub begun: u32,
-    /// How many of them failed.
+    /// Attempts that failed.
     pub failed: u32,
-    /// How many of them ended in a crash, or outlived their lease.
+    /// Attempts that ended in a crash or an expired lease.
     pub crashed: u32,
-    /// Whether one is under way, as far as is written.
+    /// Whether the store records an attempt in progress.
     pub is_under_way: bool,
-    /// Why the last one that failed did.
+    /// The most recent failure reason.
     pub failure: Option<String>,
-    /// When the first one began.
+    /// When the first attempt started.
     pub first_at: Option<SystemTime>,
-    /// When the last one ended.
+    /// When the last attempt ended.
     pub ended_at: Option<SystemTime>,
 }
 
@@ -121,13 +120,13 @@ impl SagaInstance {
         }
     }
 
-    /// A step by its name.
+    /// Finds a step by name.
     #[must_use]
     pub fn step(&self, name: &str) -> Option<&SagaStep> {
         self.steps.iter().find(|step| step.name == name)
     }
 
-    /// The steps that a person has to look at.
+    /// The steps that need manual resolution.
     pub fn unresolved(&self) -> impl Iterator<Item = &SagaStep> {
         self.steps.iter().filter(|step| step.status == SagaStepStatus::Unresolved)
     }

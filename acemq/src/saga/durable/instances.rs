@@ -16,8 +16,9 @@ const LIMIT: usize = 100;
 /// How often an instance that others change at the same time is read again.
 const TRIES: usize = 5;
 
-/// The instances of a saga in a store. It needs the saga's name and not its steps, so that a program
-/// for operators can have it; a saga's own is [`DurableSaga::instances`](super::DurableSaga::instances).
+/// Lists and resolves a saga's stored instances. It needs only the saga's name, so admin tools can
+/// use it without the step definitions. Also returned by
+/// [`DurableSaga::instances`](super::DurableSaga::instances).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -40,23 +41,23 @@ pub struct SagaInstances<'s, S> {
     signal: Option<&'s Signal>,
 }
 
-/// What became of resolving a step by hand, or of compensating it once more.
+/// The outcome of resolving a step manually or retrying its compensation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "it says whether it was done"]
+#[must_use = "check whether the change was applied"]
 #[non_exhaustive]
 pub enum SagaResolution {
-    /// It is done.
+    /// The change was applied.
     Done,
-    /// The instance goes on, and a process may be at it: look again when it is over.
+    /// The instance is still active. Retry after it finishes.
     GoesOn,
-    /// There is no such instance, or it has no such step.
+    /// The instance or step does not exist.
     NotFound,
-    /// The step is not unresolved. Or, where it was to be compensated once more, there is no
-    /// compensation that has failed: it is in doubt, and nothing asks.
+    /// The step is not unresolved, or it has no failed compensation to retry because it is in doubt
+    /// without an in-doubt handler.
     NotUnresolved,
 }
 
-/// Which instances are listed by [`SagaInstances::list`].
+/// A filter for [`SagaInstances::list`].
 #[derive(Clone, Debug)]
 #[must_use = "a filter does nothing until it is given to `list`"]
 pub struct SagaFilter {
@@ -66,12 +67,12 @@ pub struct SagaFilter {
 }
 
 impl SagaFilter {
-    /// All of them, at most 100.
+    /// Matches all instances, with a limit of 100.
     pub fn new() -> Self {
         Self { statuses: Vec::new(), unchanged_for: Duration::ZERO, limit: LIMIT }
     }
 
-    /// Those that stand there. Called several times, those that stand at any of them.
+    /// Matches this status. Call it again to match additional statuses.
     pub fn status(mut self, status: SagaStatus) -> Self {
         if !self.statuses.contains(&status) {
             self.statuses.push(status);
@@ -79,20 +80,20 @@ impl SagaFilter {
         self
     }
 
-    /// Those that are not over.
+    /// Matches unfinished instances.
     pub fn going_on(self) -> Self {
         self.status(SagaStatus::Running)
             .status(SagaStatus::Waiting)
             .status(SagaStatus::Compensating)
     }
 
-    /// Those that have not changed for so long.
+    /// Matches instances unchanged for at least `age`.
     pub fn unchanged_for(mut self, age: Duration) -> Self {
         self.unchanged_for = age;
         self
     }
 
-    /// At most so many. Default 100.
+    /// Limits the number of results. Default 100.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
@@ -106,7 +107,7 @@ impl Default for SagaFilter {
 }
 
 impl<'s, S: SagaStore> SagaInstances<'s, S> {
-    /// Those of the saga of that name.
+    /// Accesses the instances of the named saga.
     #[must_use]
     pub fn of(saga: impl Into<String>, store: &'s S) -> Self {
         Self { store, saga: saga.into(), signal: None }
@@ -116,19 +117,19 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         Self { signal: Some(signal), ..Self::of(saga, store) }
     }
 
-    /// An instance by its id, and `None` where there is none.
+    /// Finds an instance by id.
     ///
     /// # Errors
-    /// The store's; what an id is refused for, as [`DurableSaga::run`](super::DurableSaga::run) does.
+    /// A store error, or an invalid id as in [`DurableSaga::run`](super::DurableSaga::run).
     pub async fn find(&self, id: &str) -> Result<Option<SagaInstance>> {
         let key = key::of(&self.saga, id)?;
-        Ok(answer("look at a saga", self.store.find(&key)).await?.map(SagaInstance::read))
+        Ok(answer("load a saga", self.store.find(&key)).await?.map(SagaInstance::read))
     }
 
-    /// Instances, those first that have not changed for the longest time.
+    /// Lists matching instances, least recently updated first.
     ///
     /// # Errors
-    /// The store's. An instance whose state cannot be read is none: it says so itself.
+    /// A store error. Unreadable state is reported in [`SagaInstance::fault`] instead.
     pub async fn list(&self, filter: &SagaFilter) -> Result<Vec<SagaInstance>> {
         let all = SagaStatus::ALL;
         let statuses = if filter.statuses.is_empty() { &all[..] } else { &filter.statuses };
@@ -147,14 +148,14 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         Ok(found.into_iter().map(SagaInstance::read).collect())
     }
 
-    /// Says that a step is not unresolved any more: somebody has undone it by hand, or seen that there
-    /// is nothing to undo. `note` is kept with it. When none is left, the instance counts as
+    /// Marks a step as manually resolved and stores `note` with it. Call it after undoing the step
+    /// or verifying that it had no effect. Resolving the last such step makes the instance
     /// [`Compensated`](SagaStatus::Compensated).
     ///
-    /// It changes nothing while the instance goes on.
+    /// Has no effect while the instance is active.
     ///
     /// # Errors
-    /// As [`find`](Self::find); an instance that cannot be read.
+    /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn resolve(&self, id: &str, step: &str, note: &str) -> Result<SagaResolution> {
         self.change(id, step, |journal, place| {
             let entry = &mut journal.steps[place];
@@ -166,11 +167,11 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         .await
     }
 
-    /// Has the compensation of an unresolved step run once more, with all its attempts: a worker of
-    /// the saga does it.
+    /// Schedules an unresolved step's compensation to run again on a worker, with a fresh retry
+    /// budget.
     ///
     /// # Errors
-    /// As [`find`](Self::find); an instance that cannot be read.
+    /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn retry_compensation(&self, id: &str, step: &str) -> Result<SagaResolution> {
         let again = |journal: &mut Journal, place: usize| {
             let entry = &mut journal.steps[place];
@@ -198,7 +199,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     ) -> Result<SagaResolution> {
         let key = key::of(&self.saga, id)?;
         for _ in 0..TRIES {
-            let Some(stored) = answer("look at a saga", self.store.find(&key)).await? else {
+            let Some(stored) = answer("load a saga", self.store.find(&key)).await? else {
                 return Ok(SagaResolution::NotFound);
             };
             let mut journal = journal_of(&stored)?;
@@ -215,7 +216,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
                 return Ok(SagaResolution::NotUnresolved);
             };
             if answer("resolve a saga", self.store.change(&stored, &write)).await? {
-                tracing::info!(saga = %self.saga, id, step, "a saga was changed by hand");
+                tracing::info!(saga = %self.saga, id, step, "saga updated manually");
                 return Ok(SagaResolution::Done);
             }
         }

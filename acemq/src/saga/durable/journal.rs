@@ -121,22 +121,22 @@ impl Journal {
     /// Reads one back, or says what is wrong with it.
     pub(super) fn read(state: &str) -> Result<Self, String> {
         let journal: Self = serde_json::from_str(state).map_err(|cause| cause.to_string())?;
-        let contradicts = |what: &str| Err(format!("it contradicts itself: {what}"));
+        let contradicts = |what: &str| Err(format!("inconsistent state: {what}"));
         if journal.steps.is_empty() {
             return contradicts("it has no steps");
         }
         if journal.failed.is_some_and(|failed| failed >= journal.steps.len()) {
-            return contradicts("a step has failed that it does not have");
+            return contradicts("the failed step does not exist");
         }
         let ahead = journal.failed.unwrap_or(journal.steps.len());
         let mut done = true;
         for (place, entry) in journal.steps.iter().enumerate() {
             let is_done = entry.made.is_some();
             if entry.stage == Stage::Done && !is_done {
-                return contradicts("a step is done and has made nothing");
+                return contradicts("a completed step has no output");
             }
             if is_done && (!done || place >= ahead) {
-                return contradicts("a step is done before its turn");
+                return contradicts("a step completed out of order");
             }
             done = is_done;
         }

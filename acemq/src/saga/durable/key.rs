@@ -18,16 +18,19 @@ pub(super) fn of(saga: &str, id: &str) -> Result<String> {
         ))
     };
     if id.is_empty() {
-        return refused(ErrorKind::Config, "it is empty; the order's number, say, will do");
+        return refused(
+            ErrorKind::Config,
+            "it is empty; use a business key such as the order number",
+        );
     }
     if id.contains('\0') {
-        return refused(ErrorKind::Encode, "it holds U+0000, which no text column can");
+        return refused(ErrorKind::Encode, "it contains U+0000, which a text column cannot store");
     }
     let key = format!("{saga}/{id}");
     if key.len() > MAX_KEY {
         let why = format!(
-            "with the saga's name it has {} bytes, and at most {MAX_KEY} fit; use a shorter id or a \
-             hash of it",
+            "the key with the saga name is {} bytes, above the limit of {MAX_KEY}; use a shorter \
+             id or a hash",
             key.len()
         );
         return refused(ErrorKind::TooLarge, &why);
@@ -43,11 +46,9 @@ pub(super) fn id_in<'k>(saga: &str, key: &'k str) -> Option<&'k str> {
 /// What is wrong with a saga's name for keys, if anything.
 pub(super) fn name_fault(saga: &str) -> Option<String> {
     if saga.contains(['/', '\0']) {
-        Some(
-            "its name holds a slash or U+0000, and is the part before the slash of its keys".into(),
-        )
+        Some("the saga name must not contain a slash or U+0000".into())
     } else if saga.len() > MAX_NAME {
-        Some(format!("its name has {} bytes, and at most {MAX_NAME} fit", saga.len()))
+        Some(format!("the saga name is {} bytes, above the limit of {MAX_NAME}", saga.len()))
     } else {
         None
     }

@@ -38,7 +38,7 @@ impl Patience {
         loop {
             match answer(doing, question()).await {
                 Err(error) if error.is_transient() && !self.is_over(began) => {
-                    tracing::debug!(%error, "{doing}: trying again");
+                    tracing::debug!(%error, "{doing}: retrying");
                     backoff.pause().await;
                 }
                 answered => return answered,
@@ -83,7 +83,7 @@ pub(super) enum Landed {
 /// Waits for a store's answer, and not for ever.
 pub(super) async fn answer<T>(doing: &str, question: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(LONGEST_ANSWER, question).await.unwrap_or_else(|_| {
-        let text = format!("{doing}: the saga store gave no answer within {LONGEST_ANSWER:?}");
+        let text = format!("{doing}: the saga store timed out after {LONGEST_ANSWER:?}");
         Err(Error::new(ErrorKind::Store, text))
     })
 }
@@ -137,8 +137,10 @@ impl<S: SagaStore> Engine<S> {
             match timeout_at(bound(asked + lease / 3), self.store.renew(claim, lease)).await {
                 Ok(Ok(true)) => leased = asked,
                 Ok(Ok(false)) => return,
-                Ok(Err(error)) => tracing::debug!(key = claim.key(), %error, "renewing failed"),
-                Err(_) => tracing::debug!(key = claim.key(), "renewing took too long"),
+                Ok(Err(error)) => {
+                    tracing::debug!(key = claim.key(), %error, "lease renewal failed")
+                }
+                Err(_) => tracing::debug!(key = claim.key(), "lease renewal timed out"),
             }
             next = Instant::now() + lease / 3;
         }
@@ -194,7 +196,7 @@ impl<S: SagaStore> Engine<S> {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(
                     key = claim.key(), %error,
-                    "a saga cannot be written; it is held, and tried again until the store is back"
+                    "cannot save the saga; keeping the claim and retrying until the store recovers"
                 );
             }
             unwritten.get_or_insert_with(|| Unwritten::new(&self.unwritten));
@@ -229,7 +231,7 @@ impl<S: SagaStore> Engine<S> {
         // only reads does not.
         let lease = self.settings.lease;
         let is_held = patience.asks("renew a claim", || self.store.renew(claim, lease)).await?;
-        let found = patience.asks("look at a saga", || self.store.find(claim.key())).await?;
+        let found = patience.asks("load a saga", || self.store.find(claim.key())).await?;
         let is_there = |stored: StoredSaga| {
             stored.state == write.state && stored.status == write.status && stored.claims == 0
         };
@@ -245,7 +247,7 @@ impl<S: SagaStore> Engine<S> {
 fn taken_over(claim: &SagaClaim) -> bool {
     tracing::warn!(
         key = claim.key(),
-        "another process has taken over a saga: this one's lease ran out"
+        "the lease expired and another process has taken over the saga"
     );
     false
 }

@@ -18,12 +18,11 @@ use crate::{clock::Clock, error::Result, outbox::MemoryOutboxStore};
 /// Longer than any process lives.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// Instances of durable sagas in this process's memory, for tests: they end with the process, which
-/// is what a durable saga is there to survive. Leases, due times and fences are those of the SQL
-/// stores, and its time is tokio's clock, so that a paused clock moves them. Clones share their
-/// instances.
+/// An in-memory saga store for tests. Instances are shared by clones and lost when the process
+/// exits. Leases, due times and fencing behave as in the SQL stores. It uses tokio's clock, so it
+/// works with paused time.
 ///
-/// It takes part in no database transaction, and so offers no way to pretend:
+/// It cannot join a database transaction, so this does not compile:
 ///
 /// ```compile_fail,E0277
 /// # use acemq::{DurableSaga, MemorySagaStore};
@@ -52,7 +51,7 @@ impl MemorySagaStore {
         Self { clock: Clock::start(), outbox: None, rows: Arc::default() }
     }
 
-    /// Where the messages of steps go, which is what steps that send messages need.
+    /// Sets the outbox. Required for steps that send messages.
     #[must_use]
     pub fn outbox(mut self, outbox: MemoryOutboxStore) -> Self {
         self.outbox = Some(outbox);

@@ -32,9 +32,9 @@ impl Part for Core {
         }
         let condition = match &*self.state.borrow() {
             SagaWorkerState::Active | SagaWorkerState::Starting => Condition::Works(None),
-            SagaWorkerState::Failing { reason } => {
-                Condition::HeldUp(format!("failing, and instances wait: {reason}"))
-            }
+            SagaWorkerState::Failing { reason } => Condition::HeldUp(format!(
+                "the saga store is failing and instances are waiting: {reason}"
+            )),
             SagaWorkerState::Stopped => Condition::Ended,
         };
         Some(Report::new(ComponentKind::SagaWorker, &self.saga, condition))

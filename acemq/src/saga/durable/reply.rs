@@ -18,21 +18,20 @@ const TRIES: u32 = 8;
 /// The pauses between: doubling from here on, with jitter.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
-/// What became of a reply, from [`DurableSaga::reply`](super::DurableSaga::reply).
+/// The outcome of [`DurableSaga::reply`](super::DurableSaga::reply).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplyOutcome {
-    /// The instance goes on with it.
+    /// The reply was accepted and the instance continues.
     Continued,
-    /// The step was answered before. Ignored.
+    /// The step already has a reply. Ignored.
     Duplicate,
-    /// The saga has given up on the step, and undoes it or has. Ignored, and logged as a warning: what
-    /// the reply tells of may be left behind unless a
-    /// [`when_in_doubt`](super::DurableStepBuilder::when_in_doubt) sees to it.
+    /// The step has already failed. Ignored with a warning. The remote effect may remain unless
+    /// [`when_in_doubt`](super::DurableStepBuilder::when_in_doubt) undoes it.
     Late,
-    /// The step has not sent anything: its turn has not come. Ignored, and logged as a warning.
+    /// The step has not sent its message yet. Ignored with a warning.
     NotAwaited,
-    /// There is no instance of that id, or not any more. Logged as a warning.
+    /// No instance has this id. Ignored with a warning.
     Unknown,
 }
 
@@ -54,16 +53,16 @@ impl<S: SagaStore> Engine<S> {
         if let (Answer::Made(made), Some(check)) = (&reply, self.steps[place].check_reply) {
             check(made).map_err(|error| {
                 let text = format!(
-                    "reply to the step \"{step}\" of saga {key}: it is not its type: {error}"
+                    "reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
                 );
                 Error::new(ErrorKind::Decode, text)
             })?;
         }
         let mut pause = FIRST_PAUSE;
         for _ in 0..TRIES {
-            let found = answer("look at a saga", self.store.find(&key)).await?;
+            let found = answer("load a saga", self.store.find(&key)).await?;
             let Some(stored) = found else {
-                tracing::warn!(saga = %self.saga, id, step, "a reply is for no saga there is; ignored");
+                tracing::warn!(saga = %self.saga, id, step, "ignoring a reply for an unknown saga instance");
                 return Ok(ReplyOutcome::Unknown);
             };
             self.check_steps(&stored)?;
@@ -76,8 +75,8 @@ impl<S: SagaStore> Engine<S> {
             // Somebody at it sees to it that nobody has answered in time, or asks once more.
             if !stored.is_held {
                 let write = self.with_reply(journal, place, &reply, &stored);
-                if answer("go on with a saga", self.store.change(&stored, &write)).await? {
-                    tracing::debug!(saga = %self.saga, id, step, "a saga goes on with a reply");
+                if answer("resume a saga", self.store.change(&stored, &write)).await? {
+                    tracing::debug!(saga = %self.saga, id, step, "saga reply accepted");
                     self.signal.wake();
                     return Ok(outcome);
                 }
@@ -86,7 +85,8 @@ impl<S: SagaStore> Engine<S> {
             pause *= 2;
         }
         let text = format!(
-            "reply to the step \"{step}\" of saga {key}: others were at it all the while; try again"
+            "reply to the step \"{step}\" of saga {key}: the instance is leased or being updated; \
+             try again"
         );
         Err(Error::new(ErrorKind::Timeout, text))
     }
@@ -99,8 +99,8 @@ impl<S: SagaStore> Engine<S> {
                 let waiting = self.steps.iter().filter(|it| it.check_reply.is_some());
                 let waiting: Vec<&str> = waiting.map(|it| &*it.options.name).collect();
                 let text = format!(
-                    "reply to the step \"{step}\" of saga \"{}\": no step of that name waits for a \
-                     reply; these do: [{}]",
+                    "reply to the step \"{step}\" of saga \"{}\": no step with this name expects \
+                     a reply; use one of [{}]",
                     self.saga,
                     waiting.join(", ")
                 );
@@ -136,19 +136,19 @@ impl<S: SagaStore> Engine<S> {
         let saga = &*self.saga;
         match outcome {
             ReplyOutcome::Duplicate => {
-                tracing::info!(saga, id, step, "a step was answered before; this reply is ignored");
+                tracing::info!(saga, id, step, "ignoring a duplicate saga reply");
             }
             ReplyOutcome::Late => tracing::warn!(
                 saga,
                 id,
                 step,
-                "a reply came after the saga had given up on the step; it is ignored"
+                "ignoring a late reply to a saga step that has already failed"
             ),
             _ => tracing::warn!(
                 saga,
                 id,
                 step,
-                "a reply came to a step that has sent nothing; it is ignored"
+                "ignoring a reply to a saga step that has not sent its message"
             ),
         }
     }

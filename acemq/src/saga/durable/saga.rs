@@ -27,24 +27,22 @@ use crate::{
 const FIRST_LOOK: Duration = Duration::from_millis(20);
 const LONGEST_LOOK: Duration = Duration::from_secs(1);
 
-/// A saga whose instances are in a store, and survive a crash: steps that are taken one after the
-/// other, and of which the finished ones are undone, the last one first, when one fails. It is given
-/// an `In` and makes an `Out`.
+/// A saga with input `In` and output `Out` whose instances are persisted and survive a crash. Steps
+/// run in order. If one fails, the completed steps are compensated in reverse order.
 ///
-/// It is the sibling of [`Saga`](crate::Saga): what that says of steps, compensations, doubt and
-/// failures holds here. What is different:
+/// Steps, compensations and in-doubt failures work as in [`Saga`](crate::Saga), with these
+/// differences:
 ///
-/// - **Where an instance stands is written after each step**, under a lease, with what is about to
-///   run next: three local steps cost four statements. What steps are given and make goes through the
-///   store as JSON.
-/// - **Any of several processes goes on with it.** A [`worker`](Self::worker) takes instances that
-///   were begun, whose retry is due, whose reply has come, and those of a process that died, once
-///   the lease of that has run out. No two ever both hold one.
-/// - **Steps run at least once**, and are told their instance and attempt ([`StepContext`]), so that
-///   they can do it once in effect. A step [in a transaction](super::DurableStepBuilder::step_in_transaction)
-///   takes effect exactly once.
-/// - **A step may be somebody else's**: [a message](super::DurableStepBuilder::step_by_message),
-///   whose [`reply`](Self::reply) goes on with the instance.
+/// - **Progress is saved after each step**, under a lease. Three local steps cost four statements.
+///   Step inputs and outputs are stored as JSON.
+/// - **Any process can resume an instance.** A [`worker`](Self::worker) claims instances that are
+///   new, are due for a retry, have a reply or have an expired lease. Only one process holds an
+///   instance at a time.
+/// - **Steps run at least once.** Use the [`StepContext`] to make them idempotent. A step [in a
+///   transaction](super::DurableStepBuilder::step_in_transaction) takes effect exactly once.
+/// - **A step can run in another service.** It sends [a
+///   message](super::DurableStepBuilder::step_by_message), and the [`reply`](Self::reply) resumes
+///   the instance.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -52,7 +50,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 /// use acemq::{HandlerError, MemorySagaStore, Saga, StepContext};
 ///
 /// async fn book_flight(city: String, step: StepContext) -> Result<String, HandlerError> {
-///     // An airline that is asked twice under one key books once.
+///     // The airline deduplicates bookings by this key.
 ///     Ok(format!("flight to {city}, booked as {}", step.key()))
 /// }
 /// async fn cancel_flight(flight: String, _: StepContext) -> Result<(), HandlerError> {
@@ -68,7 +66,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 ///     .compensate_with(cancel_flight)
 ///     .step("hotel", book_hotel)
 ///     .build()?;
-/// let worker = booking.worker().start(); // goes on with what a crash left
+/// let worker = booking.worker().start(); // resumes instances after a crash
 ///
 /// let result = booking.run("trip-1", &"Lima".to_owned()).await?;
 /// assert_eq!(
@@ -81,10 +79,9 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 ///
 /// [`StepContext`]: super::StepContext
 ///
-/// **The list of steps is part of an instance.** A program whose list has other names, or another
-/// order, does not touch instances of the old list: its worker warns of them, and a program with the
-/// old list finishes them. So give a saga that changes a new name, or let the old program run until
-/// its instances are over.
+/// **An instance is tied to its list of steps.** If you add, remove, rename or reorder steps,
+/// workers skip the old instances with a warning. Rename the saga when its steps change, or keep
+/// the old version running until its instances finish.
 ///
 /// Cloning it is cheap.
 pub struct DurableSaga<In, Out, S> {
@@ -92,14 +89,14 @@ pub struct DurableSaga<In, Out, S> {
     types: PhantomData<fn(In) -> Out>,
 }
 
-/// Whether an instance was begun, from [`DurableSaga::begin`] and [`DurableSaga::start`].
+/// Whether [`DurableSaga::begin`] or [`DurableSaga::start`] created an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "an instance that was there before goes on with its own input"]
+#[must_use = "an existing instance keeps its original input"]
 #[expect(clippy::exhaustive_enums, reason = "either it is new or it is not")]
 pub enum SagaBegun {
-    /// There is one of that id, which goes on, or is over, with the input that it was given then.
+    /// An instance with this id already exists and keeps its original input.
     AlreadyThere,
-    /// It is new.
+    /// The instance was created.
     New,
 }
 
@@ -108,31 +105,32 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         Self { engine: Arc::new(engine), types: PhantomData }
     }
 
-    /// Its name.
+    /// The saga's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.engine.saga
     }
 
-    /// The names of its steps, in their order.
+    /// The step names, in order.
     pub fn steps(&self) -> impl Iterator<Item = &str> {
         self.engine.steps.iter().map(|step| &*step.options.name)
     }
 
-    /// Begins an instance and drives it until it is over: here, and where it waits or is lost on the
-    /// way, together with the workers. Where there is one of that id, it is that one which is driven
-    /// and whose result comes back; `input` is not looked at then.
+    /// Creates an instance and runs it to completion. Workers may take over after a wait or a lost
+    /// lease. If the id already exists, this joins that instance, returns its result and ignores
+    /// `input`.
     ///
     /// # Errors
-    /// The store's ([`ErrorKind::Store`] while it is away, and what it says otherwise): the error
-    /// says what is known, and running the same id again is always right. [`ErrorKind::Conflict`]
-    /// for an instance with another list of steps; [`ErrorKind::Decode`] for one that cannot be read;
-    /// [`ErrorKind::Encode`] for an input that JSON cannot say; [`ErrorKind::Config`] and
-    /// [`ErrorKind::TooLarge`] for an id that cannot be one.
+    /// - A store error, such as [`ErrorKind::Store`] during an outage. Retrying with the same id is
+    ///   always safe.
+    /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
+    /// - [`ErrorKind::Decode`] if its stored state is unreadable.
+    /// - [`ErrorKind::Encode`] if `input` cannot be encoded as JSON.
+    /// - [`ErrorKind::Config`] or [`ErrorKind::TooLarge`] for an invalid id.
     ///
     /// # Cancellation
-    /// Dropping the future drops the step in hand. The instance stays as it was written last, and a
-    /// worker goes on with it, forward, once the lease has run out.
+    /// Dropping the future cancels the current step without compensating. A worker resumes from the
+    /// last saved state when the lease expires.
     pub async fn run(&self, id: &str, input: &In) -> Result<SagaResult<Out>>
     where
         In: Serialize,
@@ -144,13 +142,14 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         let inserted = answer("begin a saga", engine.store.insert(&new, engine.settings.lease));
         let inserted = inserted.await.map_err(|error| {
             let text = format!(
-                "begin saga {}: it is not known whether it was begun; run the same id again: {error}",
+                "begin saga {}: the instance may or may not have been created; run the same id \
+                 again: {error}",
                 new.key
             );
             Error::new(error.kind(), text).with_source(error)
         })?;
         if inserted.is_none() {
-            tracing::info!(saga = %engine.saga, id, "a saga of that id was begun before; joining it");
+            tracing::info!(saga = %engine.saga, id, "saga instance already exists; joining it");
         }
         let journal =
             Box::pin(self.join(&new.key, inserted.map(|claimed| (claimed, read)))).await?;
@@ -178,9 +177,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             }
             let _ = timeout(pause, changes.changed()).await;
             pause = (pause * 2).min(LONGEST_LOOK);
-            let found = patience.asks("look at a saga", || engine.store.find(key)).await;
+            let found = patience.asks("load a saga", || engine.store.find(key)).await;
             let Some(stored) = found.map_err(|error| self.interrupted(key, error))? else {
-                let text = format!("run saga {key}: its row is not there any more; it was removed");
+                let text = format!("run saga {key}: the instance was removed from the store");
                 return Err(Error::new(ErrorKind::NotFound, text));
             };
             engine.check_steps(&stored)?;
@@ -204,23 +203,23 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             return error;
         }
         let text = format!(
-            "run saga {key}: the store is away, and what was written last stands; a worker goes on \
-             from there, and so does running the same id again: {error}"
+            "run saga {key}: the store is unavailable; run the same id again or let a worker \
+             resume from the last saved state: {error}"
         );
         Error::new(error.kind(), text).with_source(error)
     }
 
-    /// Begins an instance in the caller's transaction: it exists exactly if that commits, and then a
-    /// [`worker`](Self::worker) drives it. Call [`wake`](Self::wake) after the commit, or leave it to
-    /// the worker, which looks at short, growing intervals.
+    /// Creates an instance in the caller's transaction. If that commits, a [`worker`](Self::worker)
+    /// runs it. Call [`wake`](Self::wake) after the commit to start immediately; otherwise the
+    /// worker finds it by polling with a short backoff.
     ///
-    /// A pool, or a connection outside of a transaction, does not compile in its place.
+    /// Passing a pool or a plain connection is a compile error.
     ///
     /// # Errors
-    /// As [`run`](Self::run); where the store has failed, roll back.
+    /// See [`run`](Self::run). Roll back after a store error.
     ///
-    /// # Cancel safety
-    /// Dropped on the way, it may or may not have written the instance: roll back, or begin it again.
+    /// # Cancellation
+    /// If the future is dropped, the instance may have been written. Roll back or call it again.
     pub async fn begin<T>(&self, transaction: &mut T, id: &str, input: &In) -> Result<SagaBegun>
     where
         In: Serialize,
@@ -231,10 +230,10 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         Ok(self.begun(is_new))
     }
 
-    /// Begins an instance that a [`worker`](Self::worker) drives.
+    /// Creates an instance for a [`worker`](Self::worker) to run.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    /// See [`run`](Self::run).
     pub async fn start(&self, id: &str, input: &In) -> Result<SagaBegun>
     where
         In: Serialize,
@@ -249,34 +248,31 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         if is_new { SagaBegun::New } else { SagaBegun::AlreadyThere }
     }
 
-    /// Says that a transaction with an instance has committed: the worker of this process looks at
-    /// once.
+    /// Makes this process's worker poll immediately. Call it after committing a new instance.
     pub fn wake(&self) {
         self.engine.signal.wake();
     }
 
-    /// Sets up a worker, which goes on with instances that were begun, wait no longer, or lost their
-    /// process.
+    /// Creates a builder for a worker that runs new, due and abandoned instances.
     pub fn worker(&self) -> SagaWorkerBuilder<S> {
         SagaWorkerBuilder::new(Arc::clone(&self.engine))
     }
 
-    /// The instances of this saga, to be looked at and resolved.
+    /// Lists and resolves this saga's instances.
     #[must_use]
     pub fn instances(&self) -> SagaInstances<'_, S> {
         SagaInstances::heard_by(&self.engine.saga, &self.engine.store, &self.engine.signal)
     }
 
-    /// The id of the instance that a message belongs to, by its correlation id; `None` for one that
-    /// belongs to no instance of this saga.
+    /// Extracts the instance id from a message's correlation id. Returns `None` if the message does
+    /// not belong to this saga.
     #[must_use]
     pub fn id_in<'e>(&self, envelope: &'e Envelope) -> Option<&'e str> {
         key::id_in(&self.engine.saga, envelope.correlation_id())
     }
 
-    /// Goes on with an instance that waits for the reply to a step's message: the step is done, and
-    /// has made `reply`. It is safe to call any number of times and from several processes: the first
-    /// reply counts, and what became of each is told.
+    /// Completes a waiting message step with `reply` as its output. It is safe to call repeatedly
+    /// and from several processes: the first reply wins.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -285,7 +281,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// let saga = booking.clone();
     /// let consumer = mq
     ///     .consumer::<u32>("hotel.booked")
-    ///     // While a process that died holds the instance, a reply waits for its lease to run out.
+    ///     // Retry for longer than the lease, which a crashed process may still hold.
     ///     .retry(RetryPolicy::exponential(6, Duration::from_secs(5), Duration::from_secs(60)))
     ///     .start(move |room: Message<u32>| {
     ///         let saga = saga.clone();
@@ -301,11 +297,12 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// ```
     ///
     /// # Errors
-    /// The store's; [`ErrorKind::Timeout`] where the instance was held all the while, for a second or
-    /// two: trying again helps, until the lease of whoever holds it has run out, so give the consumer
-    /// a retry policy that lasts longer than the lease; [`ErrorKind::Config`] for a step that sends no message; [`ErrorKind::Decode`] for
-    /// a reply that is not what the next step takes, or an instance that cannot be read;
-    /// [`ErrorKind::Conflict`] for one with another list of steps.
+    /// - [`ErrorKind::Timeout`] if the instance stayed leased for a second or two. Give the reply
+    ///   consumer a retry policy that outlasts the lease.
+    /// - [`ErrorKind::Config`] if `step` is not a message step.
+    /// - [`ErrorKind::Decode`] if the reply has the wrong type or the stored state is unreadable.
+    /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
+    /// - Any store error.
     pub async fn reply<R>(&self, id: &str, step: &str, reply: &R) -> Result<ReplyOutcome>
     where
         R: Serialize + ?Sized,
@@ -313,11 +310,10 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         self.engine.answered(id, step, Answer::Made(to_json(reply)?)).await
     }
 
-    /// Goes on with an instance that waits for the reply to a step's message: the step has failed, did
-    /// nothing, and is not tried again.
+    /// Reports that a waiting message step failed without taking effect. The step is not retried.
     ///
     /// # Errors
-    /// As [`reply`](Self::reply).
+    /// See [`reply`](Self::reply).
     pub async fn reply_failed(
         &self,
         id: &str,

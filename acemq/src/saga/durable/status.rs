@@ -2,27 +2,27 @@
 
 use std::fmt;
 
-/// Where an instance of a durable saga stands.
+/// The status of a durable saga instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SagaStatus {
-    /// Its steps have failed or its deadline has passed, and what it has done is being undone.
+    /// A step failed or the deadline passed, and compensations are running.
     Compensating,
-    /// It has failed, and what was done is undone: by compensations, or by a person.
+    /// The saga failed, and its steps were compensated or resolved manually.
     Compensated,
-    /// All its steps have succeeded.
+    /// All steps succeeded.
     Completed,
-    /// It goes forward: a step runs, is about to, or waits for its next attempt.
+    /// A step is running, ready to run or waiting for a retry.
     Running,
-    /// It has failed, and something is left of it that no retry resolves: a compensation failed, or
-    /// a step may have been done and nothing asks. A person has to look.
+    /// The saga needs manual resolution: a compensation failed, or a step is in doubt and has no
+    /// in-doubt handler.
     Unresolved,
-    /// A step has sent its message, and the reply is awaited.
+    /// A step sent its message and is waiting for the reply.
     Waiting,
 }
 
 impl SagaStatus {
-    /// All there are.
+    /// Every status.
     pub const ALL: [Self; 6] = [
         Self::Running,
         Self::Waiting,
@@ -32,7 +32,7 @@ impl SagaStatus {
         Self::Unresolved,
     ];
 
-    /// As a store writes it: `RUNNING`, `WAITING`, `COMPENSATING`, `COMPLETED`, `COMPENSATED` or
+    /// The stored form: `RUNNING`, `WAITING`, `COMPENSATING`, `COMPLETED`, `COMPENSATED` or
     /// `UNRESOLVED`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -46,13 +46,13 @@ impl SagaStatus {
         }
     }
 
-    /// The status that a store has written so.
+    /// Parses the stored form.
     #[must_use]
     pub fn from_stored(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|status| status.as_str() == text)
     }
 
-    /// Whether nothing goes on by itself any more.
+    /// Whether the status is terminal: completed, compensated or unresolved.
     #[must_use]
     pub fn is_over(self) -> bool {
         match self {
@@ -62,7 +62,7 @@ impl SagaStatus {
     }
 }
 
-/// In words: `waiting`.
+/// Formats the status in lower case, such as `waiting`.
 impl fmt::Display for SagaStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.as_str().to_ascii_lowercase())

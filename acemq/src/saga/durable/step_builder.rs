@@ -23,9 +23,9 @@ use crate::{
     saga::step::{StepOptions, refused},
 };
 
-/// A durable saga about to be built, and its latest step, from [`DurableSagaBuilder::step`]: the
-/// saga is given an `In`, and the step makes an `N` of a `Cur`.
-#[must_use = "a saga is made by `build`"]
+/// Configures the latest step, which maps `Cur` to `N`, of a durable saga with input `In`. Returned
+/// by [`DurableSagaBuilder::step`].
+#[must_use = "call `build` to create the saga"]
 pub struct DurableStepBuilder<In, Cur, N, S> {
     parts: Parts<S>,
     latest: Latest<S>,
@@ -49,11 +49,11 @@ struct Latest<S> {
 }
 
 impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
-    /// Undoes the step, given what it has made, when a later one fails. A step without a
-    /// compensation is passed over. It runs at least once, as the step does.
+    /// Sets the compensation, which receives this step's output if a later step fails. It runs at
+    /// least once. Steps without a compensation are skipped.
     ///
-    /// One that fails for good is logged, leaves the instance
-    /// [`Unresolved`](super::SagaStatus::Unresolved), and keeps no other from running.
+    /// A permanent failure is logged and leaves the instance
+    /// [`Unresolved`](super::SagaStatus::Unresolved). The remaining compensations still run.
     pub fn compensate_with<F, Fut>(mut self, function: F) -> Self
     where
         N: DeserializeOwned,
@@ -64,8 +64,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Undoes the step in a transaction in which that is noted as well, as
-    /// [`step_in_transaction`](Self::step_in_transaction) takes it.
+    /// Sets a compensation that commits together with the saga's progress, like
+    /// [`step_in_transaction`](Self::step_in_transaction).
     pub fn compensate_in_transaction<F, Fut>(mut self, function: F) -> Self
     where
         N: DeserializeOwned + 'static,
@@ -77,8 +77,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Undoes the step by messages, which go out through the outbox if and when it is written that
-    /// they do. No reply is awaited: the step counts as compensated then.
+    /// Sets a compensation that adds messages to the outbox atomically with the saga's progress.
+    /// The step then counts as compensated, without waiting for a reply.
     pub fn compensate_by_message<R, F, Fut>(mut self, function: F) -> Self
     where
         N: DeserializeOwned,
@@ -90,11 +90,12 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Undoes the step, given what it was given, if it fails and may have been done all the same: an
-    /// attempt took too long, panicked, was ended by a crash, or its message was not answered in
-    /// time. As [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
+    /// Sets a compensation for when this step fails with an unknown outcome, after a timeout,
+    /// panic, crash or missing reply. It receives the step's input. See
+    /// [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
     ///
-    /// Without it such a step leaves the instance [`Unresolved`](super::SagaStatus::Unresolved).
+    /// Without it, an in-doubt step leaves the instance
+    /// [`Unresolved`](super::SagaStatus::Unresolved).
     pub fn when_in_doubt<F, Fut>(mut self, function: F) -> Self
     where
         Cur: DeserializeOwned,
@@ -105,9 +106,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Undoes the step by messages if it fails and may have been done all the same. See
-    /// [`when_in_doubt`](Self::when_in_doubt) and
-    /// [`compensate_by_message`](Self::compensate_by_message).
+    /// Compensates an in-doubt step by sending messages. See [`when_in_doubt`](Self::when_in_doubt)
+    /// and [`compensate_by_message`](Self::compensate_by_message).
     pub fn when_in_doubt_by_message<R, F, Fut>(mut self, function: F) -> Self
     where
         Cur: DeserializeOwned,
@@ -119,43 +119,40 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// How often the step may fail before the saga gives up on it. Default: once.
+    /// Sets the step's retry policy. Default: no retries.
     ///
-    /// Waits are due times in the store: a crash neither shortens nor forgets them, and nobody holds
-    /// the instance meanwhile. [`give_up_after`](RetryPolicy::give_up_after) counts from the first
-    /// attempt. A [`HandlerError::fatal`] is not tried again, and a reply that says that the step
-    /// failed is one.
+    /// Delays are stored as due times, so they survive a crash and hold no lease.
+    /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
+    /// [`HandlerError::fatal`] or a failure reply is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.limits.retry = policy;
         self
     }
 
-    /// How long an attempt at the step may take; for a step that sends messages, how long the reply
-    /// is waited for. Past it, it has failed. Default 30 seconds.
+    /// Sets the timeout after which an attempt fails. For a message step, this is the reply
+    /// timeout. Default 30 seconds.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.latest.options.limits.timeout = limit;
         self
     }
 
-    /// How often the step's compensation may fail before it counts as unresolved. Default: once. As
-    /// [`retry`](Self::retry).
+    /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
+    /// unresolved. Default: no retries.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.compensation_limits.retry = policy;
         self
     }
 
-    /// How long an attempt at the step's compensation may take. Default 30 seconds.
+    /// Sets the timeout per compensation attempt. Default 30 seconds.
     pub fn compensation_timeout(mut self, limit: Duration) -> Self {
         self.latest.options.compensation_limits.timeout = limit;
         self
     }
 
-    /// Adds a step: an `async fn(N, StepContext) -> Result<M, HandlerError>`, or a closure. It is
-    /// given what the step before has made, and makes what the next one is given. Both go through
-    /// the store as JSON.
+    /// Adds a step: an `async fn(N, StepContext) -> Result<M, HandlerError>` or a closure. Its
+    /// input is the previous step's output. Both are stored as JSON.
     ///
-    /// It runs at least once: after a crash it runs again, so it has to be safe to run twice. What
-    /// helps is [`StepContext::key`].
+    /// The step is rerun after a crash, so it must be idempotent. See [`StepContext::key`].
     ///
     /// ```compile_fail,E0631
     /// # use acemq::{HandlerError, MemorySagaStore, Saga, StepContext};
@@ -182,16 +179,15 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self.settled().then(name.into(), work::local(function))
     }
 
-    /// Adds a step that is given an open transaction of the store's database, and gives it back:
-    /// what it writes, what it adds to an outbox, and the note that it is done commit together. So
-    /// it takes effect exactly once, whatever crashes.
+    /// Adds a step that receives and returns a transaction on the store's database. Its writes, its
+    /// outbox records and the saga's progress commit together, so it takes effect exactly once.
     ///
-    /// An error, a panic or a timeout rolls it back, and so does a lease that was lost meanwhile.
-    /// What the database undoes for the sake of another transaction runs again at once. At PostgreSQL's
-    /// `REPEATABLE READ` and `SERIALIZABLE` the renewal of the saga's own lease is such another one:
-    /// there a step has to end within a third of the [`lease`](DurableSagaBuilder::lease).
+    /// An error, panic, timeout or lost lease rolls it back. Deadlocks and serialization failures
+    /// are retried immediately. Under PostgreSQL's `REPEATABLE READ` and `SERIALIZABLE`, lease
+    /// renewal conflicts with the step, so the step must finish within a third of the
+    /// [`lease`](DurableSagaBuilder::lease).
     ///
-    /// One that has ended the transaction itself has failed for good, and is in doubt.
+    /// A step that commits or rolls back by itself fails permanently and is in doubt.
     pub fn step_in_transaction<M, F, Fut>(
         self,
         name: impl Into<String>,
@@ -207,14 +203,14 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self.settled().then(name.into(), work::in_transaction(function))
     }
 
-    /// Adds a step that is done by somebody else: it makes messages, which go out through the
-    /// store's outbox if and when it is written that they do, and the instance waits for the reply,
-    /// an `M`, from [`DurableSaga::reply`]. Nobody holds it meanwhile.
+    /// Adds a step performed by another service. The returned messages are added to the store's
+    /// outbox atomically with the saga's progress. The instance then releases its lease and waits
+    /// for an `M` from [`DurableSaga::reply`].
     ///
-    /// The messages' correlation id becomes the instance's key, `<saga>/<id>`, which a reply that
-    /// they cause carries on, and their header `acemq-saga-step` the step's name. A reply that does
-    /// not come within the [`timeout`](Self::timeout) is a failure in doubt; where that is retried,
-    /// the function is called again, and the reply to any of its messages counts.
+    /// Each message gets the correlation id `<saga>/<id>`, which replies propagate, and the step
+    /// name in the `acemq-saga-step` header. Without a reply within the [`timeout`](Self::timeout),
+    /// the attempt fails in doubt. A retry calls the function again, and a reply to any attempt is
+    /// accepted.
     pub fn step_by_message<M, R, F, Fut>(
         self,
         name: impl Into<String>,
@@ -230,12 +226,12 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self.settled().then_replied(name.into(), work::message(function))
     }
 
-    /// Makes the saga, of which any number of instances can run.
+    /// Builds the saga, which can run any number of instances.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a saga or step without a name, a saga's name with a slash in it or
-    /// of more than 100 bytes, two steps of one name, a timeout or deadline of zero, a retry policy
-    /// that contradicts itself, and messages where the store has no outbox.
+    /// [`ErrorKind::Config`] for an empty saga or step name, a saga name with a slash or over 100
+    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, or a
+    /// message step on a store without an outbox.
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
         let parts = self.settled();
         parts.check()?;
@@ -282,26 +278,25 @@ impl<S: SagaStore> Parts<S> {
     fn check(&self) -> Result<()> {
         let saga = &self.saga;
         if saga.is_empty() {
-            return Err(refused(saga, "it has no name"));
+            return Err(refused(saga, "the saga name is empty"));
         }
         if let Some(fault) = key::name_fault(saga) {
             return Err(refused(saga, &fault));
         }
         if self.settings.deadline.is_some_and(|deadline| deadline.is_zero()) {
-            return Err(refused(saga, "its deadline is zero, so nothing succeeds"));
+            return Err(refused(saga, "the deadline must be greater than zero"));
         }
         let mut seen = HashSet::new();
         for step in &self.steps {
             let options = &step.options;
             options.check(saga)?;
             if !seen.insert(&*options.name) {
-                let why = format!("two of its steps are called \"{}\"", options.name);
+                let why = format!("duplicate step name \"{}\"", options.name);
                 return Err(refused(saga, &why));
             }
             if step.sends() && !self.store.sends() {
                 let why = format!(
-                    "its step \"{}\" sends messages, and its store has no outbox to put them in; \
-                     give it one with `outbox`",
+                    "step \"{}\" sends messages but the store has no outbox; set one with `outbox`",
                     options.name
                 );
                 return Err(refused(saga, &why));

@@ -11,27 +11,26 @@ use crate::{
     outbox::OutboxRecord,
 };
 
-/// Keeps the instances of durable sagas: where each stands, and who is at it.
+/// Persists the state and leases of durable saga instances.
 ///
-/// What an instance has done is text to the store, and the engine's affair. The store's is that an
-/// instance has one holder at a time: a claim is a lease with a token of its own, and a write under
-/// a token that is not the row's any more changes nothing. All times are the store's own clock's.
+/// The state is opaque text. The store must ensure that an instance has one holder at a time: each
+/// claim is a lease with a unique fencing token, and a write with a stale token changes nothing.
+/// All times use the store's clock.
 ///
-/// `acemq_sql::SqlSagaStore` is one on PostgreSQL, MariaDB and SQLite, and
-/// [`MemorySagaStore`](super::MemorySagaStore) one for tests. Implementors may write its functions
-/// as `async fn`. Each may be dropped at any await.
+/// Use `acemq_sql::SqlSagaStore` for PostgreSQL, MariaDB and SQLite, or
+/// [`MemorySagaStore`](super::MemorySagaStore) in tests. Methods can be written as `async fn`.
+/// Their futures may be dropped at any await.
 pub trait SagaStore: Send + Sync + 'static {
-    /// Writes an instance that is new, held by the caller for `lease`. `None` where one of that key
-    /// is there, which is left as it is.
+    /// Inserts an instance and claims it for `lease`. Returns `None` and changes nothing if the key
+    /// exists.
     fn insert(
         &self,
         new: &NewSaga,
         lease: Duration,
     ) -> impl Future<Output = Result<Option<ClaimedSaga>>> + Send;
 
-    /// Takes instances of a saga with that list of steps which are due, the longest due first, at
-    /// most so many. An instance is due when its due time is past, whoever had it. Never waits for
-    /// what somebody else is about to take.
+    /// Claims up to `most` due instances with this saga name and step fingerprint, earliest due
+    /// first. An expired lease counts as due. Must not wait for rows that others are claiming.
     fn claim_due(
         &self,
         saga: &str,
@@ -40,7 +39,7 @@ pub trait SagaStore: Send + Sync + 'static {
         lease: Duration,
     ) -> impl Future<Output = Result<Vec<ClaimedSaga>>> + Send;
 
-    /// Takes that instance, if it has that list of steps and is due.
+    /// Claims one instance if it is due and has this step fingerprint.
     fn claim(
         &self,
         key: &str,
@@ -48,39 +47,38 @@ pub trait SagaStore: Send + Sync + 'static {
         lease: Duration,
     ) -> impl Future<Output = Result<Option<ClaimedSaga>>> + Send;
 
-    /// Writes where an instance stands, and the records with it: all or nothing. Fenced: `false`
-    /// where the claim was lost, and then nothing has changed. Sets its claims back to zero.
+    /// Atomically writes the state and outbox records, and resets the claim count to zero. Returns
+    /// `false` and changes nothing if the claim was lost.
     fn write(
         &self,
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Extends a claim by another lease; `false` when it was lost. It waits for a write under that
-    /// claim that is still under way, also for one whose caller has gone: what is read after it is
-    /// what became of that.
+    /// Renews the lease, or returns `false` if the claim was lost. Must wait for any write in
+    /// progress under this claim, even a cancelled one, so that a later read sees its outcome.
     fn renew(
         &self,
         claim: &SagaClaim,
         lease: Duration,
     ) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Writes an instance that nobody holds and that has not changed since it was read: `false`
-    /// where somebody does or it has.
+    /// Updates an instance with optimistic locking. Returns `false` if it is leased or has changed
+    /// since `read`.
     fn change(
         &self,
         read: &StoredSaga,
         write: &SagaWrite,
     ) -> impl Future<Output = Result<bool>> + Send;
 
-    /// An instance as it is stored.
+    /// Loads an instance by key.
     fn find(&self, key: &str) -> impl Future<Output = Result<Option<StoredSaga>>> + Send;
 
-    /// Instances as they are stored, those first that have not changed for the longest time.
+    /// Lists matching instances, least recently updated first.
     fn list(&self, query: &SagaQuery) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send;
 
-    /// Instances of a saga that go on and have another list of steps, in no order, at most so many. A
-    /// row that cannot be read keeps none of the others from being found.
+    /// Lists up to `most` unfinished instances with a different step fingerprint, in any order. An
+    /// unreadable row must not hide the others.
     fn with_other_steps(
         &self,
         saga: &str,
@@ -88,28 +86,29 @@ pub trait SagaStore: Send + Sync + 'static {
         most: usize,
     ) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send;
 
-    /// Removes instances that were completed or compensated longer ago than `older_than`, and says
-    /// how many. Never one that goes on or is unresolved; nothing else deletes rows.
+    /// Deletes instances completed or compensated more than `older_than` ago and returns the count.
+    /// Active and unresolved instances are kept. No other method deletes rows.
     fn purge_finished(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("purge the finished sagas")) }
     }
 
-    /// Whether the store can be used, asked when a worker starts. The default says yes.
+    /// Checks that the store is usable. Workers call it at startup and then once a minute. Succeeds
+    /// by default.
     ///
     /// # Errors
-    /// What is wrong with it: a table that is missing, say.
+    /// The reason the store is unusable, such as a missing table.
     fn check(&self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
 
-    /// Whether [`write`](Self::write) takes records, for which the store needs an outbox. Asked when
-    /// a saga with a step that sends messages is built.
+    /// Whether [`write`](Self::write) supports outbox records. Checked when building a saga with
+    /// message steps.
     fn sends(&self) -> bool {
         false
     }
 }
 
-/// An instance about to be written for the first time.
+/// An instance to insert.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NewSaga {
@@ -117,15 +116,15 @@ pub struct NewSaga {
     pub key: String,
     /// The saga's name.
     pub saga: String,
-    /// What its list of steps is recognised by: 64 characters.
+    /// The 64-character fingerprint of the step names.
     pub steps: String,
-    /// Its state: JSON text.
+    /// The initial state, as JSON.
     pub state: String,
-    /// How long it may take, from now on.
+    /// The deadline, relative to the insert.
     pub deadline: Option<Duration>,
 }
 
-/// One claim on an instance.
+/// A lease on an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SagaClaim {
     key: String,
@@ -133,7 +132,7 @@ pub struct SagaClaim {
 }
 
 impl SagaClaim {
-    /// A claim as a store hands it out.
+    /// Creates a claim for a store to return.
     #[must_use]
     pub fn new(key: impl Into<String>, token: impl Into<String>) -> Self {
         Self { key: key.into(), token: token.into() }
@@ -145,7 +144,7 @@ impl SagaClaim {
         &self.key
     }
 
-    /// This claim's own token.
+    /// The claim's unique fencing token.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
@@ -156,13 +155,13 @@ impl SagaClaim {
 #[derive(Clone, Debug)]
 #[expect(clippy::exhaustive_structs, reason = "a claim and what it is on")]
 pub struct ClaimedSaga {
-    /// By which claim.
+    /// The caller's claim.
     pub claim: SagaClaim,
-    /// What it is.
+    /// The stored instance.
     pub stored: StoredSaga,
 }
 
-/// An instance as a store has it.
+/// A stored instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "the columns of the table")]
 pub struct StoredSaga {
@@ -170,24 +169,23 @@ pub struct StoredSaga {
     pub key: String,
     /// The saga's name.
     pub saga: String,
-    /// What its list of steps is recognised by.
+    /// The fingerprint of the step names.
     pub steps: String,
-    /// Where it stands.
+    /// The instance's status.
     pub status: SagaStatus,
-    /// What it has done: JSON text.
+    /// The state, as JSON.
     pub state: String,
-    /// Higher after each change.
+    /// Increases with every change.
     pub version: i64,
-    /// How often it was claimed since its state was written.
+    /// The number of claims since the state was last written.
     pub claims: u32,
-    /// Whether somebody holds it.
+    /// Whether a process holds the lease.
     pub is_held: bool,
-    /// From when on it may be taken: until then it waits, or somebody holds it. `None` when it is
-    /// over.
+    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished.
     pub due_at: Option<SystemTime>,
-    /// Until when it is to have gone forward.
+    /// The deadline for its steps.
     pub deadline_at: Option<SystemTime>,
-    /// When it was begun.
+    /// When it was created.
     pub created_at: SystemTime,
     /// When it was last written.
     pub updated_at: SystemTime,
@@ -195,34 +193,34 @@ pub struct StoredSaga {
     pub read_at: SystemTime,
 }
 
-/// A change of an instance.
+/// An update to an instance.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SagaWrite {
-    /// Where it stands.
+    /// The new status.
     pub status: SagaStatus,
-    /// What it has done: JSON text.
+    /// The new state, as JSON.
     pub state: String,
-    /// What becomes of the claim.
+    /// Whether to keep or release the claim.
     pub next: SagaNext,
-    /// Messages that go out if and when this is written.
+    /// Outbox records to insert atomically with the update.
     pub records: Vec<OutboxRecord>,
 }
 
-/// What becomes of a claim when an instance is written.
+/// How a write changes the claim and due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "it goes on, waits or is over")]
 pub enum SagaNext {
-    /// Nobody's, and due after so long.
+    /// Release the claim. The instance is due after this delay.
     After(Duration),
-    /// Still the holder's, for so long from now on.
+    /// Keep the claim, with a new lease of this duration.
     Keep(Duration),
-    /// Nobody's, and never due: it is over.
+    /// Release the claim. The instance is finished and never due.
     Never,
 }
 
 impl NewSaga {
-    /// An instance without a deadline, as a saga makes it: for tests of stores.
+    /// Creates an instance without a deadline, for testing stores.
     #[must_use]
     pub fn new(
         key: impl Into<String>,
@@ -236,29 +234,29 @@ impl NewSaga {
 }
 
 impl SagaWrite {
-    /// A change without messages, as a saga makes it: for tests of stores.
+    /// Creates an update without outbox records, for testing stores.
     #[must_use]
     pub fn new(status: SagaStatus, state: impl Into<String>, next: SagaNext) -> Self {
         Self { status, state: state.into(), next, records: Vec::new() }
     }
 }
 
-/// Which instances are listed.
+/// The criteria for [`SagaStore::list`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SagaQuery {
-    /// Of that saga.
+    /// The saga's name.
     pub saga: String,
-    /// That stand there.
+    /// The required status.
     pub status: SagaStatus,
-    /// That have not changed for so long.
+    /// The minimum time since the last update.
     pub unchanged_for: Duration,
-    /// At most so many.
+    /// The maximum number of results.
     pub limit: usize,
 }
 
 impl SagaQuery {
-    /// All of a saga that stand there, at most 100.
+    /// Matches up to 100 instances with this status.
     #[must_use]
     pub fn new(saga: impl Into<String>, status: SagaStatus) -> Self {
         Self { saga: saga.into(), status, unchanged_for: Duration::ZERO, limit: 100 }
@@ -266,5 +264,5 @@ impl SagaQuery {
 }
 
 fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: this saga store does not do that"))
+    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this saga store"))
 }

@@ -123,7 +123,7 @@ impl Core {
         looks: &mut Looks,
     ) -> Result<bool> {
         if Instant::now() >= looks.next_for_others {
-            answer("look at the saga store", engine.store.check()).await?;
+            answer("check the saga store", engine.store.check()).await?;
             looks.next_for_others = Instant::now() + LOOK_FOR_OTHERS;
             self.look_for_others(engine).await;
         }
@@ -138,7 +138,7 @@ impl Core {
         let asked = Instant::now();
         let lease = engine.settings.lease;
         let due = engine.store.claim_due(&engine.saga, &engine.fingerprint, room, lease);
-        let claimed = answer("look for due sagas", due).await?;
+        let claimed = answer("claim due sagas", due).await?;
         let is_full = claimed.len() == room;
         for claimed in claimed {
             self.counts.taken.fetch_add(1, Ordering::Relaxed);
@@ -162,7 +162,7 @@ impl Core {
             return Ok(());
         }
         // No instance is called so: each key has a slash.
-        let asked = answer("look at the saga store", engine.store.find(&engine.saga)).await;
+        let asked = answer("check the saga store", engine.store.find(&engine.saga)).await;
         if let Err(error) = asked {
             looks.answers_since = None;
             return Err(error);
@@ -170,7 +170,7 @@ impl Core {
         if looks.answers_since.get_or_insert_with(Instant::now).elapsed() >= engine.settings.lease {
             return Ok(());
         }
-        let text = "what has happened to a saga cannot be written, and is before others are taken";
+        let text = "cannot save a saga's progress; no more instances are claimed until it is saved";
         Err(Error::new(ErrorKind::Store, text))
     }
 
@@ -192,7 +192,7 @@ impl Core {
             Ok(Driven::Over(SagaStatus::Unresolved, _)) => &self.counts.unresolved,
             Ok(Driven::Over(..)) => &self.counts.compensated,
             Err(error) => {
-                tracing::warn!(key, %error, "a saga could not be gone on with");
+                tracing::warn!(key, %error, "failed to resume a saga");
                 &self.counts.failed
             }
         };
@@ -255,11 +255,11 @@ impl Core {
     async fn look_for_others<S: SagaStore>(&self, engine: &Engine<S>) {
         let (saga, steps) = (&*engine.saga, &*engine.fingerprint);
         let others = engine.store.with_other_steps(saga, steps, NAMED);
-        let others = match answer("look for other lists of steps", others).await {
+        let others = match answer("list instances with different steps", others).await {
             Ok(others) => others,
             // It is only said, and keeps no instance from going on.
             Err(error) => {
-                tracing::warn!(saga, %error, "other lists of steps were not looked for");
+                tracing::warn!(saga, %error, "failed to list instances with different steps");
                 return;
             }
         };
@@ -271,12 +271,12 @@ impl Core {
 
     fn fails(&self, saga: &str, error: &Error) {
         if matches!(*self.state.borrow(), SagaWorkerState::Failing { .. }) {
-            tracing::debug!(saga, %error, "a look at the saga store failed again");
+            tracing::debug!(saga, %error, "polling the saga store failed again");
         } else {
             tracing::warn!(
                 saga, %error,
-                "a look at the saga store failed; it is tried again and again, at growing intervals \
-                 up to {LONGEST_PAUSE:?}"
+                "polling the saga store failed; retrying with exponential backoff up to \
+                 {LONGEST_PAUSE:?}"
             );
         }
         self.turn_to(SagaWorkerState::Failing { reason: error.to_string() });
@@ -295,7 +295,7 @@ impl Core {
 pub(super) fn cut_off(saga: &str) {
     tracing::warn!(
         saga,
-        "a saga worker was closed before its steps had ended; they run again elsewhere"
+        "saga worker closed with steps still running; they are rerun when their leases expire"
     );
 }
 

@@ -8,15 +8,15 @@ use crate::{
     error::{Error, Result},
 };
 
-/// A saga store that writes in an open transaction of the caller's, of type `T`, so that a saga
-/// exists exactly if the caller's own writes do: see [`DurableSaga::begin`](super::DurableSaga::begin).
+/// A saga store that can create an instance in the caller's transaction of type `T`. See
+/// [`DurableSaga::begin`](super::DurableSaga::begin).
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` begins no saga in a `{T}`",
-    note = "hand over an open transaction of the store's own database, as `&mut transaction`"
+    message = "`{Self}` cannot begin a saga in a `{T}`",
+    note = "pass an open transaction on the store's database, as `&mut transaction`"
 )]
 pub trait JoinsTransaction<T>: SagaStore {
-    /// Writes an instance that is new and due at once, in that transaction. `false` where one of
-    /// that key is there, which is left as it is, and the transaction stays usable.
+    /// Inserts an immediately due instance in `transaction`. If the key exists, returns `false`,
+    /// changes nothing and leaves the transaction usable.
     fn insert_in(
         &self,
         transaction: &mut T,
@@ -24,30 +24,28 @@ pub trait JoinsTransaction<T>: SagaStore {
     ) -> impl Future<Output = Result<bool>> + Send;
 }
 
-/// A saga store whose database steps can write to, so that a step's writes and the note that it is
-/// done commit together.
+/// A saga store that commits a step's writes and the saga's progress in one transaction.
 ///
-/// `acemq_sql::SqlSagaStore` is one. Each function may be dropped at any await; what it has begun
-/// must then be rolled back.
+/// Implemented by `acemq_sql::SqlSagaStore`. Any future may be dropped at an await, and must then
+/// roll back its work.
 pub trait TransactionalSagaStore: SagaStore {
-    /// An open transaction as a step is given it. It should offer no way to commit or roll back: a
-    /// step gives it back to have it committed, and drops it to have it undone.
+    /// The transaction passed to a step. It should not expose commit or rollback: the step returns
+    /// it to commit and drops it to roll back.
     type Transaction: Send + 'static;
 
-    /// What the saga keeps of a transaction while its step has it. Dropping it rolls the
-    /// transaction back, wherever that is, as soon as that can be done.
+    /// A guard that the saga keeps while the step owns the transaction. Dropping it rolls back as
+    /// soon as possible.
     type Hold: Send + Sync + 'static;
 
     /// Begins a transaction.
     fn open(&self) -> impl Future<Output = Result<(Self::Transaction, Self::Hold)>> + Send;
 
-    /// Writes in the transaction as [`SagaStore::write`] does, and commits. `false` where the claim
-    /// was lost: then all of it is rolled back.
+    /// Performs [`SagaStore::write`] in the transaction and commits. If the claim was lost, rolls
+    /// back and returns `false`.
     ///
     /// # Errors
-    /// [`CommitError`] says whether it is known that nothing was committed. One that is not known,
-    /// and not transient either, is a step that has ended the transaction itself: it has failed, and
-    /// is in doubt.
+    /// [`CommitError`] distinguishes a rollback from an unknown outcome. An unknown, non-transient
+    /// error means that the step ended the transaction itself, so it fails in doubt.
     fn commit(
         &self,
         hold: Self::Hold,
@@ -56,12 +54,11 @@ pub trait TransactionalSagaStore: SagaStore {
         write: &SagaWrite,
     ) -> impl Future<Output = Result<bool, CommitError>> + Send;
 
-    /// Rolls back what a step did not give back, and returns when that is done.
+    /// Rolls back a transaction that the step did not return, and waits for completion.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
-    /// Whether an error of a step, or of a commit, is the database's having undone the transaction
-    /// for the sake of another (a deadlock, a serialization failure) or having lost it: then the
-    /// step may run again at once, and it costs no attempt.
+    /// Whether a step or commit error is a deadlock, a serialization failure or a lost transaction.
+    /// If so, the step may be rerun immediately without using up an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 }
 

@@ -186,7 +186,9 @@ where
             Err(error) => return unreadable(error),
         };
         let Some(transaction) = self.transaction.take() else {
-            return Box::pin(async { Err(HandlerError::fatal("its transaction was used before")) });
+            return Box::pin(async {
+                Err(HandlerError::fatal("the transaction was already used"))
+            });
         };
         let running = (self.function)(given, context, transaction);
         Box::pin(async move {

@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_secs(1);
 const SHORTEST_POLL: Duration = Duration::from_millis(1);
 const DRAIN: Duration = Duration::from_secs(20);
 
-/// A worker about to be started, from [`DurableSaga::worker`](super::DurableSaga::worker).
+/// A worker builder, returned by [`DurableSaga::worker`](super::DurableSaga::worker).
 #[must_use = "a worker does nothing until it is started"]
 pub struct SagaWorkerBuilder<S> {
     engine: Arc<Engine<S>>,
@@ -33,13 +33,13 @@ pub struct SagaWorkerBuilder<S> {
     client: Option<Client>,
 }
 
-/// Goes on with the instances of a durable saga: those that were begun, whose next attempt is due,
-/// whose reply has come or did not come in time, and those that lost their process. Any number of
-/// workers, in any number of processes, can do so at the same time.
+/// Runs durable saga instances in the background. It claims instances that are new, are due for a
+/// retry, have a reply or reply timeout, or have an expired lease. Any number of workers and
+/// processes can share a store.
 ///
-/// Dropping it stops it at once: the instances in hand go on elsewhere when their lease has run out.
-/// [`close`](Self::close) lets the steps in hand end. Close it before what its steps use: the client,
-/// which does so where the worker is [its own](SagaWorkerBuilder::owned_by), and the pool.
+/// Dropping it stops it immediately, and other workers resume its instances when their leases
+/// expire. [`close`](Self::close) lets running steps finish. Close it before the client and pool
+/// that its steps use. An [owning](SagaWorkerBuilder::owned_by) client closes it automatically.
 #[must_use = "dropping a worker stops it"]
 pub struct SagaWorker {
     core: Arc<Core>,
@@ -52,36 +52,36 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
         Self { engine, settings, client: None }
     }
 
-    /// How many instances it goes on with at the same time. Default 10, at least 1.
+    /// Sets the number of instances run concurrently. Default 10, minimum 1.
     ///
-    /// One that has crashed twice at the same step runs alone, once those in hand have ended: should it
-    /// be what ends its processes, it takes no other with it.
+    /// An instance that crashed twice at the same step waits for the others and then runs alone, so
+    /// that another crash does not affect them.
     pub fn concurrency(mut self, instances: usize) -> Self {
         self.settings.concurrency = instances.clamp(1, MOST_AT_ONCE as usize);
         self
     }
 
-    /// How long it waits between looks when nothing was announced. What this process begins, answers
-    /// or puts down is announced. Default 1 second, with a jitter of a tenth.
+    /// Sets the idle polling interval. Instances started, replied to or released in this process
+    /// wake the worker earlier. Default 1 second, with 10% jitter.
     pub fn poll(mut self, interval: Duration) -> Self {
         self.settings.poll = interval.max(SHORTEST_POLL);
         self
     }
 
-    /// How long [`close`](SagaWorker::close) lets the steps in hand run. Default 20 seconds.
+    /// Sets how long [`close`](SagaWorker::close) waits for running steps. Default 20 seconds.
     pub fn drain_timeout(mut self, bound: Duration) -> Self {
         self.settings.drain = bound;
         self
     }
 
-    /// Makes it a part of that client, whose steps usually publish: [`Client::close`] stops it before
-    /// anything else, within the client's drain timeout, and [`Client::health`] names it.
+    /// Attaches the worker to a client. [`Client::close`] stops it first, within the client's drain
+    /// timeout, so its steps can still publish. [`Client::health`] reports it.
     pub fn owned_by(mut self, client: &Client) -> Self {
         self.client = Some(client.clone());
         self
     }
 
-    /// Starts it. Has to be called inside a tokio runtime.
+    /// Starts the worker. Must be called inside a tokio runtime.
     pub fn start(self) -> SagaWorker {
         let core = Arc::new(Core::new(&self.engine.saga, self.settings));
         if let Some(client) = &self.client {
@@ -96,34 +96,33 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
 }
 
 impl SagaWorker {
-    /// What it is doing now.
+    /// The current state.
     #[must_use]
     pub fn state(&self) -> SagaWorkerState {
         self.core.state.borrow().clone()
     }
 
-    /// Follows what it is doing.
+    /// Watches the state.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<SagaWorkerState> {
         self.core.state.subscribe()
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> SagaWorkerCounters {
         self.core.counts.read()
     }
 
-    /// Takes no more instances, lets the steps in hand end and puts their instances down, so that
-    /// others go on with them at once. What takes longer than the
-    /// [`drain_timeout`](SagaWorkerBuilder::drain_timeout) is cut off, and goes on elsewhere when its
-    /// lease has run out. Closing twice is no error.
+    /// Stops claiming instances, waits for running steps and releases their instances to other
+    /// workers. Steps that exceed the [`drain_timeout`](SagaWorkerBuilder::drain_timeout) are
+    /// cancelled and rerun when their leases expire. Calling it again is harmless.
     ///
     /// # Errors
-    /// None today; the result leaves room for them.
+    /// Currently never fails.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.core.closing.cancel();
         let mut states = self.core.state.subscribe();

@@ -2,42 +2,42 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a worker is doing, from [`SagaWorker::state`](super::SagaWorker::state).
+/// The state returned by [`SagaWorker::state`](super::SagaWorker::state).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SagaWorkerState {
-    /// It looks for instances and goes on with what it finds.
+    /// Polling for instances and running them.
     Active,
-    /// Its last look at the store failed, or what has happened to an instance cannot be written. It
-    /// tries again and again, and nothing is lost.
+    /// The last poll failed, or an instance's progress cannot be saved. The worker keeps retrying
+    /// and no progress is lost.
     Failing {
-        /// What it failed with.
+        /// The error message.
         reason: String,
     },
-    /// Started; its first look at the store is under way.
+    /// The first poll is in progress.
     Starting,
     /// Closed.
     Stopped,
 }
 
-/// What a worker has done so far, from [`SagaWorker::counters`](super::SagaWorker::counters).
+/// A snapshot returned by [`SagaWorker::counters`](super::SagaWorker::counters).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SagaWorkerCounters {
-    /// How often it took an instance.
+    /// Claims acquired.
     pub taken: u64,
-    /// Instances that it saw complete.
+    /// Instances completed.
     pub completed: u64,
-    /// Instances that it saw compensated.
+    /// Instances compensated.
     pub compensated: u64,
-    /// Instances of which something is left.
+    /// Instances that ended unresolved.
     pub unresolved: u64,
-    /// How often an instance was lost to another process: its lease had run out.
+    /// Claims lost because the lease expired.
     pub lost: u64,
-    /// How often an instance could not be gone on with: it cannot be read, or cannot be written.
+    /// Runs abandoned because the instance could not be read or written.
     pub failed: u64,
-    /// How many instances have another list of steps and are left as they are, by the last look;
-    /// 20 at most.
+    /// Instances skipped at the last check because they have a different list of steps, capped
+    /// at 20.
     pub other_steps: u64,
 }
 

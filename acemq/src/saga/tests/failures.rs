@@ -89,8 +89,8 @@ async fn a_step_that_takes_too_long_has_failed_and_may_have_been_done() {
     assert!(!result.has_unresolved() && result.needs_attention());
     assert_eq!(
         result.to_string(),
-        "saga \"place-order\" failed at \"pay\": it took longer than 5s and was stopped (it may \
-         have been done all the same); compensated: reserve; unresolved: none"
+        "saga \"place-order\" failed at \"pay\": timed out after 5s (it may have taken effect); \
+         compensated: reserve; unresolved: none"
     );
 }
 
@@ -190,7 +190,7 @@ async fn a_step_is_tried_again_with_what_it_was_given_and_waits_as_the_policy_sa
     assert_eq!(trace.all(), ["attempt, given 1"; 3]);
     // Also a wait that a message would spend in the broker.
     assert_eq!(began.elapsed().as_secs(), 120);
-    assert_eq!(log.lines_with(&["INFO", "step=one", "busy", "is tried again"]).len(), 2);
+    assert_eq!(log.lines_with(&["INFO", "step=one", "busy", "failed; retrying"]).len(), 2);
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ fn settings_that_cannot_work_are_refused() {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
     }
     let error = second("one").unwrap_err();
-    assert_eq!(error.to_string(), "build the saga \"s\": two of its steps are called \"one\"");
+    assert_eq!(error.to_string(), "build the saga \"s\": duplicate step name \"one\"");
     assert!(second("two").is_ok());
 }
 

@@ -36,7 +36,7 @@ impl Tls {
         let versions = if self.only_1_3 { ONLY_1_3 } else { FROM_1_2 };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
-            .map_err(|error| failed("choose its versions", error))?
+            .map_err(|error| failed("select protocol versions", error))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let Some(client) = &self.client else { return Ok(builder.with_no_client_auth()) };
@@ -58,22 +58,24 @@ impl Tls {
         }
         if self.authorities.is_empty() {
             let platform = rustls_platform_verifier::Verifier::new(Arc::clone(provider))
-                .map_err(|error| failed("read the authorities that this machine trusts", error))?;
+                .map_err(|error| failed("load the system trust store", error))?;
             return Ok(Some(Arc::new(platform)));
         }
-        let what = "the authority";
+        let what = "the CA certificate";
         let mut roots = RootCertStore::empty();
         for authority in &self.authorities {
             let certificates = certificates(authority, what)?;
             self.refuse_marked(&certificates, what)?;
             for certificate in certificates {
-                roots.add(certificate).map_err(|error| failed("trust the authority", error))?;
+                roots
+                    .add(certificate)
+                    .map_err(|error| failed("trust the CA certificate", error))?;
             }
         }
         let provider = Arc::clone(provider);
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
-            .map_err(|error| failed("trust the authority", error))?;
+            .map_err(|error| failed("trust the CA certificate", error))?;
         Ok(Some(verifier))
     }
 
@@ -82,7 +84,7 @@ impl Tls {
         if self.development || !marked {
             return Ok(());
         }
-        let text = format!("set TLS up: use {what}: {DevelopmentCertificate}");
+        let text = format!("configure TLS: use {what}: {DevelopmentCertificate}");
         Err(Error::new(ErrorKind::Tls, text).with_quoted_source(DevelopmentCertificate))
     }
 }
@@ -94,7 +96,7 @@ fn certificates(pem: &Pem, what: &str) -> Result<Vec<CertificateDer<'static>>> {
         Ok(certificates) if certificates.is_empty() => Err(unreadable(
             pem,
             what,
-            &"it holds no certificate; give the file that begins with BEGIN CERTIFICATE",
+            &"no certificate found; expected a BEGIN CERTIFICATE section",
         )),
         Ok(certificates) => Ok(certificates),
         Err(error) => Err(unreadable(pem, what, &malformed(&error))),
@@ -104,11 +106,9 @@ fn certificates(pem: &Pem, what: &str) -> Result<Vec<CertificateDer<'static>>> {
 fn private_key(client: &ClientCertificate) -> Result<PrivateKeyDer<'static>> {
     let (pem, what) = (&client.key, "the client's key");
     PrivateKeyDer::from_pem_slice(&read(pem, what)?).map_err(|error| match error {
-        pem::Error::NoItemsFound => unreadable(
-            pem,
-            what,
-            &"there is no private key in it, or an encrypted one, which has to be decrypted first",
-        ),
+        pem::Error::NoItemsFound => {
+            unreadable(pem, what, &"no private key found; decrypt the key if it is encrypted")
+        }
         error => unreadable(pem, what, &malformed(&error)),
     })
 }
@@ -116,14 +116,12 @@ fn private_key(client: &ClientCertificate) -> Result<PrivateKeyDer<'static>> {
 /// Not the error itself, which shows what it read: that may be the key.
 fn malformed(error: &pem::Error) -> &'static str {
     match error {
-        pem::Error::MissingSectionEnd { .. } => {
-            "a section of it has no end; are its line breaks there?"
-        }
+        pem::Error::MissingSectionEnd { .. } => "a section has no END line; check the line breaks",
         pem::Error::IllegalSectionStart { .. } => {
-            "the first line of a section is malformed; are its line breaks there?"
+            "a BEGIN line is malformed; check the line breaks"
         }
-        pem::Error::Base64Decode(_) => "a section of it is not base64",
-        pem::Error::SectionTooLarge => "a section of it is too large",
+        pem::Error::Base64Decode(_) => "a section is not base64",
+        pem::Error::SectionTooLarge => "a section is too large",
         _ => "it is malformed",
     }
 }
@@ -139,11 +137,11 @@ fn read<'a>(pem: &'a Pem, what: &str) -> Result<Cow<'a, [u8]>> {
 
 fn unreadable(pem: &Pem, what: &str, why: &dyn std::fmt::Display) -> Error {
     let from = pem.path().map(|path| format!(" from {}", path.display())).unwrap_or_default();
-    Error::new(ErrorKind::Config, format!("set TLS up: read {what}{from} as PEM: {why}"))
+    Error::new(ErrorKind::Config, format!("configure TLS: read {what}{from} as PEM: {why}"))
 }
 
 fn failed(action: &str, error: impl Into<BoxError>) -> Error {
     let error = error.into();
-    Error::new(ErrorKind::Config, format!("set TLS up: {action}: {error}"))
+    Error::new(ErrorKind::Config, format!("configure TLS: {action}: {error}"))
         .with_quoted_source(error)
 }

@@ -14,7 +14,8 @@ pub(crate) struct DevelopmentCertificate;
 impl fmt::Display for DevelopmentCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "the certificate is marked as made for development; use one by a real authority, or, where nothing is at stake, allow it by Tls::allow_development_certificates",
+            "the certificate is marked for development only; use one from a trusted CA, or call \
+             Tls::allow_development_certificates outside production",
         )
     }
 }

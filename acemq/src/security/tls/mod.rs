@@ -18,15 +18,14 @@ use rustls::pki_types::ServerName;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// How a connection to `amqps://` is kept safe: by default with TLS 1.2 or 1.3, and the broker's
-/// certificate has to be for the address's host and from an authority that this machine trusts.
+/// TLS settings for `amqps://`. The default is TLS 1.2 or 1.3, with the broker's certificate
+/// verified against the URL's host and the system trust store.
 ///
-/// Given to [`Connect::tls`](crate::Connect::tls). Files are read each time a connection is made,
-/// so that a certificate that was renewed is used from the next one on. An address may say the
-/// same by RabbitMQ's query parameters (see [`connect`](crate::connect())), but not both.
+/// Pass it to [`Connect::tls`](crate::Connect::tls). Files are read on every connection attempt, so
+/// renewed certificates take effect at the next reconnect. It cannot be combined with the TLS
+/// parameters of the [URL](crate::connect()).
 ///
-/// No provider of cryptography has to be installed in the process, and one that is makes no
-/// difference.
+/// The process-wide rustls crypto provider is neither required nor used.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -72,7 +71,7 @@ enum Pem {
 }
 
 impl Tls {
-    /// Encrypts and verifies: the default.
+    /// Requires TLS with certificate verification. This is the default.
     pub fn required() -> Self {
         Self {
             policy: Policy::Required,
@@ -84,34 +83,32 @@ impl Tls {
         }
     }
 
-    /// Encrypts and verifies nothing: whoever sits between this process and the broker can read
-    /// and change everything, the login first. Said in the log at each connection. To trust an
-    /// authority of one's own, [`authority_file`](Self::authority_file) is the way.
+    /// Uses TLS without certificate verification. A man-in-the-middle can read and modify all
+    /// traffic, including credentials. This is logged on every connection. To trust a private CA,
+    /// use [`authority_file`](Self::authority_file) instead.
     pub fn insecure_without_verification() -> Self {
         Self { policy: Policy::InsecureWithoutVerification, ..Self::required() }
     }
 
-    /// No TLS. For configuration that says so in words: an `amqp://` address says it already, and
-    /// with an `amqps://` address it is refused.
+    /// Explicitly disables TLS. This is implied by `amqp://` and is an error with `amqps://`.
     pub fn disabled() -> Self {
         Self { policy: Policy::Disabled, ..Self::required() }
     }
 
-    /// Trusts the authorities in a PEM file instead of the machine's. May be called again for
-    /// another file.
+    /// Trusts the CAs in a PEM file instead of the system trust store. Call it again to add more.
     pub fn authority_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.authorities.push(Pem::File(path.into()));
         self
     }
 
-    /// Trusts the authorities in this PEM instead of the machine's. May be called again.
+    /// Trusts the CAs in PEM data instead of the system trust store. Call it again to add more.
     pub fn authority_pem(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.authorities.push(Pem::bytes(pem));
         self
     }
 
-    /// Shows this certificate, with its chain, to a broker that asks for one. Both files are PEM;
-    /// the key must not be encrypted.
+    /// Loads the client certificate chain and key for mutual TLS from PEM files. The key must not
+    /// be encrypted.
     pub fn client_certificate_files(
         mut self,
         certificate: impl Into<PathBuf>,
@@ -122,7 +119,7 @@ impl Tls {
         self
     }
 
-    /// Shows this certificate, with its chain, to a broker that asks for one. Both are PEM.
+    /// Sets the client certificate chain and key for mutual TLS from PEM data.
     pub fn client_certificate_pem(
         mut self,
         certificate: impl AsRef<[u8]>,
@@ -133,23 +130,21 @@ impl Tls {
         self
     }
 
-    /// The name that the broker's certificate must hold and that the broker is told (SNI), instead
-    /// of the address's host.
+    /// Sets the name used for SNI and certificate verification. Default: the URL's host.
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
         self
     }
 
-    /// Takes TLS 1.3 only; by default 1.2 is taken as well.
+    /// Requires TLS 1.3. By default, TLS 1.2 is also accepted.
     pub fn only_tls_1_3(mut self) -> Self {
         self.only_1_3 = true;
         self
     }
 
-    /// Takes certificates that are marked as made for development
-    /// (`ACEMQ DEVELOPMENT ONLY - DO NOT TRUST` as the organization of subject or issuer), which
-    /// are refused otherwise, under every policy: the keys of such an authority lie about on disks
-    /// of developers.
+    /// Accepts certificates whose subject or issuer organization is
+    /// `ACEMQ DEVELOPMENT ONLY - DO NOT TRUST`. Their CA keys are unprotected, so they are
+    /// otherwise rejected even when verification is off.
     pub fn allow_development_certificates(mut self) -> Self {
         self.development = true;
         self
@@ -189,20 +184,22 @@ impl Tls {
             || self.only_1_3
             || self.development;
         let why = match self.policy {
-            Policy::Disabled if has_more => "it is disabled, and other settings want it",
+            Policy::Disabled if has_more => {
+                "TLS is disabled but TLS options are set; remove them or enable TLS"
+            }
             Policy::InsecureWithoutVerification if !self.authorities.is_empty() => {
-                "nothing is to be verified, and there are authorities to verify by; leave one of them out"
+                "verification is disabled but CA certificates are set; leave one of them out"
             }
             _ if self
                 .server_name
                 .as_deref()
                 .is_some_and(|it| ServerName::try_from(it).is_err()) =>
             {
-                "its server name is no name that a certificate can hold"
+                "the server name is not a valid DNS name or IP address"
             }
             _ => return Ok(()),
         };
-        Err(Error::new(ErrorKind::Config, format!("set TLS up: {why}")))
+        Err(Error::new(ErrorKind::Config, format!("configure TLS: {why}")))
     }
 }
 

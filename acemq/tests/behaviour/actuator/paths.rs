@@ -41,7 +41,7 @@ async fn metrics_without_a_recorder_or_with_one_that_panics_say_so_and_the_rest_
     let mq = in_memory().await;
     for (actuator, status, words) in [
         (Actuator::builder(&mq), 404, "Prometheus::install"),
-        (Actuator::builder(&mq).metrics_with(|| panic!("a bug")), 500, "the log"),
+        (Actuator::builder(&mq).metrics_with(|| panic!("a bug")), 500, "the application log"),
     ] {
         let actuator = serve(actuator).await;
         for _ in 0..2 {

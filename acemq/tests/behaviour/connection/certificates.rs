@@ -67,7 +67,7 @@ async fn the_broker_has_to_show_a_certificate_of_a_trusted_authority_for_its_nam
     )
     .await;
     let no_name = trusting().server_name("no name");
-    let error = refused(acemq::connect(&url).tls(no_name), "no name that").await;
+    let error = refused(acemq::connect(&url).tls(no_name), "not a valid DNS name").await;
     assert_eq!(error.kind(), ErrorKind::Config);
     let error = refused(acemq::connect(format!("{url}?cacertfile=/no/such.pem")), "/no/such").await;
     assert_eq!(error.kind(), ErrorKind::Config);

@@ -170,8 +170,8 @@ on_every_rabbitmq! {
         let (status, said) = program.ends().await;
         assert!(!status.success(), "{status}: {said:?}");
         let said = said.join("\n");
-        let left = format!("left behind: 1 handler of the consumer of \"{queue}\"; what was not");
-        assert!(said.contains("close at a second signal (SIGTERM): ") && said.contains(&left), "{said}");
+        let left = format!("unfinished: 1 handler of the consumer of \"{queue}\"; unacknowledged");
+        assert!(said.contains("shutdown aborted by a second signal (SIGTERM): ") && said.contains(&left), "{said}");
         eventually("the message is back", SOON, async || ready(&mq, &queue).await == 1).await;
         mq.close().await.unwrap();
     }

@@ -67,7 +67,7 @@ async fn only_a_task_that_ended_by_itself_makes_a_process_not_live() {
     let ended = component(&health, ComponentKind::Consumer, "orders");
     assert_eq!(ended.status, HealthStatus::Down);
     let detail = ended.detail.unwrap();
-    assert!(detail.starts_with("its task has ended though nobody closed it"), "{detail}");
+    assert!(detail.starts_with("the background task exited unexpectedly"), "{detail}");
 
     // Whoever drops it has no use for it any more.
     drop(consumer);

@@ -108,7 +108,7 @@ on_every_broker! {
         assert_eq!(error.kind(), ErrorKind::Timeout);
         assert!(error.may_have_been_published() && error.is_transient());
         let text = error.to_string();
-        assert!(text.contains("the-request") && text.contains("or done"), "{text}");
+        assert!(text.contains("the-request") && text.contains("in progress or completed"), "{text}");
 
         gate.add_permits(1);
         eventually("the late reply is counted", SOON, async || {
@@ -196,7 +196,7 @@ on_every_broker! {
         let number = requester.to::<String, u64>("", &*bench.queue);
         let error = number.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode, "{error}");
-        assert!(error.to_string().contains("its reply could not be read"), "{error}");
+        assert!(error.to_string().contains("cannot decode the reply"), "{error}");
         // The request is no text.
         let list = requester.to::<Vec<u8>, String>("", &*bench.queue);
         let error = list.request(&vec![1, 2]).await.unwrap_err();

@@ -102,7 +102,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     log.write(5..8).await;
     handled_up_to(&consumer, 7).await;
     assert_eq!(*seen.lock().unwrap(), (0..8).collect::<Vec<_>>());
-    let lines = logged.lines_with(&["WARN", "the consumer of a stream lost its channel"]);
+    let lines = logged.lines_with(&["WARN", "stream consumer lost its channel"]);
     assert!(lines.iter().all(|line| tells_of_the_timeout(line)), "{lines:?}");
     log.mq.close().await.unwrap();
 }

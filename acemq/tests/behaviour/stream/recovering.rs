@@ -379,7 +379,7 @@ async fn make_the_stream_anew_under_a_handler(broker: Broker) {
     let (said, _guard) = testkit::logs::of_this_thread();
     far.proxy.restore().await;
     // The state that tells of it passes too soon to be seen.
-    eventually("it has found out", SOON, async || !said.lines_with(&["made anew"]).is_empty())
+    eventually("it has found out", SOON, async || !said.lines_with(&["was recreated"]).is_empty())
         .await;
     receiving(&consumer).await;
     gate.add_permits(1);

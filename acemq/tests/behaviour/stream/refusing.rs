@@ -41,9 +41,9 @@ async fn settings_that_cannot_work_are_refused() {
         (|it| it.on_failure(OnFailure::retry_in_place(0, Duration::ZERO)), "no attempt"),
         (|it| it.from(StreamOffset::Offset(u64::MAX)), "signed 64-bit"),
         (|it| it.from(StreamOffset::Time(std::time::UNIX_EPOCH - Duration::from_secs(1))), "1970"),
-        (|it| it.match_unfiltered(), "no filter"),
-        (|it| it.checkpoint(MemoryStreamCheckpoints::new()), "no name"),
-        (|it| it.reader("billing"), "no store"),
+        (|it| it.match_unfiltered(), "requires a filter"),
+        (|it| it.checkpoint(MemoryStreamCheckpoints::new()), "requires a reader name"),
+        (|it| it.reader("billing"), "requires a checkpoint store"),
     ];
     for (set, fault) in wrong {
         let reader = set(mq.stream_consumer::<u64>("orders.log"));

@@ -108,7 +108,7 @@ async fn a_publish_that_fails_or_is_given_up_lasts_until_then_and_says_why() {
         broker.unblock();
         let [unconfirmed, given_up] = traces.named(&format!("{queue} publish")).await;
         assert_succeeded(&unconfirmed, "published");
-        assert_failed(&given_up, "failed", "failed", "given up");
+        assert_failed(&given_up, "failed", "failed", "was cancelled");
         assert!(given_up.end_time >= still_waiting);
     })
     .await;

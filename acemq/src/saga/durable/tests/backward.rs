@@ -101,7 +101,7 @@ async fn a_step_in_doubt_is_asked_about_or_left_unresolved() {
         let saga = saga.build().unwrap();
         let result = saga.run("o-1", &1).await.unwrap();
         let failure = result.failure().unwrap();
-        assert!(failure.is_in_doubt() && failure.reason().contains("longer than 1s"));
+        assert!(failure.is_in_doubt() && failure.reason().contains("timed out after 1s"));
         assert_eq!(result.needs_attention(), !asks);
         let instance = saga.instances().find("o-1").await.unwrap().unwrap();
         if asks {
@@ -135,6 +135,6 @@ async fn panics_are_failures_and_what_cannot_be_kept_was_done() {
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
     assert_eq!(result.failure().unwrap().attempts(), 1);
-    assert!(result.failure().unwrap().reason().contains("cannot be kept"));
+    assert!(result.failure().unwrap().reason().contains("cannot be stored"));
     assert_eq!(trace.all(), ["undo weigh 1 #1"]);
 }

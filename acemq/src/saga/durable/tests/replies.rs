@@ -87,8 +87,8 @@ async fn duplicate_late_early_and_strange_replies_are_ignored_and_told() {
     assert_eq!(saga.reply("t-1", "room", &9).await.unwrap(), ReplyOutcome::Duplicate);
     assert_eq!(saga.reply_failed("t-1", "room", "no").await.unwrap(), ReplyOutcome::Duplicate);
     assert_eq!(trace.all().last().unwrap(), "ship 7 #1");
-    assert_eq!(log.lines_with(&["answered before", "t-1"]).len(), 3);
-    assert_eq!(log.lines_with(&["WARN", "for no saga there is", "t-2"]).len(), 1);
+    assert_eq!(log.lines_with(&["duplicate saga reply", "t-1"]).len(), 3);
+    assert_eq!(log.lines_with(&["WARN", "for an unknown saga instance", "t-2"]).len(), 1);
 }
 
 // promise: SG-13
@@ -101,12 +101,12 @@ async fn a_reply_after_the_timeout_is_ignored_while_the_doubt_is_seen_to() {
     tokio::time::sleep(61 * SECOND).await;
     let instance = until(&saga, "t-1", SagaStatus::Compensated).await;
     assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Late);
-    assert_eq!(log.lines_with(&["WARN", "given up on the step", "t-1"]).len(), 1);
+    assert_eq!(log.lines_with(&["WARN", "step that has already failed", "t-1"]).len(), 1);
     // Asked for, and asked once more since nobody knows; then the payment goes back.
     assert_eq!(trace.all(), ["pay 1 #1", "ask room 2 #1", "ask room 2 #1", "undo pay 2 #1"]);
     let room = instance.step("room").unwrap();
     assert!(room.is_in_doubt && room.status == SagaStepStatus::Compensated, "{room:?}");
-    assert!(room.attempts.failure.as_deref().unwrap().contains("no reply came within 60s"));
+    assert!(room.attempts.failure.as_deref().unwrap().contains("no reply arrived within 60s"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,11 +12,11 @@ fn what_cannot_work_is_refused_when_the_saga_is_built() {
         saga.build().map(drop)
     };
     for (name, steps, fault) in [
-        ("", &["a"][..], "it has no name"),
+        ("", &["a"][..], "the saga name is empty"),
         ("a/b", &["a"], "a slash"),
         (&"n".repeat(101), &["a"], "101 bytes"),
-        ("s", &["a", ""], "no name"),
-        ("s", &["a", "b", "a"], "two of its steps are called \"a\""),
+        ("s", &["a", ""], "a step name is empty"),
+        ("s", &["a", "b", "a"], "duplicate step name \"a\""),
     ] {
         let error = build(name, steps).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
@@ -26,7 +26,7 @@ fn what_cannot_work_is_refused_when_the_saga_is_built() {
 
     let saga = || Saga::durable("s", MemorySagaStore::new());
     let zero = saga().deadline(Duration::ZERO).step("a", noted(&Trace::default())).build();
-    assert!(zero.unwrap_err().to_string().contains("deadline is zero"));
+    assert!(zero.unwrap_err().to_string().contains("deadline must be greater than zero"));
     let zero = saga().step("a", noted(&Trace::default())).timeout(Duration::ZERO).build();
     assert!(zero.unwrap_err().to_string().contains("timeout"));
     let sends = |_: u32, _: StepContext| std::future::ready(Ok::<_, HandlerError>([]));

@@ -189,7 +189,7 @@ async fn a_store_that_is_down_is_a_typed_error_that_says_what_is_known() {
     let saga = three_steps(store.clone(), &trace);
     let error = saga.run("o-1", &1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Store);
-    assert!(error.to_string().contains("not known whether it was begun"), "{error}");
+    assert!(error.to_string().contains("may or may not have been created"), "{error}");
     assert!(trace.all().is_empty());
     assert_eq!(saga.start("o-1", &1).await.unwrap_err().kind(), ErrorKind::Store);
 
@@ -206,7 +206,7 @@ async fn a_store_that_is_down_is_a_typed_error_that_says_what_is_known() {
     let saga = Saga::durable("cut", store.clone()).step("pay", cut).build().unwrap();
     let error = saga.run("o-1", &1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Store);
-    assert!(error.to_string().contains("a worker goes on from there"), "{error}");
+    assert!(error.to_string().contains("let a worker resume from the last saved state"), "{error}");
     store.is(Down::No);
     tokio::time::sleep(LEASE).await;
     let instance = saga.instances().find("o-1").await.unwrap().unwrap();

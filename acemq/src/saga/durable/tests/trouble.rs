@@ -123,7 +123,7 @@ async fn one_instance_that_cannot_be_written_does_not_stop_its_worker() {
             let failing =
                 |state: &SagaWorkerState| matches!(state, SagaWorkerState::Failing { .. });
             let reason = format!("{:?}", *states.wait_for(failing).await.unwrap());
-            assert!(reason.contains("cannot be written"), "{reason}");
+            assert!(reason.contains("cannot save a saga's progress"), "{reason}");
         }
         let _ = saga.start("good", &1).await.unwrap();
         let began = tokio::time::Instant::now();
