@@ -43,19 +43,24 @@ mod path;
 mod result;
 mod running;
 mod step;
+pub mod store;
 #[cfg(test)]
 mod tests;
 
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) use self::durable::fuzzing;
+#[doc(hidden)]
+pub use self::store::{
+    ClaimedSaga, JoinsTransaction, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStore, SagaWrite,
+    StoredSaga, TransactionalSagaStore,
+};
 pub use self::{
     builder::{SagaBuilder, SagaStepBuilder},
     durable::{
-        ClaimedSaga, DurableSaga, DurableSagaBuilder, DurableStepBuilder, JoinsTransaction,
-        MemorySagaStore, NewSaga, ReplyOutcome, SagaBegun, SagaClaim, SagaFilter, SagaInstance,
-        SagaInstances, SagaNext, SagaQuery, SagaResolution, SagaStatus, SagaStep, SagaStepStatus,
-        SagaStore, SagaWorker, SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, SagaWrite,
-        StepAttempts, StepContext, StoredSaga, TransactionalSagaStore,
+        DurableSaga, DurableSagaBuilder, DurableStepBuilder, MemorySagaStore, ReplyOutcome,
+        SagaBegun, SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SagaStep,
+        SagaStepStatus, SagaWorker, SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState,
+        StepAttempts, StepContext,
     },
     failure::StepFailure,
     in_process::Saga,
