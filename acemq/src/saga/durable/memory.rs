@@ -217,7 +217,7 @@ impl SagaStore for MemorySagaStore {
         let mut found: Vec<StoredSaga> = rows
             .values()
             .filter(|row| row.saga.saga == query.saga && row.saga.status == query.status)
-            .filter(|row| row.saga.updated_at + query.unchanged_for <= now)
+            .filter(|row| after(row.saga.updated_at, query.unchanged_for) <= now)
             .map(|row| row.read(now))
             .collect();
         found.sort_by_key(|saga| saga.updated_at);
@@ -246,7 +246,7 @@ impl SagaStore for MemorySagaStore {
         rows.retain(|_, row| {
             let is_done =
                 matches!(row.saga.status, SagaStatus::Completed | SagaStatus::Compensated);
-            !is_done || row.saga.updated_at + older_than > now
+            !is_done || after(row.saga.updated_at, older_than) > now
         });
         Ok((before - rows.len()) as u64)
     }

@@ -65,3 +65,14 @@ async fn an_id_that_cannot_be_a_key_is_refused_before_anything_runs() {
     assert_eq!(nan.run("o-1", &f64::NAN).await.unwrap_err().kind(), ErrorKind::Encode);
     assert!(store.calls().is_empty() && trace.all().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_maximum_age_lists_and_purges_nothing() {
+    let store = MemorySagaStore::new();
+    let saga = three_steps(store.clone(), &Trace::default());
+    assert!(saga.run("o-1", &1).await.unwrap().is_complete());
+    let filter = SagaFilter::new().unchanged_for(Duration::MAX);
+    assert!(saga.instances().list(&filter).await.unwrap().is_empty());
+    assert_eq!(store.purge_finished(Duration::MAX).await.unwrap(), 0);
+    assert_eq!(store.purge_finished(Duration::ZERO).await.unwrap(), 1);
+}
