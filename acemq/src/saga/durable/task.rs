@@ -291,14 +291,6 @@ impl Core {
     }
 }
 
-/// Says that steps were not waited for.
-pub(super) fn cut_off(saga: &str) {
-    tracing::warn!(
-        saga,
-        "saga worker closed with steps still running; they are rerun when their leases expire"
-    );
-}
-
 /// Held by the task, also before its first poll: however that ends, nobody waits for it in vain.
 struct Running(Arc<Core>);
 

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::timeout};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     SagaStore,
     engine::Engine,
-    task::{Core, MOST_AT_ONCE, Settings, cut_off},
+    task::{Core, MOST_AT_ONCE, Settings},
     worker_state::{SagaWorkerCounters, SagaWorkerState},
 };
 use crate::{
@@ -119,24 +119,19 @@ impl SagaWorker {
     /// cancelled and rerun when their leases expire. Calling it again is harmless.
     ///
     /// # Errors
-    /// Currently never fails.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expired. The worker
+    /// is closed even on error.
     ///
     /// # Cancellation
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.core.closing.cancel();
-        let mut states = self.core.state.subscribe();
-        let stopped = states.wait_for(|state| *state == SagaWorkerState::Stopped);
-        let in_time = timeout(self.core.settings.drain, stopped).await.is_ok();
+        let closed = self.core.close(self.core.settings.drain).await;
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(task) = task {
-            if !in_time {
-                cut_off(&self.core.saga);
-                task.abort();
-            }
+            // The task has stopped or is cut off, so this wait is short.
             let _ = task.await;
         }
-        Ok(())
+        closed
     }
 }
 

@@ -137,10 +137,26 @@ async fn closing_is_bounded_and_dropping_stops_at_once() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let began = tokio::time::Instant::now();
-    worker.close().await.unwrap();
+    assert_eq!(worker.close().await.unwrap_err().kind(), ErrorKind::Timeout);
+    assert_eq!(worker.close().await.unwrap_err().kind(), ErrorKind::Timeout);
+    assert_eq!(worker.state(), SagaWorkerState::Stopped);
     assert_eq!(began.elapsed(), 3 * SECOND);
     tokio::time::sleep(LEASE).await;
     assert!(!held().await, "whatever was in hand renews nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_owning_client_reports_a_step_cancelled_by_its_drain_timeout() {
+    let broker = crate::transport::MemoryBroker::new();
+    let mq = crate::connect(broker.url()).drain_timeout(3 * SECOND).await.unwrap();
+    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", hangs::<u32>);
+    let saga = saga.build().unwrap();
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let _worker = saga.worker().owned_by(&mq).start();
+    tokio::time::sleep(SECOND).await;
+    let error = mq.close().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Timeout);
+    assert!(error.to_string().contains("saga \"order\""), "{error}");
 }
 
 // promise: SG-14
