@@ -40,8 +40,9 @@ impl Client {
     /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if handlers were still running at the
-    /// drain timeout. Their messages are redelivered. The client is closed even on error.
+    /// The first error from closing a component: [`ErrorKind::Timeout`](crate::ErrorKind::Timeout)
+    /// if work was still running at the drain timeout, or the store's error if a stream checkpoint
+    /// could not be saved. Unfinished messages are redelivered. The client is closed even on error.
     ///
     /// # Cancellation
     /// Dropping the future leaves the remaining components open. Call it again to finish.

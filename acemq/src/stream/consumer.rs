@@ -140,8 +140,9 @@ impl StreamConsumer {
     /// checkpoint. A second call waits for the first and returns the same result.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if handlers had to be cancelled. Their
-    /// messages are handled again after a restart. The consumer is closed even on error.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if handlers or the final save exceeded
+    /// the drain timeout, or the store's error if that save failed. The consumer is closed even on
+    /// error, and the next one resumes at the last saved checkpoint.
     ///
     /// # Cancellation
     /// Shutdown continues if the future is dropped.

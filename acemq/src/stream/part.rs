@@ -19,7 +19,8 @@ impl Part for Core {
             let mut left = self.stranded.subscribe();
             let left = left.wait_for(Option::is_some).await.map_or(0, |left| left.unwrap_or(0));
             self.state.send_replace(ConsumerState::Closed);
-            stranded("stream consumer", &self.stream, left)
+            stranded("stream consumer", &self.stream, left)?;
+            self.final_save()
         })
     }
 

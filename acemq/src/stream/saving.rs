@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -15,7 +15,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{StreamStop, checkpoint::ErasedCheckpoints, runtime::Core};
-use crate::{consume::answer, error::Result};
+use crate::{
+    consume::answer,
+    error::{Error, ErrorKind, Result},
+};
 
 /// Where and how often a reader's place is saved.
 pub(super) struct Checkpoints {
@@ -34,6 +37,8 @@ pub(super) struct Checkpoints {
     due: Notify,
     /// Nothing more is finished.
     ended: CancellationToken,
+    /// Why the save at shutdown failed.
+    final_error: OnceLock<Error>,
 }
 
 impl Checkpoints {
@@ -53,6 +58,7 @@ impl Checkpoints {
             finished: AtomicU64::new(0),
             due: Notify::new(),
             ended: CancellationToken::new(),
+            final_error: OnceLock::new(),
         }
     }
 
@@ -120,17 +126,25 @@ impl Core {
             let _ = saving.await;
             self.save_checkpoint().await
         };
-        match timeout_at(bound, last).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(
-                stream = %self.stream, %error,
-                "the last place in a stream was not saved; what was handled since comes again"
-            ),
-            Err(_) => tracing::warn!(
-                stream = %self.stream,
-                "the last place in a stream was not saved in time; what was handled since comes again"
-            ),
-        }
+        let cause = match timeout_at(bound, last).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error,
+            Err(_) => Error::new(ErrorKind::Timeout, "the drain timeout expired"),
+        };
+        let text = format!(
+            "save the final checkpoint of stream \"{}\": {cause}; messages after the previous \
+             checkpoint may be handled again",
+            self.stream
+        );
+        tracing::warn!(stream = %self.stream, reader = %it.reader, "{text}");
+        let error = Error::new(cause.kind(), text).with_queue(&*self.stream);
+        it.final_error.get_or_init(|| error.with_quoted_source(cause));
+    }
+
+    /// The result of [`save_last`](Self::save_last), for every caller of `close`.
+    pub(super) fn final_save(&self) -> Result<()> {
+        let error = self.checkpoints.as_ref().and_then(|it| it.final_error.get());
+        error.map_or(Ok(()), |error| Err(error.again()))
     }
 
     /// Saves the place, if it is beyond the one that is saved.

@@ -204,6 +204,42 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
+    async fn close_reports_a_final_checkpoint_that_fails(broker: Broker) {
+        let log = Log::new(&broker).await;
+        log.write(0..3).await;
+        let store = Faulty::default();
+        let reader = log.reader().from(StreamOffset::First).reader(READER);
+        let reader = reader.checkpoint(store.clone()).checkpoint_every(10_000, NEVER);
+        let consumer = reader.start(|_: Message<u64>| done()).await.unwrap();
+        handled_up_to(&consumer, 2).await;
+        store.fails.store(true, Ordering::SeqCst);
+        for closed in [consumer.close().await, consumer.close().await, log.mq.close().await] {
+            let error = closed.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Store, "{error}");
+            assert!(error.to_string().contains("final checkpoint"), "{error}");
+        }
+        assert_eq!(consumer.state(), ConsumerState::Closed);
+    }
+
+    async fn close_reports_a_final_checkpoint_that_times_out(broker: Broker) {
+        let log = Log::new(&broker).await;
+        log.write(0..3).await;
+        let store = Slow {
+            inner: MemoryStreamCheckpoints::new(),
+            begun: Arc::default(),
+            may_end: Arc::new(Semaphore::new(0)),
+        };
+        let mq = acemq::connect(&*broker.url).drain_timeout(MOMENT).await.unwrap();
+        let reader = mq.stream_consumer::<u64>(&*log.stream).from(StreamOffset::First);
+        let reader = reader.reader(READER).checkpoint(store);
+        let consumer = reader.start(|_: Message<u64>| done()).await.unwrap();
+        handled_up_to(&consumer, 2).await;
+        let error = mq.close().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
+        assert!(error.to_string().contains("final checkpoint"), "{error}");
+        log.mq.close().await.unwrap();
+    }
+
     async fn what_is_saved_is_never_beyond_what_is_unfinished(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..50).await;
