@@ -39,6 +39,9 @@ impl Client {
     /// 3. Requesters fail their pending requests.
     /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///
+    /// A publish that is still unconfirmed fails in its own `send`, and `close` only logs a
+    /// warning. `Ok` therefore does not prove that messages sent without confirms arrived.
+    ///
     /// # Errors
     /// The first error from closing a component: [`ErrorKind::Timeout`](crate::ErrorKind::Timeout)
     /// if work was still running at the drain timeout, or the store's error if a stream checkpoint
@@ -81,9 +84,9 @@ impl Client {
     async fn answer_publishes(&self, deadline: Instant) {
         let connected = self.0.publishing.current().is_some();
         let all = u32::try_from(self.options().max_outstanding_publishes).unwrap_or(u32::MAX);
-        if connected {
-            // Past the deadline their callers hear that the connection was lost.
-            let _ = timeout_at(deadline, self.0.permits.acquire_many(all)).await;
+        if connected && timeout_at(deadline, self.0.permits.acquire_many(all)).await.is_err() {
+            // Not an error of `close`: each sender gets its own, unless it opted out of confirms.
+            tracing::warn!("closing with unconfirmed publishes: the drain timeout expired");
         }
     }
 

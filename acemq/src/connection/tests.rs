@@ -160,3 +160,15 @@ async fn the_longest_of_all_bounds_are_taken() {
     client.send_to_queue("q", "m").await.unwrap();
     client.close().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn closing_with_unconfirmed_publishes_logs_a_warning() {
+    let broker = MemoryBroker::new();
+    let client = connect(broker.url()).without_confirms().await.unwrap();
+    client.declare_queue(&Queue::new("orders")).await.unwrap();
+    broker.block("low on memory");
+    client.send_to_queue("orders", "o-1").await.unwrap();
+    let (log, _guard) = testkit::logs::of_this_thread();
+    client.close().await.unwrap();
+    assert_eq!(log.lines_with(&["WARN", "unconfirmed publishes"]).len(), 1);
+}
