@@ -114,7 +114,7 @@ async fn a_store_that_is_down_and_a_relay_that_is_behind_are_named_with_200() {
 
     let actuator = serve(Actuator::builder(&mq)).await;
     comes_to_say(&actuator, "outbox relay \"billing\" is degraded: behind").await;
-    comes_to_say(&actuator, "\"shop\" is degraded: failing, and records wait: claim: the database")
+    comes_to_say(&actuator, "\"shop\" is degraded: failing to relay records: claim: the database")
         .await;
     assert_eq!(health(&actuator).await["status"], "degraded");
     assert_eq!(codes(&actuator).await, [200; 3]);

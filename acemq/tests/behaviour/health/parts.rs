@@ -249,7 +249,7 @@ async fn a_relay_that_fails_is_degraded_and_named() {
     let relay = OutboxRelay::builder(&mq, store.clone()).name("shop").start();
     eventually("it fails", SOON, async || {
         words(&mq, ComponentKind::OutboxRelay, "shop").await
-            == "degraded: failing, and records wait: claim: the database is away"
+            == "degraded: failing to relay records: claim: the database is away"
     })
     .await;
     assert!(mq.is_ready() && mq.is_live());
@@ -273,7 +273,7 @@ async fn a_relay_that_is_behind_is_degraded_until_it_has_caught_up() {
     eventually("it is behind", SOON, async || {
         words(&mq, ComponentKind::OutboxRelay, "shop")
             .await
-            .starts_with("degraded: behind: what it published last had waited for 12")
+            .starts_with("degraded: behind: the last published record waited 12")
     })
     .await;
     // The mark is tried again.
@@ -328,7 +328,7 @@ async fn a_relay_names_stuck_records_until_they_are_retried() {
     let orders = mq.publisher::<u32>("", "orders");
     for (numbers, said) in [
         (0..1, "degraded: record \"o-0\" is stuck: message o-0 "),
-        (1..100, "degraded: 100 records are stuck, among them \"o-0\": "),
+        (1..100, "degraded: 100 records are stuck, including \"o-0\": "),
         (100..101, "degraded: more than 100 records are stuck"),
     ] {
         for number in numbers {
