@@ -88,7 +88,7 @@ pub(crate) async fn run(
     folder: PathBuf,
     faketime: PathBuf,
 ) -> Result<Outcome> {
-    sandbox::furnish(settings.rabbitmq4).await?;
+    sandbox::furnish().await?;
     let (cluster, database) =
         tokio::join!(Cluster::start(settings.nodes, settings.rabbitmq4), Database::start());
     let (Some(mut cluster), Some(mut database)) = (cluster?, database) else {

@@ -50,6 +50,9 @@ pub struct BrokerOptions {
     pub plugins: Vec<&'static str>,
     /// The network namespace that it runs in, without TLS and management.
     pub host: Option<Host>,
+    /// Runs one Erlang scheduler per core, as in production, instead of a single one.
+    /// Races inside the broker need this to show.
+    pub all_schedulers: bool,
 }
 
 /// Which RabbitMQ an [`OwnBroker`] runs.
@@ -58,7 +61,7 @@ pub enum BrokerVersion {
     /// The distribution's, 3.x on Debian 12.
     #[default]
     V3,
-    /// 4.x, in the folder that `ACEMQ_TEST_RABBITMQ4_ROOT` names.
+    /// 4.x, in the conda environment that `ACEMQ_TEST_RABBITMQ4_ROOT` names.
     V4,
 }
 
@@ -72,6 +75,7 @@ pub struct OwnBroker {
     process: Process,
     host: Option<Host>,
     node: String,
+    scheduler_flags: &'static str,
     amqp: Port,
     amqps: Option<Port>,
     management: Option<Port>,
@@ -96,11 +100,12 @@ impl OwnBroker {
     /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
     /// `own-rabbitmq` (for 4.x: `own-rabbitmq4`).
     pub async fn start_with(options: BrokerOptions) -> Option<Self> {
-        let BrokerOptions { version, config, tls, tls_files, plugins, host } = options;
+        let BrokerOptions { version, config, tls, tls_files, plugins, host, all_schedulers } =
+            options;
         let install = Install::find(version)?;
         let own = || Authority::new("acemq test authority").files();
         let tls_files = tls_files.or_else(|| tls.then(own));
-        let process = Process::new(&install.temporary());
+        let process = Process::new();
         if host.is_some() {
             host::mount_disk(process.home());
         }
@@ -109,6 +114,7 @@ impl OwnBroker {
                 .as_ref()
                 .map_or_else(|| format!("{}@localhost", unique("acemq")), Host::node),
             host,
+            scheduler_flags: if all_schedulers { "" } else { ONE_SCHEDULER },
             amqp: Port::lease(),
             amqps: tls_files.is_some().then(Port::lease),
             management: plugins.contains(&"rabbitmq_management").then(Port::lease),
@@ -173,7 +179,7 @@ impl OwnBroker {
     ///
     /// When it fails.
     pub async fn ctl(&self, arguments: &[&str]) -> String {
-        let mut command = self.command(&self.install.home().join("sbin/rabbitmqctl"));
+        let mut command = self.command(&self.install.home.join("sbin/rabbitmqctl"));
         command.args(["-q", "-n", &self.node]).args(arguments);
         let output = tokio::process::Command::from(command)
             .kill_on_drop(true)
@@ -253,15 +259,13 @@ impl OwnBroker {
     }
 
     fn configuration(&self, extra: &str) -> String {
-        let home = self.install.inside(self.process.home());
+        let home = self.process.home();
         let mut lines =
             vec![format!("listeners.tcp.1 = {}:{}", self.address(), self.amqp.number())];
         lines.extend(self.host.iter().flat_map(Host::configuration));
         let file = |name| home.join(name).display().to_string();
         if let Some(port) = &self.management {
             let kind = if self.amqps.is_some() { "ssl" } else { "tcp" };
-            // The plugin would read it from /proc, which is not where RabbitMQ 4 runs.
-            lines.push("vm_memory_calculation_strategy = allocated".to_owned());
             lines.push(format!("management.{kind}.ip = 127.0.0.1"));
             lines.push(format!("management.{kind}.port = {}", port.number()));
             if self.amqps.is_some() {
@@ -299,7 +303,7 @@ impl OwnBroker {
     }
 
     async fn run(&mut self) {
-        let home = self.install.inside(self.process.home());
+        let home = self.process.home();
         let mut command = self.command(&home.join("server/sbin/rabbitmq-server"));
         self.process.start(&mut command);
         let end = Instant::now() + START;
@@ -332,7 +336,7 @@ impl OwnBroker {
 
     /// One of RabbitMQ's programs, on the node's host and with its environment.
     fn command(&self, program: &Path) -> Command {
-        let mut command = self.install.command(program);
+        let mut command = Command::new(program);
         if let Some(host) = &self.host {
             command = host.enter(&command);
         }
@@ -340,25 +344,25 @@ impl OwnBroker {
         if self.host.is_some() {
             command
                 .env_remove("ERL_EPMD_ADDRESS")
-                .env("ERL_FLAGS", ONE_SCHEDULER)
+                .env("ERL_FLAGS", self.scheduler_flags)
                 .env("RABBITMQ_USE_LONGNAME", "true");
         }
         command
     }
 
     fn set_environment(&self, command: &mut Command) {
-        let home = self.install.inside(self.process.home());
+        let home = self.process.home();
         command
             .env_clear()
-            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("PATH", &self.install.path)
             .env("LANG", "C.UTF-8")
             // The Erlang cookie is read from here.
-            .env("HOME", &home)
+            .env("HOME", home)
             // The start script replaces itself by the server where this is set, so that
             // the process started is the one to signal.
             .env("detached", "true")
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")
-            .env("ERL_FLAGS", [ONE_SCHEDULER, ON_LOOPBACK, REPEATS_SOON].join(" "))
+            .env("ERL_FLAGS", [self.scheduler_flags, ON_LOOPBACK, REPEATS_SOON].join(" "))
             .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
             // Else the distribution's settings would be read.
             .env("RABBITMQ_CONF_ENV_FILE", home.join("environment"))

@@ -52,7 +52,7 @@ impl OwnPostgres {
         let Some(programs) = programs() else {
             return missing(&INSTALLED);
         };
-        let process = Process::new(&std::env::temp_dir());
+        let process = Process::new();
         let user = rustix::process::geteuid().is_root().then(User::postgres);
         if let Some(user) = user {
             chown(process.home(), Some(user.id), Some(user.group)).expect("give a folder away");

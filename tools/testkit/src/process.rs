@@ -39,11 +39,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Makes the folder, inside `parent`; nothing runs yet.
-    pub(crate) fn new(parent: &Path) -> Self {
+    /// Creates the directory; nothing runs yet.
+    pub(crate) fn new() -> Self {
         let home = tempfile::Builder::new()
             .prefix("acemq-test-")
-            .tempdir_in(parent)
+            .tempdir()
             .expect("make a server's folder");
         let watchdog = Command::new("sh")
             .args(["-c", WATCHDOG, "watchdog"])

@@ -35,18 +35,13 @@ pub(crate) fn enter(folder: Option<PathBuf>) -> Result<ExitCode> {
 }
 
 /// Covers the folders that servers write to, and brings up the loopback interface.
-pub(super) async fn furnish(rabbitmq4: bool) -> Result<()> {
+pub(super) async fn furnish() -> Result<()> {
     let is_inside =
         std::os::unix::process::parent_id() == 1 && std::env::temp_dir() == Path::new(TEMPORARY);
     ensure!(is_inside, "--sandbox is for the program itself; leave it out");
     for folder in ["/run", "/dev/shm", TEMPORARY] {
         std::fs::create_dir_all(folder)?;
         run_on("mount -t tmpfs chaos", [folder]).await?;
-    }
-    if let Some(root) = std::env::var_os("ACEMQ_TEST_RABBITMQ4_ROOT").filter(|_| rabbitmq4) {
-        run_on("mount -t tmpfs chaos", [Path::new(&root).join("tmp")]).await?;
-        // The node's `df` finds its disk there.
-        run_on("mount -t proc proc", [Path::new(&root).join("proc")]).await?;
     }
     ip("link set lo up").await
 }
