@@ -1,10 +1,14 @@
 //! Prints the public API in a file of rustdoc's JSON, one item a line.
 
 use std::{
+    collections::BTreeSet,
     env,
     error::Error,
+    fs,
     io::{self, Write as _},
 };
+
+use serde_json::Value;
 
 /// Auto traits that follow private fields and are not promised. `Send` and `Sync` are.
 const INCIDENTAL: [&str; 6] =
@@ -16,7 +20,7 @@ const IMPLIED: [&str; 7] =
 
 fn main() -> Result<(), Box<dyn Error>> {
     let json = env::args_os().nth(1).ok_or("usage: api RUSTDOC.json")?;
-    let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build()?;
+    let api = public_api::Builder::from_rustdoc_json(&json).omit_blanket_impls(true).build()?;
     let mut out = io::stdout().lock();
     let mut in_core_trait = false;
     for line in api.items().map(ToString::to_string) {
@@ -31,5 +35,30 @@ fn main() -> Result<(), Box<dyn Error>> {
             writeln!(out, "{line}")?;
         }
     }
+    let exported = api.items().map(|item| item.id().0.to_string()).collect();
+    let json = serde_json::from_slice(&fs::read(json)?)?;
+    for item in required_items(&json, &exported).ok_or("unknown format of rustdoc's JSON")? {
+        writeln!(out, "required {item}")?;
+    }
     Ok(())
+}
+
+/// Trait items without a default. Signatures do not show this, and a new one breaks implementors.
+fn required_items(json: &Value, exported: &BTreeSet<String>) -> Option<BTreeSet<String>> {
+    let index = json["index"].as_object()?;
+    let name = index.get(&json["root"].to_string())?["name"].as_str()?;
+    let mut required = BTreeSet::new();
+    for owner in exported.iter().filter_map(|id| index.get(id)) {
+        let ids = owner["inner"]["trait"]["items"].as_array().into_iter().flatten();
+        for item in ids.filter_map(|id| index.get(&id.to_string())) {
+            let default = ["/function/has_body", "/assoc_type/type", "/assoc_const/value"]
+                .iter()
+                .find_map(|field| item["inner"].pointer(field))?;
+            if matches!(default, Value::Null | Value::Bool(false)) {
+                let (owner, item) = (owner["name"].as_str()?, item["name"].as_str()?);
+                required.insert(format!("{name}::{owner}::{item}"));
+            }
+        }
+    }
+    Some(required)
 }
