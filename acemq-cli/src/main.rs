@@ -19,6 +19,8 @@ mod log;
 mod management;
 mod outgoing;
 mod output;
+#[cfg(test)]
+mod released;
 mod secret;
 mod store;
 

@@ -1,0 +1,80 @@
+//! Compares the released API record with the current one in `docs/api`.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use crate::released;
+
+/// Drops the modules from our own paths, since rustdoc lists an item where it is documented and not
+/// everywhere it can be imported. `management` stays: its names repeat those of other modules.
+fn normalize(line: &str) -> String {
+    let is_module = |name: &str| {
+        name != "management" && name.chars().all(|c| c.is_ascii_lowercase() || c == '_')
+    };
+    let mut normal = String::new();
+    for part in line.split_inclusive("::") {
+        let is_ours = normal.ends_with("acemq::") || normal.ends_with("acemq_sql::");
+        if !(is_ours && part.strip_suffix("::").is_some_and(is_module)) {
+            normal.push_str(part);
+        }
+    }
+    normal
+}
+
+/// The path at the start of `text`, without generics or a trailing colon.
+fn path(text: &str) -> &str {
+    text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
+}
+
+/// The lines whose removal or addition can stop a dependent crate from compiling.
+fn breaking_changes(old: &str, new: &str) -> Vec<String> {
+    let [old, new] = [old, new].map(|it| it.lines().map(normalize).collect::<BTreeSet<_>>());
+    // Variants, fields and required trait items, each with the item that it belongs to.
+    let parent = |line: &str| {
+        let member = line.trim_start_matches("#[non_exhaustive] ").split_once(' ')?.1;
+        Some(path(member).rsplit_once("::")?.0.to_owned())
+    };
+    let has_members: BTreeSet<_> = old.iter().filter_map(|line| parent(line)).collect();
+    let exhaustive: BTreeSet<_> = old
+        .iter()
+        .filter_map(|line| match line.strip_prefix("pub struct ") {
+            Some(name) => has_members.contains(path(name)).then_some(name),
+            None => ["pub enum ", "pub trait ", "pub "].iter().find_map(|it| line.strip_prefix(it)),
+        })
+        .map(path)
+        .collect();
+    let removed = old.difference(&new).filter(|line| !line.starts_with("required "));
+    let added =
+        new.difference(&old).filter(|it| parent(it).is_some_and(|it| exhaustive.contains(&*it)));
+    removed.map(|line| format!("- {line}")).chain(added.map(|line| format!("+ {line}"))).collect()
+}
+
+#[test]
+fn the_released_api_is_intact() {
+    let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
+    for file in ["acemq.txt", "acemq-sql.txt"] {
+        let old = fs::read_to_string(released("api").join(file)).unwrap();
+        let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
+        assert!(changes.is_empty(), "breaking changes in {file}:\n{}", changes.join("\n"));
+    }
+}
+
+#[test]
+fn only_breaking_changes_are_reported() {
+    let old = "pub enum acemq::Closed<T>\npub acemq::Closed::A\npub acemq::Closed::A::x: u8\n\
+               #[non_exhaustive] pub enum acemq::Open\n\
+               pub struct acemq::Plain\npub acemq::Plain::x: u8\n\
+               pub trait acemq::Store: Send\npub fn acemq::connect(u8) -> acemq::Plain\n";
+    for (added, breaks) in [
+        ("pub acemq::Closed::B(u8)", 1),
+        ("pub acemq::Closed::A::y: u8", 1),
+        ("pub acemq::Plain::y: u8", 1),
+        ("required acemq::Store::get", 1),
+        ("pub acemq::Open::B", 0),
+        ("pub fn acemq::Store::provided(&self)", 0),
+        ("required acemq::NewTrait::get", 0),
+    ] {
+        assert_eq!(breaking_changes(old, &format!("{old}{added}")).len(), breaks, "{added}");
+    }
+    assert_eq!(breaking_changes(old, &old.replace("(u8)", "(u16)")).len(), 1);
+    assert!(breaking_changes(old, &old.replace("acemq::", "acemq::topic::store::")).is_empty());
+}

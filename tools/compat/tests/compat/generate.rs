@@ -1,0 +1,207 @@
+//! Writes the fixtures into `$ACEMQ_FIXTURES`. Run it on a release only; see the README.
+
+use std::{env, fs, future::pending, path::PathBuf, process::Command, time::Duration};
+
+use acemq::{
+    Avro, FailedRecord, HandlerError, IdempotencyStore as _, Message, OutboxRecord,
+    OutboxStore as _, SagaStatus, SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _,
+};
+use acemq_sql::{
+    SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
+};
+use anyhow::{Context as _, Result, bail, ensure};
+use sqlx::{MySql, Pool, Postgres, Sqlite};
+use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
+
+use crate::{
+    DEADLINE,
+    service::{self, DECADES, OFFSET, SCHEMAS, TRIPS, headers, order},
+    snapshot::Snapshot,
+};
+
+/// Sends, schedules or records the order `$id` with the envelope that the tests expect.
+macro_rules! emit {
+    ($to:ident.$how:ident($($delay:expr)?), $id:expr) => {
+        $to.$how($($delay,)? &order($id))
+            .id($id)
+            .message_type("OrderPlaced")
+            .version(3)
+            .correlation_id("checkout")
+            .headers(headers())
+            .await?
+    };
+}
+
+fn fixture(name: &str) -> Result<PathBuf> {
+    let directory = PathBuf::from(env::var_os("ACEMQ_FIXTURES").context("set ACEMQ_FIXTURES")?);
+    fs::create_dir_all(&directory)?;
+    Ok(directory.join(name))
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn messages() -> Result<()> {
+    let claims = service::claim_check(fixture("claims")?).threshold(16);
+    let broker = OwnBroker::start().await.context("RabbitMQ is required")?;
+    let mq = acemq::connect(broker.url()).client_name("shop").await?;
+    service::declare(&mq).await?;
+    let large = mq.publisher("", "large").codec(claims);
+    emit!(large.send(), "claim-checked");
+    let secret = mq.publisher("", "secret").codec(service::encrypted()?);
+    emit!(secret.send(), "encrypted");
+
+    let fail = async |message: Message<service::Order>| match message.id() {
+        "dead" => Err::<(), _>(HandlerError::fatal("no such customer")),
+        _ => Err(std::io::Error::other("the warehouse is unavailable").into()),
+    };
+    let _consumer = mq.consumer("orders").retry(service::retry()).start(fail).await?;
+    let orders = mq.publisher("", "orders");
+    for (id, queue) in [("dead", "orders.dlq"), ("retried", "orders.retry.30s")] {
+        emit!(orders.send(), id);
+        eventually(queue, DEADLINE, async || {
+            mq.inspect_queue(queue).await.unwrap().unwrap().messages == 1
+        })
+        .await;
+    }
+    let scheduler = mq.scheduler().await?;
+    let reminders = scheduler.to("", "reminders");
+    emit!(reminders.after(Duration::from_secs(45)), "scheduled");
+    mq.close().await?;
+    let snapshot = serde_json::to_string_pretty(&Snapshot::capture(&broker).await?)?;
+    Ok(fs::write(fixture("broker.json")?, snapshot + "\n")?)
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn databases() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("shop.db");
+    let url = format!("sqlite:{}?mode=rwc", file.display());
+    write::<Sqlite>("sqlite.sql", &url, Command::new("sqlite3").arg(file).arg(".dump")).await?;
+
+    let postgres = PostgresDatabase::create().await.context("PostgreSQL is required")?;
+    let mut dump = Command::new("pg_dump");
+    dump.args(["--inserts", "--no-owner", postgres.url()]);
+    write::<Postgres>("postgres.sql", postgres.url(), &mut dump).await?;
+
+    let mariadb = MariaDbDatabase::create().await.context("MariaDB is required")?;
+    let url = url::Url::parse(mariadb.url())?;
+    let mut dump = Command::new("mariadb-dump");
+    dump.args(["--compact", "--skip-extended-insert", "--default-character-set=utf8mb4"])
+        .args(["--host", url.host_str().context("no host")?, "--user", url.username()])
+        .args(["--port", &url.port().unwrap_or(3306).to_string(), &url.path()[1..]])
+        .env("MYSQL_PWD", url.password().unwrap_or_default());
+    write::<MySql>("mariadb.sql", mariadb.url(), &mut dump).await
+}
+
+async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Result<()> {
+    let pool = Pool::<DB>::connect(url).await?;
+    let mq = acemq::connect(format!("memory://{name}")).client_name("shop").await?;
+    fill_keys_and_checkpoints(&pool).await?;
+    fill_outbox_and_registry(&pool, &mq).await?;
+    // Dumped while the worker holds a lease, which is the state that a crash leaves.
+    let _worker = fill_sagas(&pool, &mq).await?;
+    let output = dump.output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    // Without comments, and without directives for the databases' own clients.
+    let is_sql = |line: &&str| !["\n", "--", "\\", "/*"].iter().any(|it| line.starts_with(it));
+    let sql: String =
+        str::from_utf8(&output.stdout)?.split_inclusive('\n').filter(is_sql).collect();
+    Ok(fs::write(fixture(name)?, sql)?)
+}
+
+async fn fill_keys_and_checkpoints<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let keys = SqlIdempotency::new(pool.clone()).retention(DECADES);
+    keys.create_table_if_absent().await?;
+    // Through a consumer, so that the fixture also pins how a key is derived from a message.
+    let mq = acemq::connect(format!("memory://{}", testkit::unique("keys"))).await?;
+    service::declare(&mq).await?;
+    let handler = async |_: Message<u8>| Ok::<_, HandlerError>(());
+    let consumer = mq.consumer("orders").idempotent(keys.clone()).start(handler).await?;
+    mq.send_to_queue("orders", &1).id("handled").await?;
+    eventually("it is handled", DEADLINE, async || consumer.counters().acknowledged == 1).await;
+    mq.close().await?;
+    ensure!(keys.claim("abandoned").await?);
+
+    let checkpoints = SqlStreamCheckpoints::new(pool.clone());
+    checkpoints.create_table_if_absent().await?;
+    checkpoints.load_or_insert("events", "audit", 0).await?;
+    Ok(checkpoints.save("events", "audit", OFFSET).await?)
+}
+
+async fn fill_outbox_and_registry<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    mq: &acemq::Client,
+) -> Result<()> {
+    let registry = SqlSchemaRegistry::new(pool.clone());
+    registry.create_table_if_absent().await?;
+    for schema in SCHEMAS {
+        registry.register("Order", &SchemaFormat::Avro, schema).await?;
+    }
+    let outbox = SqlOutbox::new(pool.clone());
+    outbox.create_table_if_absent().await?;
+    let add = async |record: OutboxRecord| {
+        let mut transaction = pool.begin().await?;
+        outbox.add(&mut transaction, &record).await?;
+        anyhow::Ok(transaction.commit().await?)
+    };
+    let hour = Duration::from_secs(3_600);
+    let claim = async || match &outbox.claim_batch(1, hour).await?[..] {
+        [record] => Ok(record.claim().clone()),
+        _ => bail!("no record to claim"),
+    };
+    let orders = mq.publisher("", "orders");
+    add(emit!(orders.record(), "published")).await?;
+    outbox.mark_published(&[claim().await?]).await?;
+    add(emit!(orders.record(), "claimed")).await?;
+    claim().await?;
+    for (id, failures, delay) in [("stuck", 10, Duration::ZERO), ("failed", 1, hour)] {
+        add(emit!(orders.record(), id)).await?;
+        for _ in 0..failures {
+            eventually("it is due", DEADLINE, async || {
+                let Ok(claim) = claim().await else { return false };
+                let failed = FailedRecord::new(claim, "unroutable".to_owned(), delay);
+                outbox.mark_failed(&[failed]).await.is_ok()
+            })
+            .await;
+        }
+    }
+    add(emit!(orders.record(), "waiting")).await?;
+    let secret = mq.publisher("", "secret").codec(service::encrypted()?);
+    add(emit!(secret.record(), "encrypted")).await?;
+    let avro = mq.publisher("", "avro").codec(Avro::registered(SCHEMAS[1], registry)?);
+    add(emit!(avro.record(), "avro")).await
+}
+
+async fn fill_sagas<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    mq: &acemq::Client,
+) -> Result<acemq::SagaWorker> {
+    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
+    let trip = service::trip(pool, mq, |call: String| async move {
+        match call.split('(').next() {
+            Some("crashed pay") => pending().await,
+            Some("compensating pay") => Err(HandlerError::fatal("card declined")),
+            Some("retrying pay" | "compensating cancel") => {
+                Err(std::io::Error::other("unavailable").into())
+            }
+            _ => Ok(()),
+        }
+    })?;
+    // One slot, which "crashed" occupies in the end, so "new" is never claimed.
+    let worker = trip.worker().concurrency(1).start();
+    for id in ["completed", "compensating", "retrying", "waiting", "crashed"] {
+        ensure!(trip.start(id, &"Lima".to_owned()).await? == acemq::SagaBegun::New);
+        eventually(id, DEADLINE, async || {
+            let Ok(Some(it)) = trip.instances().find(id).await else { return false };
+            if id == "completed" && it.status == SagaStatus::Waiting {
+                trip.reply(id, "room", &101).await.ok();
+            }
+            let is_booked = it.steps[0].made.is_some();
+            is_booked && TRIPS.contains(&(id, it.status)) && it.is_held == (id == "crashed")
+        })
+        .await;
+    }
+    ensure!(trip.start("new", &"Lima".to_owned()).await? == acemq::SagaBegun::New);
+    Ok(worker)
+}

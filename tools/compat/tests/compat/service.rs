@@ -1,0 +1,147 @@
+//! The service that runs before the upgrade (in the generator) and after it (in the tests).
+
+use std::{path::PathBuf, time::Duration};
+
+use acemq::{
+    ClaimCheck, Client, Decode, DurableSaga, Encrypted, FileClaimCheckStore, HandlerError, Headers,
+    Json, Keyring, Message, Queue, RetryPolicy, Saga, SagaStatus, StepContext,
+};
+use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+use sqlx::Pool;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::DEADLINE;
+
+/// For retentions and timeouts that must not expire while the fixtures are in use.
+pub(crate) const DECADES: Duration = Duration::from_secs(50 * 365 * 86_400);
+/// Does not fit in 32 bits.
+pub(crate) const OFFSET: u64 = 5_000_000_000;
+pub(crate) const SCHEMAS: [&str; 2] = [
+    r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}"#,
+    r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"},{"name":"cents","type":"long"},{"name":"note","type":"string"}]}"#,
+];
+/// The stored saga instances.
+pub(crate) const TRIPS: [(&str, SagaStatus); 6] = [
+    ("completed", SagaStatus::Completed),
+    ("compensating", SagaStatus::Compensating),
+    ("crashed", SagaStatus::Running),
+    ("new", SagaStatus::Running),
+    ("retrying", SagaStatus::Running),
+    ("waiting", SagaStatus::Waiting),
+];
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Order {
+    id: String,
+    cents: i64,
+    note: String,
+}
+
+pub(crate) fn order(id: &str) -> Order {
+    Order {
+        id: id.to_owned(), cents: -9_007_199_254_740_993, note: "Zoë's \"注文\" 📦".to_owned()
+    }
+}
+
+pub(crate) fn headers() -> Headers {
+    [("tenant", "Zoë".into()), ("rank", (-7_i64).into()), ("gift", true.into())]
+        .map(|(name, value)| (name.to_owned(), value))
+        .into()
+}
+
+pub(crate) fn retry() -> RetryPolicy {
+    RetryPolicy::fixed(3, Duration::from_secs(30))
+}
+
+pub(crate) fn encrypted() -> Result<Encrypted<Json>> {
+    Ok(Encrypted::new(Json, Keyring::new("fixture", [7; 32])?))
+}
+
+pub(crate) fn claim_check(directory: PathBuf) -> ClaimCheck<Json, FileClaimCheckStore> {
+    ClaimCheck::new(Json, FileClaimCheckStore::new(directory))
+}
+
+pub(crate) async fn declare(mq: &Client) -> Result<()> {
+    for name in ["orders", "reminders", "large", "secret", "avro", "rooms"] {
+        let queue = Queue::new(name).dead_letters();
+        mq.declare_queue(&if name == "orders" { queue.retries(retry()) } else { queue }).await?;
+    }
+    Ok(())
+}
+
+/// Consumes exactly the orders `ids` (sorted) from `queue`, and checks their payloads and envelopes.
+pub(crate) async fn receive(
+    mq: &Client,
+    queue: &str,
+    codec: impl Decode<Order>,
+    ids: &[&str],
+) -> Result<Vec<Message<Order>>> {
+    let (sender, mut receiver) = mpsc::unbounded_channel();
+    let handler = move |message: Message<Order>| {
+        let sent = sender.send(message).map_err(|_| HandlerError::fatal("the test has ended"));
+        async move { sent }
+    };
+    let consumer = mq.consumer::<Order>(queue).codec(codec).retry(retry()).start(handler).await?;
+    let mut messages = Vec::new();
+    for _ in ids {
+        let next = timeout(DEADLINE, receiver.recv()).await;
+        messages.extend(next.with_context(|| format!("wait for {ids:?} in {queue}"))?);
+    }
+    consumer.close().await?;
+    messages.extend(receiver.try_recv());
+    messages.sort_by(|one, other| one.id().cmp(other.id()));
+    assert_orders(&messages, ids);
+    Ok(messages)
+}
+
+fn assert_orders(messages: &[Message<Order>], ids: &[&str]) {
+    assert_eq!(messages.iter().map(Message::id).collect::<Vec<_>>(), ids);
+    for message in messages {
+        assert_eq!(message.payload(), &order(message.id()));
+        let envelope = message.envelope();
+        assert_eq!((envelope.message_type(), envelope.version()), ("OrderPlaced", 3));
+        assert_eq!(envelope.correlation_id(), "checkout");
+        for (name, value) in headers() {
+            assert_eq!(message.header(&name), Some(&value), "{name} of {}", message.id());
+        }
+    }
+}
+
+/// A three-step saga. `effect` stands for the external systems: it gets `"ID ACTION(INPUT) #ATTEMPT"`.
+pub(crate) fn trip<DB: SqlDatabase, F>(
+    pool: &Pool<DB>,
+    mq: &Client,
+    effect: impl Fn(String) -> F + Clone + Send + Sync + 'static,
+) -> Result<DurableSaga<String, u32, SqlSagaStore<DB>>>
+where
+    F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+{
+    let action = |name: &'static str| {
+        let effect = effect.clone();
+        move |input: String, step: StepContext| {
+            let output = format!("{name}({input})");
+            let done = effect(format!("{} {output} #{}", step.id(), step.attempt()));
+            async move { done.await.map(|()| output) }
+        }
+    };
+    let hourly = || RetryPolicy::fixed(3, Duration::from_secs(3_600));
+    let (cancel, rooms) = (action("cancel"), mq.publisher::<String>("", "rooms"));
+    let store = SqlSagaStore::new(pool.clone()).outbox(SqlOutbox::new(pool.clone()));
+    let saga = Saga::durable("trip", store)
+        .step("flight", action("book"))
+        .compensate_with(move |flight, step| {
+            let cancelled = cancel(flight, step);
+            async move { cancelled.await.map(drop) }
+        })
+        .compensation_retry(hourly())
+        .step("payment", action("pay"))
+        .retry(hourly())
+        .step_by_message::<u32, _, _, _>("room", move |paid: String, _| {
+            let rooms = rooms.clone();
+            async move { Ok::<_, HandlerError>([rooms.record(&paid).await?]) }
+        })
+        .timeout(DECADES);
+    Ok(saga.build()?)
+}

@@ -1,0 +1,118 @@
+//! A broker's topology and messages, captured and restored without acemq.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use lapin::{
+    BasicProperties, Connection, ConnectionProperties, ExchangeKind,
+    options::{ExchangeDeclareOptions, QueueDeclareOptions},
+    types::{AMQPValue, FieldTable},
+};
+use serde::{Deserialize, Serialize};
+use testkit::OwnBroker;
+
+/// A subset of RabbitMQ's definitions format, with messages added.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    exchanges: Vec<Exchange>,
+    pub(crate) queues: Vec<Queue>,
+    bindings: Vec<Binding>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Exchange {
+    name: String,
+    r#type: String,
+    durable: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Queue {
+    pub(crate) name: String,
+    durable: bool,
+    arguments: BTreeMap<String, Argument>,
+    /// Properties and base64 body.
+    #[serde(default)]
+    messages: Vec<(BasicProperties, String)>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Argument {
+    Number(i64),
+    Text(String),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Binding {
+    source: String,
+    destination: String,
+    routing_key: String,
+}
+
+impl Snapshot {
+    pub(crate) async fn capture(broker: &OwnBroker) -> Result<Self> {
+        let mut snapshot: Self =
+            serde_json::from_str(&broker.ctl(&["export_definitions", "-"]).await)?;
+        snapshot.queues.sort_by(|one, other| one.name.cmp(&other.name));
+        let connection =
+            Connection::connect(&broker.url(), ConnectionProperties::default()).await?;
+        let channel = connection.create_channel().await?;
+        for Queue { name, messages, .. } in &mut snapshot.queues {
+            while let Some(got) =
+                channel.basic_get(name.as_str().into(), Default::default()).await?
+            {
+                messages.push((got.delivery.properties, BASE64_STANDARD.encode(got.delivery.data)));
+            }
+        }
+        Ok(snapshot)
+    }
+
+    pub(crate) async fn restore(&self, broker: &OwnBroker) -> Result<()> {
+        let connection =
+            Connection::connect(&broker.url(), ConnectionProperties::default()).await?;
+        let channel = connection.create_channel().await?;
+        channel.confirm_select(Default::default()).await?;
+        for Exchange { name, r#type, durable } in &self.exchanges {
+            let kind = ExchangeKind::Custom(r#type.clone());
+            let options = ExchangeDeclareOptions { durable: *durable, ..Default::default() };
+            channel
+                .exchange_declare(name.as_str().into(), kind, options, FieldTable::default())
+                .await?;
+        }
+        for queue in &self.queues {
+            let mut arguments = FieldTable::default();
+            for (name, value) in &queue.arguments {
+                let value = match value {
+                    Argument::Number(number) => AMQPValue::LongLongInt(*number),
+                    Argument::Text(text) => AMQPValue::LongString(text.as_str().into()),
+                };
+                arguments.insert(name.as_str().into(), value);
+            }
+            let options = QueueDeclareOptions { durable: queue.durable, ..Default::default() };
+            channel.queue_declare(queue.name.as_str().into(), options, arguments).await?;
+        }
+        for Binding { source, destination, routing_key } in &self.bindings {
+            let [queue, exchange, key] =
+                [destination, source, routing_key].map(|it| it.as_str().into());
+            channel
+                .queue_bind(queue, exchange, key, Default::default(), FieldTable::default())
+                .await?;
+        }
+        for Queue { name, messages, .. } in &self.queues {
+            for (properties, body) in messages {
+                let (key, body) = (name.as_str().into(), BASE64_STANDARD.decode(body)?);
+                let sent = channel.basic_publish(
+                    "".into(),
+                    key,
+                    Default::default(),
+                    &body,
+                    properties.clone(),
+                );
+                ensure!(sent.await?.await?.is_ack(), "{name} rejected a message");
+            }
+        }
+        Ok(())
+    }
+}

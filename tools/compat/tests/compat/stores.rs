@@ -1,0 +1,163 @@
+//! An upgraded service with default settings finishes what the release left in the database.
+
+use std::{fs, future::ready, sync::mpsc};
+
+use acemq::{
+    AvroReader, Client, HandlerError, IdempotencyStore as _, Json, Message, OutboxRelay,
+    OutboxStore as _, ReplyOutcome, SagaStatus, SchemaFormat, SchemaRegistry as _,
+    StreamCheckpointStore as _,
+};
+use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
+use anyhow::{Context as _, Result};
+use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqlite};
+use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
+
+use crate::{
+    DEADLINE, released,
+    service::{self, OFFSET, SCHEMAS, TRIPS, receive},
+};
+
+#[tokio::test]
+async fn stored_work_finishes_on_sqlite() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
+    upgrade::<Sqlite>("sqlite.sql", &url).await
+}
+
+#[tokio::test]
+async fn stored_work_finishes_on_postgres() -> Result<()> {
+    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    upgrade::<Postgres>("postgres.sql", database.url()).await
+}
+
+#[tokio::test]
+async fn stored_work_finishes_on_mariadb() -> Result<()> {
+    let Some(database) = MariaDbDatabase::create().await else { return Ok(()) };
+    upgrade::<MySql>("mariadb.sql", database.url()).await
+}
+
+async fn upgrade<DB: SqlDatabase>(dump: &str, url: &str) -> Result<()>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
+    // Not through the pool: a dump changes session settings.
+    let mut connection = DB::Connection::connect(url).await?;
+    if DB::NAME == "MySQL" {
+        // The dump has values for a generated column, which strict mode rejects.
+        sqlx::raw_sql("SET sql_mode = ''").execute(&mut connection).await?;
+    }
+    let sql = AssertSqlSafe(fs::read_to_string(released(dump))?);
+    sqlx::raw_sql(sql).execute(&mut connection).await?;
+    connection.close().await?;
+
+    let pool = Pool::<DB>::connect(url).await?;
+    let mq = acemq::connect(format!("memory://upgraded-{dump}")).await?;
+    service::declare(&mq).await?;
+    outbox(&pool, &mq).await?;
+    sagas(&pool, &mq).await?;
+    idempotency(&pool, &mq).await?;
+    registry(&pool).await?;
+    checkpoints(&pool).await?;
+    Ok(mq.close().await?)
+}
+
+async fn outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let outbox = SqlOutbox::new(pool.clone());
+    let relay = OutboxRelay::builder(mq, outbox.clone()).build();
+    // The five below, and two messages of sagas.
+    assert_eq!(relay.drain().await?, 7);
+    receive(mq, "orders", Json, &["claimed", "failed", "waiting"]).await?;
+    receive(mq, "secret", service::encrypted()?, &["encrypted"]).await?;
+    receive(mq, "avro", AvroReader::new(SqlSchemaRegistry::new(pool.clone())), &["avro"]).await?;
+
+    let stuck = outbox.stuck(10).await?;
+    let stuck: Vec<_> =
+        stuck.iter().map(|it| (&*it.id, it.attempts, it.last_error.as_deref())).collect();
+    assert_eq!(stuck, [("stuck", 10, Some("unroutable"))]);
+    assert!(outbox.retry("stuck").await?);
+    assert_eq!(relay.drain().await?, 1);
+    receive(mq, "orders", Json, &["stuck"]).await?;
+    assert_eq!(outbox.pending_count().await?, 0);
+    Ok(relay.close().await?)
+}
+
+async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let (sender, calls) = mpsc::channel();
+    let trip = service::trip(pool, mq, move |call| ready(sender.send(call).map_err(Into::into)))?;
+    let status = async |id| trip.instances().find(id).await.ok().flatten().map(|it| it.status);
+    for (id, stored) in TRIPS {
+        assert_eq!(status(id).await, Some(stored), "{id}");
+    }
+    let requests = mq.peek("rooms").messages().await?;
+    let ids: Vec<_> = requests.iter().map(|it| trip.id_in(it.envelope())).collect();
+    assert_eq!(ids, [Some("completed"), Some("waiting")]);
+
+    let (worker, input) = (trip.worker().start(), "Lima".to_owned());
+    for id in ["crashed", "new", "retrying", "waiting"] {
+        eventually(id, DEADLINE, async || status(id).await == Some(SagaStatus::Waiting)).await;
+        assert_eq!(trip.reply(id, "room", &202).await?, ReplyOutcome::Continued);
+        assert_eq!(trip.run(id, &input).await?.output(), Some(&202));
+    }
+    assert_eq!(trip.run("completed", &input).await?.output(), Some(&101));
+    let undone = trip.run("compensating", &input).await?;
+    assert_eq!(undone.compensated(), ["flight"]);
+    assert!(undone.failure().context("no failure")?.reason().contains("card declined"));
+    worker.close().await?;
+
+    let mut calls: Vec<_> = calls.try_iter().collect();
+    calls.sort();
+    let unfinished = [
+        "compensating cancel(book(Lima)) #2",
+        "crashed pay(book(Lima)) #2",
+        "new book(Lima) #1",
+        "new pay(book(Lima)) #1",
+        "retrying pay(book(Lima)) #2",
+    ];
+    assert_eq!(calls, unfinished);
+    Ok(())
+}
+
+async fn idempotency<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let keys = SqlIdempotency::new(pool.clone());
+    let counts = keys.counts().await?;
+    assert_eq!((counts.confirmed, counts.abandoned), (1, 1));
+    assert!(keys.claim("abandoned").await?);
+
+    let (sender, handled) = mpsc::channel();
+    let handler =
+        move |it: Message<u8>| ready(sender.send(it.id().to_owned()).map_err(HandlerError::from));
+    let consumer = mq.consumer("orders").idempotent(keys).start(handler).await?;
+    for id in ["handled", "new"] {
+        mq.send_to_queue("orders", &1).id(id).await?;
+    }
+    let mut ids = Vec::new();
+    eventually("one is handled and one is a duplicate", DEADLINE, async || {
+        ids.extend(handled.try_iter());
+        !ids.is_empty() && consumer.counters().duplicates == 1
+    })
+    .await;
+    assert_eq!(ids, ["new"]);
+    Ok(consumer.close().await?)
+}
+
+async fn registry<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let registry = SqlSchemaRegistry::new(pool.clone());
+    let all = registry.all().await?;
+    let all: Vec<_> =
+        all.iter().map(|it| (it.id.get(), &*it.subject, it.version, &*it.definition)).collect();
+    assert_eq!(all, [(1, "Order", 1, SCHEMAS[0]), (2, "Order", 2, SCHEMAS[1])]);
+    // Known schemas keep their ids, and numbering continues.
+    for (schema, id) in [(SCHEMAS[0], 1), (SCHEMAS[1], 2), (r#""string""#, 3)] {
+        let uncached = SqlSchemaRegistry::new(pool.clone());
+        assert_eq!(uncached.register("Order", &SchemaFormat::Avro, schema).await?.get(), id);
+    }
+    Ok(())
+}
+
+async fn checkpoints<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let checkpoints = SqlStreamCheckpoints::new(pool.clone());
+    assert_eq!(checkpoints.load_or_insert("events", "audit", 0).await?, OFFSET);
+    checkpoints.save("events", "audit", OFFSET + 1).await?;
+    assert_eq!(checkpoints.load("events", "audit").await?, Some(OFFSET + 1));
+    Ok(())
+}
