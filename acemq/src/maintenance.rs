@@ -1,4 +1,26 @@
 //! Scheduled purging of outbox, idempotency and saga stores.
+//!
+//! Published records, expired keys and finished sagas stay in their stores until they are purged.
+//! Start a [`Maintenance`] task with your service to delete them, hourly by default.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use std::time::Duration;
+//! use acemq::{Maintenance, MemoryIdempotencyStore, MemoryOutboxStore};
+//!
+//! let mq = acemq::connect("memory://maintenance-example").await?;
+//! let outbox = MemoryOutboxStore::new();
+//! let handled = MemoryIdempotencyStore::new();
+//! let maintenance = Maintenance::builder(&mq)
+//!     .outbox(outbox.clone(), Duration::from_secs(7 * 86_400)) // keep records for a week
+//!     .idempotency(handled.clone())
+//!     .start();
+//! // … until the service stops:
+//! maintenance.close().await?;
+//! # mq.close().await
+//! # }
+//! ```
 
 use std::{
     fmt,
@@ -35,24 +57,7 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 
 /// Periodically purges outbox, idempotency and saga stores, which otherwise grow without limit.
 ///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> acemq::Result<()> {
-/// use std::time::Duration;
-/// use acemq::{Maintenance, MemoryIdempotencyStore, MemoryOutboxStore};
-///
-/// let mq = acemq::connect("memory://maintenance-example").await?;
-/// let outbox = MemoryOutboxStore::new();
-/// let handled = MemoryIdempotencyStore::new();
-/// let maintenance = Maintenance::builder(&mq)
-///     .outbox(outbox.clone(), Duration::from_secs(7 * 86_400)) // keep records for a week
-///     .idempotency(handled.clone())
-///     .start();
-/// // … until the service stops:
-/// maintenance.close().await?;
-/// # mq.close().await
-/// # }
-/// ```
+/// See the [module documentation](self) for an example.
 ///
 /// Several processes can safely purge the same table; jitter spreads their runs. Dropping the
 /// handle or closing the client stops the task immediately. The next purge deletes any rows that an

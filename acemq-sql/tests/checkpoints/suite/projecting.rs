@@ -349,10 +349,10 @@ async fn settings_that_cannot_work_in_a_transaction_are_refused() {
     let mq = acemq::connect(format!("memory://{}", unique("books"))).await.unwrap();
     let reader = || mq.stream_consumer::<u64>("books");
     for (reader, fault) in [
-        (reader(), "no name"),
-        (reader().reader(""), "no name"),
+        (reader(), "requires a reader name"),
+        (reader().reader(""), "requires a reader name"),
         (reader().reader(READER).concurrency(2), "concurrency at 1"),
-        (reader().reader(READER).checkpoint(MemoryStreamCheckpoints::new()), "leave out"),
+        (reader().reader(READER).checkpoint(MemoryStreamCheckpoints::new()), "remove `checkpoint`"),
     ] {
         let error = reader.start_in_transaction(store.clone(), project).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");

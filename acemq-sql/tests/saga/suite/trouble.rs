@@ -11,7 +11,7 @@ async fn a_database_that_is_away_is_a_typed_error_and_a_workers_state() {
     database.pool.close().await;
     let error = saga.run("o-1", &1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Store);
-    assert!(error.to_string().contains("not known whether it was begun"), "{error}");
+    assert!(error.to_string().contains("may or may not have been created"), "{error}");
     let worker = saga.worker().start();
     let mut states = worker.states();
     let failing = states.wait_for(|state| matches!(state, SagaWorkerState::Failing { .. }));
