@@ -293,7 +293,8 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
 
     /// Adds the last step, which hands nothing on. The name is as for a [`step`](Self::step).
     ///
-    /// A message whose own slip leads on from here ends its run early, and that is logged.
+    /// If a message's own routing slip continues past this step, the message is forwarded unchanged
+    /// after the handler succeeds.
     pub fn last<F, Fut>(
         self,
         name: impl Into<String>,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 
 use super::{
     encoder::{Encoder, Shared},
@@ -80,7 +81,7 @@ where
     })
 }
 
-/// A step that hands nothing on.
+/// A step without output. If the routing slip continues, its input is forwarded unchanged.
 pub(super) fn last<T, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumer
 where
     T: Send + 'static,
@@ -88,25 +89,7 @@ where
     F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
 {
-    let handler = Arc::new(handler);
-    consumer(codec, move |core, message: Message<T>| {
-        let handler = Arc::clone(&handler);
-        async move {
-            let received = message.received();
-            let slip = core.slip_of(&received)?;
-            handler(message).await?;
-            if let Some(next) = slip.next(&core.plan) {
-                tracing::warn!(
-                    pipeline = core.plan.name,
-                    step = core.name(),
-                    message_id = received.envelope.id(),
-                    "the route of a message goes on to {next}, and this step hands nothing on; \
-                     the run ends here"
-                );
-            }
-            core.hand_on(&received, slip, None::<std::future::Ready<_>>).await
-        }
-    })
+    filter(codec, move |message| handler(message).map_ok(|()| true))
 }
 
 fn consumer<T, C, R, Fut>(codec: Shared<C>, run: R) -> MakeConsumer

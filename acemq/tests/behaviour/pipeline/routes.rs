@@ -83,7 +83,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_route_that_goes_on_after_the_last_step_ends_there_early(broker: Broker) {
+    async fn a_route_that_goes_on_after_the_last_step_is_followed(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let line = bench
@@ -95,8 +95,9 @@ on_every_broker! {
             .await
             .unwrap();
         line.send(&"o-1".to_owned()).through(["b", "a"]).await.unwrap();
-        eventually("it is over", SOON, async || line.counters().ended_early == 1).await;
-        assert_eq!(seen.all(), ["o-1."]);
+        eventually("it is over", SOON, async || line.counters().completed == 1).await;
+        assert_eq!(seen.all(), ["o-1.", "o-1a"]);
+        assert_eq!(line.counters().ended_early, 0);
         line.close().await.unwrap();
         bench.mq.close().await.unwrap();
     }
