@@ -230,7 +230,8 @@ impl ConsumerGroup {
 
     async fn close_these(&self, members: &[Arc<Consumer>], deadline: Instant) -> Result<()> {
         let stopped = join_all(members.iter().map(|member| member.core().stopped(deadline))).await;
-        stranded("group of consumers", self.queue(), stopped.into_iter().sum())
+        stranded("group of consumers", self.queue(), stopped.into_iter().sum())?;
+        members.iter().try_for_each(|member| member.core().check_flushed())
     }
 
     /// Changes what new members begin with, then every member there is.

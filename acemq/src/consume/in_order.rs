@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use tokio::time::timeout;
-
 use super::{
     Settlement,
     attempt::Attempt,
@@ -163,9 +161,9 @@ impl Core {
         if !finished {
             return Some(subscribed);
         }
-        let bound = self.client.options().connect_timeout;
-        // A channel that does not close in time is dropped.
-        let _ = timeout(bound, subscribed.channel.leave(self.is_alone())).await;
+        if let Err(error) = subscribed.channel.leave(self.is_alone()).await {
+            tracing::warn!(queue = %self.queue, %error, "handled messages may be redelivered");
+        }
         // A key that has halted meanwhile went back as well.
         self.work.clear();
         None

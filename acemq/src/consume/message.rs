@@ -8,6 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
+use super::Destination;
 use crate::{
     clock::Clock,
     envelope::{self, Envelope, HeaderTable, HeaderValue, Headers, ReadContext},
@@ -50,7 +51,10 @@ impl Received {
     }
 
     /// What has arrived, with its envelope read.
-    pub(crate) fn read(delivery: Delivery, queue: Arc<str>, clock: Clock) -> Self {
+    pub(crate) fn read(mut delivery: Delivery, queue: Arc<str>, clock: Clock) -> Self {
+        if let Some(Destination { exchange, routing_key }) = Destination::of_copy(&delivery) {
+            (delivery.exchange, delivery.routing_key) = (exchange.into(), routing_key.into());
+        }
         let mut envelope = envelope::read(
             &delivery.properties.headers,
             ReadContext {
@@ -170,13 +174,14 @@ impl<T> Message<T> {
         &self.received.queue
     }
 
-    /// The exchange it was published to; empty for the default exchange, as after a retry.
+    /// The exchange that the message was originally published to, also after a retry or replay.
+    /// Empty for the default exchange.
     #[must_use]
     pub fn exchange(&self) -> &str {
         &self.received.exchange
     }
 
-    /// The key it was published under.
+    /// The routing key that the message was originally published with, also after a retry or replay.
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.received.routing_key

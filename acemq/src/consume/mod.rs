@@ -15,6 +15,7 @@ mod consumer;
 mod control;
 mod copies;
 mod counters;
+mod destination;
 mod group;
 mod handle;
 mod host;
@@ -40,7 +41,6 @@ mod transactional;
 mod work;
 mod worker;
 
-pub(crate) use self::copies::for_queue;
 pub use self::{
     ack::{Ack, HandlerError},
     builder::ConsumerBuilder,
@@ -68,3 +68,4 @@ pub(crate) use self::{
     runtime::{FIRST_PAUSE, GRACE, LONGEST_PAUSE},
     transactional::InTransaction,
 };
+pub(crate) use self::{copies::for_queue, destination::Destination};

@@ -81,9 +81,9 @@ impl Way<'_> {
         }
     }
 
-    /// Declares again what somebody has deleted.
-    pub(crate) async fn declare_again(&self) {
-        self.core.declare_again().await;
+    /// Declares deleted queues again, and returns whether that succeeded.
+    pub(crate) async fn declare_again(&self) -> bool {
+        self.core.declare_again().await
     }
 }
 

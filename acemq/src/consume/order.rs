@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use super::Destination;
 use super::handle::panic_text;
 use crate::{envelope::HeaderValue, retry::RetryPolicy, transport::Delivery};
 
@@ -138,7 +139,10 @@ impl OrderedBy {
     pub(super) fn turn(&self, delivery: &Delivery) -> Turn {
         match self {
             Self::Header(name) => by_header(name, delivery.properties.headers.get(name)),
-            Self::RoutingKey => Turn::Of(delivery.routing_key.as_str().into()),
+            Self::RoutingKey => {
+                let original = Destination::of_copy(delivery);
+                Turn::Of(original.map_or(&*delivery.routing_key, |it| it.routing_key).into())
+            }
             // One lane, whose key is no allocation.
             Self::Queue { .. } => Turn::Of(Arc::default()),
             Self::Payload => Turn::Any,

@@ -1,6 +1,6 @@
 //! A consumer as a part of its client: how it fares, and its end.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use tokio::time::Instant;
 
@@ -23,11 +23,27 @@ impl Core {
         let mut stranded = self.stranded.subscribe();
         stranded.wait_for(Option::is_some).await.map_or(0, |stranded| stranded.unwrap_or(0))
     }
+
+    /// Fails if the consumer has stopped without knowing that the broker took its acks.
+    pub(super) fn check_flushed(&self) -> Result<()> {
+        if !self.flush_timed_out.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let text = format!(
+            "close the consumer of {:?}: the broker did not respond in time; handled messages may \
+             be redelivered",
+            self.queue
+        );
+        Err(Error::new(ErrorKind::Timeout, text).with_queue(&*self.queue))
+    }
 }
 
 impl Part for Core {
     fn stop(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { stranded("consumer", &self.queue, self.stopped(deadline).await) })
+        Box::pin(async move {
+            stranded("consumer", &self.queue, self.stopped(deadline).await)?;
+            self.check_flushed()
+        })
     }
 
     fn report(&self) -> Option<Report> {

@@ -4,7 +4,10 @@ use std::{
     collections::VecDeque,
     future::poll_fn,
     pin::pin,
-    sync::{Arc, OnceLock, atomic::AtomicU64},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     task::Poll,
     time::Duration,
 };
@@ -74,6 +77,8 @@ pub(super) struct Core {
     pub(super) leaving: watch::Sender<bool>,
     pub(super) pacing: Pacing,
     pub(super) stranded: watch::Sender<Option<usize>>,
+    /// Whether the consumer closed before the broker had taken its last acks.
+    pub(super) flush_timed_out: AtomicBool,
     pub(super) handle: Arc<dyn Handle>,
 }
 
@@ -348,7 +353,14 @@ impl Core {
                 None => channel.close(),
             };
             // A channel that does not close in time is dropped.
-            let _ = timeout_at(bound, close).await;
+            match timeout_at(bound, close).await {
+                Ok(Ok(())) => {}
+                // Redelivery after a lost connection is ordinary, and no failure of the close.
+                Ok(Err(error)) if error.kind() != ErrorKind::Timeout => {
+                    tracing::warn!(queue = %self.queue, %error, "handled messages may be redelivered");
+                }
+                Ok(Err(_)) | Err(_) => self.flush_timed_out.store(true, Ordering::Relaxed),
+            }
         }
         self.work.clear();
         stranded

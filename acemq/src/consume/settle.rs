@@ -16,7 +16,7 @@ use crate::{
     error::{ErrorKind, Result},
     retry::Wait,
     telemetry::SpanEvent,
-    topology::{dead_letter_queue, parking_queue},
+    topology::{classic_fallback, dead_letter_queue, parking_queue},
     transport::{BoxFuture, Outgoing, properties_frame_len},
 };
 
@@ -233,25 +233,33 @@ impl Settling<'_> {
         if !self.place.settler.is_open() {
             return Ok(false);
         }
-        let error = match core.client.publish(Arc::clone(copy)).await {
-            Ok(()) => return Ok(true),
-            Err(error) => error,
+        let is_unroutable = |sent: &Result<()>| {
+            sent.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unroutable)
         };
-        if error.kind() != ErrorKind::Unroutable {
-            return Err(error);
+        let mut sent = core.client.publish(Arc::clone(copy)).await;
+        let is_delayed = settlement == Settlement::Retried && copy.routing_key != *core.queue;
+        if is_unroutable(&sent) {
+            if is_delayed {
+                core.meter.rung_missing(&copy.routing_key);
+                SpanEvent::RungMissing { rung: &copy.routing_key }.add();
+            }
+            // The queue may have been deleted since this consumer declared it.
+            if core.declare_again().await {
+                if !self.place.settler.is_open() {
+                    return Ok(false);
+                }
+                sent = core.client.publish(Arc::clone(copy)).await;
+            }
         }
-        // Somebody has deleted a queue that this consumer declared.
-        if settlement == Settlement::Retried && copy.routing_key != *core.queue {
-            core.meter.rung_missing(&copy.routing_key);
-            SpanEvent::RungMissing { rung: &copy.routing_key }.add();
+        // Decided for each message, so that the quorum queue is used as soon as it is declared.
+        if is_unroutable(&sent)
+            && is_delayed
+            && let Some(classic) = classic_fallback(&copy.routing_key)
+        {
+            let copy = Outgoing { routing_key: classic.into(), ..Outgoing::clone(copy) };
+            sent = core.client.publish(Arc::new(copy)).await.or(sent);
         }
-        if !core.declare_again().await {
-            return Err(error);
-        }
-        if !self.place.settler.is_open() {
-            return Ok(false);
-        }
-        core.client.publish(Arc::clone(copy)).await.map(|()| true)
+        sent.map(|()| true)
     }
 
     fn ack(&self, settlement: Settlement) -> Settlement {

@@ -3,7 +3,10 @@
 use std::{
     fmt,
     future::IntoFuture,
-    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -26,7 +29,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     idempotency::SharedIdempotencyStore,
     retry::RetryPolicy,
-    topology::check_names_of,
+    topology::{check_names_of, require_delay_queue},
     transport::BoxFuture,
 };
 
@@ -97,6 +100,11 @@ impl Recipe {
         let core = self.core(Control::new(settings.prefetch, false), None);
         warn_about_retention(&core);
         warn_about_classic_rungs(&core);
+        if !settings.declares {
+            for rung in settings.policy.rungs(&settings.queue) {
+                require_delay_queue(&*settings.client.consuming_link().await?, &rung.name).await?;
+            }
+        }
         check_store(&core).await
     }
 
@@ -164,6 +172,7 @@ impl Recipe {
             handlers: TaskTracker::new(),
             leaving: watch::Sender::new(false),
             pacing: Pacing::default(),
+            flush_timed_out: AtomicBool::new(false),
             stranded: watch::Sender::new(None),
             handle: Arc::clone(&self.handle),
         }
@@ -256,8 +265,8 @@ fn warn_about_classic_rungs(core: &Core) {
     if core.policy.rungs(&core.queue).iter().any(|rung| !rung.is_quorum) {
         tracing::warn!(
             queue = %core.queue,
-            "retries wait in classic queues: if this is a quorum queue, RabbitMQ drops those that \
-             come due while it is down; add `wait_in_quorum_queues()` to the retry policy"
+            "retries wait in classic queues, which can lose messages when the broker restarts; \
+             `wait_in_quorum_queues()` is the safe default"
         );
     }
 }

@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
-    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, REPLAY_COUNT, REPLAYED_AT,
-    REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route,
-    Scalar, Usual, escaped,
+    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ORIGINAL_EXCHANGE,
+    ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX,
+    ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, Usual, escaped,
 };
 use crate::{clock::from_epoch_millis, small_string::SmallString};
 
@@ -90,7 +90,8 @@ impl HeaderTable {
 }
 
 fn is_known(name: &str) -> bool {
-    Usual::named(name.as_bytes()).is_some() || [ERROR, CLAIM].contains(&name)
+    Usual::named(name.as_bytes()).is_some()
+        || [ERROR, CLAIM, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY].contains(&name)
 }
 
 /// A text field: a string, bytes that are UTF-8, or any scalar's text form. Empty is absent.

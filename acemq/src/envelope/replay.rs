@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use super::{
-    ATTEMPT, ERROR, HeaderValue, Headers, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, TYPE,
-    read::integer,
+    ATTEMPT, ERROR, Headers, ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, TYPE,
+    read::{integer, text},
     write::{self, rfc3339_millis},
 };
 
@@ -33,10 +33,9 @@ pub(crate) fn stamp(headers: &mut Headers, replay: Replay<'_>) {
         }
     }
     if !headers.contains_key(TYPE)
-        && let Some(key) = first_routing_key(headers)
+        && let Some(key) = text(headers, ORIGINAL_ROUTING_KEY)
     {
-        // Without a header the type is the routing key, which the way through the broker's
-        // dead-lettering has changed.
+        // Other AceMQ libraries would take the queue name, now the routing key, for the type.
         headers.insert(TYPE.to_owned(), key.into());
     }
     let count = integer(headers, REPLAY_COUNT).or_else(|| integer(headers, OLD_REPLAY_COUNT));
@@ -52,27 +51,35 @@ pub(crate) fn stamp(headers: &mut Headers, replay: Replay<'_>) {
     };
 }
 
-/// The key under which a message was published that the broker has dead-lettered: its history has
-/// the first death last.
-fn first_routing_key(headers: &Headers) -> Option<String> {
-    let HeaderValue::List(deaths) = headers.get("x-death")? else { return None };
-    let HeaderValue::Table(death) = deaths.last()? else { return None };
-    let HeaderValue::List(keys) = death.get("routing-keys")? else { return None };
-    keys.first()?.as_str().filter(|key| !key.is_empty()).map(str::to_owned)
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::envelope::{ReadContext, read};
+    use crate::{
+        consume::Destination,
+        envelope::{HeaderTable, HeaderValue, ReadContext, read},
+        transport::{Delivery, Properties},
+    };
 
     fn headers<const N: usize>(entries: [(&str, HeaderValue); N]) -> Headers {
         entries.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
-    fn replayed(mut headers: Headers, keep_attempts: bool) -> Headers {
+    fn replayed(headers: Headers, keep_attempts: bool) -> Headers {
+        let mut table = HeaderTable::from(headers);
+        let delivery = Delivery {
+            tag: 1,
+            redelivered: false,
+            exchange: "".into(),
+            routing_key: "orders.new.dlq".into(),
+            properties: Properties { headers: table.clone(), ..Properties::default() },
+            body: bytes::Bytes::new(),
+        };
+        if let Some(original) = Destination::of_queued(&delivery, "orders.new.dlq") {
+            original.record(&mut table);
+        }
+        let mut headers = Headers::clone(&table);
         let at = UNIX_EPOCH + Duration::from_millis(1_770_091_506_789);
         stamp(&mut headers, Replay { from: "orders.new.dlq", at, keep_attempts });
         headers

@@ -16,7 +16,7 @@ use crate::{
     counted::counted,
     error::{Conflict, Error, ErrorKind, Result},
     retry::RetryPolicy,
-    topology::{Exchange, Queue, Topology, check_names_of},
+    topology::{Exchange, Queue, Topology, check_names_of, declare_untyped_dead_letters},
     transport::BoxFuture,
 };
 
@@ -136,6 +136,7 @@ async fn declare(plan: &Plan, like_family: bool) -> Result<()> {
         let queue = plan.queue_of(step);
         if like_family {
             declare_like_family(client, &queue).await?;
+            declare_untyped_dead_letters(client, &queue).await?;
         } else {
             declare_with_dead_letters(client, &queue).await?;
         }

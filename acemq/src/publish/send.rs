@@ -17,7 +17,7 @@ use super::{
 use crate::{
     connection::{Client, InFlight, Patience},
     envelope::{self, Envelope},
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
     small_string::SmallString,
     telemetry::{MessageSpan, Operation},
     transport::{BoxFuture, Outgoing, Properties},
@@ -280,20 +280,13 @@ impl Prepared {
         Ok(Self { sending, message: Arc::new(message) })
     }
 
-    /// Sends it and waits for the verdict, whatever the client does otherwise; a second time where
-    /// `mend` has done something about the reason for which the first was in vain.
-    pub(crate) async fn send_mended<F: Future<Output = bool>>(
+    /// Sends the message through `publish`, which must wait for the confirm.
+    pub(crate) async fn send_with<F: Future<Output = Result<()>>>(
         self,
-        mend: impl FnOnce(ErrorKind) -> F,
+        publish: impl FnOnce(Arc<Outgoing>) -> F,
     ) -> Result<Receipt> {
         let Self { mut sending, message } = self;
-        let mut sent = sending.client.publish(Arc::clone(&message)).await;
-        if let Err(error) = &sent
-            && mend(error.kind()).await
-        {
-            sent = sending.client.publish(message).await;
-        }
-        match sent {
+        match publish(message).await {
             Ok(()) => Ok(sending.sent()),
             Err(error) => Err(sending.failed(error)),
         }

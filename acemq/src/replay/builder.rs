@@ -42,10 +42,11 @@ use crate::{
 /// is the message as it stands, with the attempt back at 1, the reason taken off, and the headers
 /// `acemq-replayed-from`, `acemq-replayed-at` and `acemq-replay-count` put on. The order is kept.
 ///
-/// What the filter declines stays: it is held until the end of the pass and then goes back to its place
-/// (of a quorum queue, where that is more than 128 messages, in some order).
-/// A broker takes back what was held for longer than its consumer timeout (30 minutes by default),
-/// and the pass then fails.
+/// Messages that the filter skips stay in the queue, as with a [`Peek`](super::Peek). They are held
+/// on about one channel per 1,024 messages, and on at most half of the connection's free channels.
+/// The pass fails if it holds them past the broker's consumer timeout (30 minutes by default).
+///
+/// The outcome is [`Failed`](super::ReplayReason::Failed) unless the broker took every ack.
 ///
 /// It is at least once: a crash between the confirm and the acknowledgement leaves a message in both
 /// queues, under one id, which an idempotent consumer handles once.
@@ -61,6 +62,7 @@ pub struct ReplayBuilder {
     filter: Option<Filter>,
     keep_attempts: bool,
     dry_run: bool,
+    allow_requeue: bool,
 }
 
 impl Client {
@@ -77,6 +79,7 @@ impl Client {
             filter: None,
             keep_attempts: false,
             dry_run: false,
+            allow_requeue: false,
         }
     }
 }
@@ -159,6 +162,13 @@ impl ReplayBuilder {
         self
     }
 
+    /// Requeues skipped messages if they cannot be republished: see
+    /// [`Peek::allow_requeue`](super::Peek::allow_requeue).
+    pub fn allow_requeue(mut self) -> Self {
+        self.allow_requeue = true;
+        self
+    }
+
     /// Starts it in the background. Has to be called inside a tokio runtime.
     ///
     /// # Errors
@@ -198,6 +208,7 @@ impl ReplayBuilder {
             filter: self.filter,
             keep_attempts: self.keep_attempts,
             dry_run: self.dry_run,
+            allow_requeue: self.allow_requeue,
         };
         Ok(Replay::start(self.client, settings))
     }

@@ -6,13 +6,17 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinHandle,
+    time::Instant,
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
 use crate::{
     connection::{Client, Part, Report},
-    error::Result,
+    error::{Error, ErrorKind, Result},
     transport::BoxFuture,
 };
 
@@ -29,6 +33,7 @@ pub struct Replay {
     _task: AbortOnDropHandle<()>,
 }
 
+#[derive(Default)]
 pub(super) struct Settings {
     pub(super) from: Arc<str>,
     /// `None` discards.
@@ -38,6 +43,7 @@ pub(super) struct Settings {
     pub(super) filter: Option<Filter>,
     pub(super) keep_attempts: bool,
     pub(super) dry_run: bool,
+    pub(super) allow_requeue: bool,
 }
 
 pub(super) struct Core {
@@ -50,20 +56,13 @@ pub(super) struct Core {
 
 impl Replay {
     pub(super) fn start(client: Client, settings: Settings) -> Self {
-        let core = Arc::new(Core {
-            client,
-            settings,
-            progress: watch::Sender::new(ReplayProgress::default()),
-            closing: CancellationToken::new(),
-            outcome: watch::Sender::new(None),
-        });
-        let weak: Weak<dyn Part> = Arc::downgrade(&core) as Weak<dyn Part>;
-        if !core.client.owns_relay(weak) {
+        let core = Core::new(client, settings);
+        if !core.register() {
             core.closing.cancel();
         }
         // Whoever waits does not wait in vain, also where the task is dropped before its first poll.
         let ended = Ended(Arc::clone(&core));
-        let task = tokio::spawn(async move { ended.tell(pass::run(&ended.0).await) });
+        let task = tokio::spawn(async move { ended.tell(pass::run(&ended.0, None).await) });
         Self { core, _task: AbortOnDropHandle::new(task) }
     }
 
@@ -104,7 +103,44 @@ impl Replay {
     }
 }
 
+/// Starts the pass behind a peek, which returns the number of messages that were ready. The task
+/// outlives a dropped peek, so that the messages in flight are settled; closing the client ends it.
+pub(super) fn spawn_peek(
+    client: Client,
+    settings: Settings,
+    viewer: mpsc::Sender<QueuedMessage>,
+) -> JoinHandle<Result<u64>> {
+    let ended = Ended(Core::new(client, settings));
+    // Handlers may still peek while their client drains.
+    ended.0.register();
+    tokio::spawn(async move {
+        let core = &ended.0;
+        match pass::run(core, Some(viewer)).await? {
+            ReplayReason::Cancelled => {
+                let text = format!("read queue {:?}: the client is closed", core.settings.from);
+                Err(Error::new(ErrorKind::Closed, text))
+            }
+            _ => Ok(core.progress.borrow().total),
+        }
+    })
+}
+
 impl Core {
+    fn new(client: Client, settings: Settings) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            settings,
+            progress: watch::Sender::new(ReplayProgress::default()),
+            closing: CancellationToken::new(),
+            outcome: watch::Sender::new(None),
+        })
+    }
+
+    /// Has the client stop this pass when it closes. Returns `false` if it is closing already.
+    fn register(self: &Arc<Self>) -> bool {
+        self.client.owns_relay(Arc::downgrade(self) as Weak<dyn Part>)
+    }
+
     /// The outcome of a pass that was dropped.
     fn cut_off(&self) -> ReplayOutcome {
         let progress = *self.progress.borrow();
@@ -120,7 +156,10 @@ impl Core {
 struct Ended(Arc<Core>);
 
 impl Ended {
-    fn tell(&self, outcome: ReplayOutcome) {
+    fn tell(&self, result: Result<ReplayReason>) {
+        let reason = *result.as_ref().unwrap_or(&ReplayReason::Failed);
+        let outcome =
+            ReplayOutcome { reason, error: result.err().map(Arc::new), ..self.0.cut_off() };
         let settings = &self.0.settings;
         match outcome.error() {
             None => tracing::info!(
@@ -153,9 +192,12 @@ impl Part for Core {
         Box::pin(async move {
             self.closing.cancel();
             let mut outcomes = self.outcome.subscribe();
-            // Past the bound the connections close, and what was not settled goes back.
-            let _ = tokio::time::timeout_at(deadline, outcomes.wait_for(Option::is_some)).await;
-            Ok(())
+            let ended = tokio::time::timeout_at(deadline, outcomes.wait_for(Option::is_some)).await;
+            ended.map(drop).map_err(|_| {
+let queue = &*self.settings.from;
+let text = format!("stop reading queue {queue:?}: the drain timeout passed; messages in flight may be duplicated");
+Error::new(ErrorKind::Timeout, text).with_queue(queue)
+})
         })
     }
 
@@ -169,6 +211,7 @@ impl Part for Core {
         let runs = self.outcome.borrow().is_none();
         runs.then(|| match &settings.into {
             Some(into) => format!("a replay from \"{}\" into \"{into}\"", settings.from),
+            None if settings.dry_run => format!("reading \"{}\"", settings.from),
             None => format!("discarding from \"{}\"", settings.from),
         })
     }

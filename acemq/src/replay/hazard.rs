@@ -3,9 +3,9 @@
 use std::fmt;
 
 use crate::{
-    envelope::Headers,
-    error::{ErrorKind, Result},
-    transport::{Link, QueueSpec, QueueType},
+    error::{Error, Result},
+    topology::{Queue, differences},
+    transport::{Link, QueueType},
 };
 
 /// Why a queue cannot be looked at safely, from [`Peek::hazard`](super::Peek::hazard).
@@ -14,8 +14,8 @@ use crate::{
 pub enum PeekHazard {
     /// It is deleted, with its messages, when its last consumer leaves; and a look is a consumer.
     AutoDelete,
-    /// It is a quorum queue. A look counts as a delivery of each message, and one that is over the
-    /// queue's delivery limit (20 by default from RabbitMQ 4.0) is dropped or dead-lettered.
+    /// A quorum queue, which counts every requeue against its delivery limit (20 by default from
+    /// RabbitMQ 4.0). [`Peek`](super::Peek) describes how it stays clear of that limit.
     Quorum,
     /// It is a stream, which only a stream consumer reads.
     Stream,
@@ -42,7 +42,8 @@ impl fmt::Display for PeekHazard {
 pub(super) async fn of(link: &dyn Link, queue: &str) -> Result<Option<PeekHazard>> {
     Ok(match link.queue_type(queue).await? {
         Some(QueueType::Classic) => {
-            is_auto_delete(link, queue).await?.then_some(PeekHazard::AutoDelete)
+            let declared = existing_value(link, Queue::new(queue).classic(), "auto_delete").await?;
+            declared.map(|_| PeekHazard::AutoDelete)
         }
         Some(QueueType::Quorum) => Some(PeekHazard::Quorum),
         Some(QueueType::Stream) => Some(PeekHazard::Stream),
@@ -50,24 +51,15 @@ pub(super) async fn of(link: &dyn Link, queue: &str) -> Result<Option<PeekHazard
     })
 }
 
-/// Declaring a queue that exists changes nothing, and names the first property that differs:
-/// `durable`, then `auto_delete`, then the arguments.
-async fn is_auto_delete(link: &dyn Link, queue: &str) -> Result<bool> {
-    for durable in [true, false] {
-        let spec = QueueSpec {
-            name: queue.to_owned(),
-            durable,
-            exclusive: false,
-            auto_delete: false,
-            arguments: Headers::new(),
-        };
-        let Err(error) = link.declare_queue(&spec).await else { break };
-        match error.conflict().map(|conflict| conflict.argument.as_str()) {
-            Some("durable") => {}
-            Some(argument) => return Ok(argument == "auto_delete"),
-            None if matches!(error.kind(), ErrorKind::Config | ErrorKind::Refused) => break,
-            None => return Err(error),
-        }
-    }
-    Ok(false)
+/// The `x-delivery-limit` argument of an existing quorum queue.
+pub(super) async fn delivery_limit(link: &dyn Link, queue: &str) -> Result<Option<u32>> {
+    let limit = existing_value(link, Queue::new(queue), "x-delivery-limit").await?;
+    Ok(limit.and_then(|limit| limit.parse().ok()))
+}
+
+/// The existing queue's value of `property`, if it differs from that of `queue`.
+async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result<Option<String>> {
+    let differences = differences(link, queue.spec).await?;
+    let mut conflicts = differences.iter().filter_map(Error::conflict);
+    Ok(conflicts.find(|it| it.argument == property).map(|it| it.existing.clone()))
 }

@@ -4,6 +4,7 @@
 mod builder;
 mod handle;
 mod hazard;
+mod keep;
 mod outcome;
 mod pass;
 mod peek;

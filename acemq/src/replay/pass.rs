@@ -1,31 +1,37 @@
-//! One pass of a replay: read, decide, publish, and acknowledge what is confirmed.
+//! One pass over a queue: read, select, publish, and acknowledge what the broker has confirmed.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    pin::pin,
     sync::Arc,
 };
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use tokio::time::{Instant, sleep_until};
+use futures_util::future::join_all;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout_at},
+};
 
 use super::{
-    QueuedMessage, ReplayOutcome, ReplayReason,
+    QueuedMessage, ReplayReason,
     handle::Core,
+    keep::{self, Keep},
     pull::{Pull, ready},
 };
 use crate::{
     connection::{InFlight, Patience},
-    consume::for_queue,
+    consume::{Destination, for_queue},
+    counted::counted,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
-    transport::{BoxFuture, Delivery, Link, Outgoing, Settler},
+    transport::{Delivery, Outgoing},
 };
 
-/// Why a pass does not go on.
+/// Receives the messages of a peek. Closing it stops the selection.
+type Viewer = mpsc::Sender<QueuedMessage>;
+
+/// Why a pass ends early.
 enum Stop {
-    Cancelled,
-    Deadline,
+    Interrupted(ReplayReason),
     Failed(Error),
 }
 
@@ -35,279 +41,248 @@ impl From<Error> for Stop {
     }
 }
 
-/// Runs a pass to its end, which comes in one way only: nothing more is read, what was published has
-/// its answer, what is confirmed is acknowledged, and everything else goes back.
-pub(super) async fn run(core: &Core) -> ReplayOutcome {
-    let mut flight = Flight::new(core);
-    let mut pull = None;
-    let mut ended = match flight.until_stopped(open(core)).await {
-        Ok(Ok(opened)) => {
-            pull = opened;
-            move_all(core, pull.as_mut(), &mut flight).await
+/// Runs a replay, a discard or, with a `viewer`, a peek.
+pub(super) async fn run(core: &Core, viewer: Option<Viewer>) -> Result<ReplayReason> {
+    let deadline = core.settings.deadline.and_then(|bound| Instant::now().checked_add(bound));
+    let ended = async {
+        if let Some(mut pass) = until_stopped(core, deadline, open(core, deadline, viewer)).await? {
+            let read = pass.read().await;
+            pass.finish(read).await?;
         }
-        Ok(Err(error)) => Err(error.into()),
-        Err(stop) => Err(stop),
+        Ok(())
     };
-    if let Some(mut pull) = pull {
-        pull.stop().await;
-        if let Err(error) = flight.finish().await {
-            ended = ended.and(Err(error.into()));
-        }
-        let link = pull.link();
-        pull.close(flight.failed).await;
-        let has_acknowledged = !core.settings.dry_run && core.progress.borrow().moved > 0;
-        if ended.is_ok() && has_acknowledged {
-            ended = check_connection(&*link, &core.settings.from).await.and(ended);
-        }
+    match ended.await {
+        Ok(()) if core.progress.borrow().moved == core.settings.limit => Ok(ReplayReason::Limit),
+        Ok(()) => Ok(ReplayReason::Drained),
+        Err(Stop::Interrupted(reason)) => Ok(reason),
+        Err(Stop::Failed(error)) => Err(error),
     }
-    let (reason, error) = match ended {
-        Ok(reason) => (reason, None),
-        Err(Stop::Cancelled) => (ReplayReason::Cancelled, None),
-        Err(Stop::Deadline) => (ReplayReason::Deadline, None),
-        Err(Stop::Failed(error)) => (ReplayReason::Failed, Some(Arc::new(error))),
-    };
-    let progress = *core.progress.borrow();
-    ReplayOutcome { moved: progress.moved, skipped: progress.skipped, reason, error }
 }
 
-/// Acknowledgements have no answer, and are lost with their connection: only one that answers
-/// afterwards has carried them.
-async fn check_connection(link: &dyn Link, queue: &str) -> Result<(), Stop> {
-    let Err(cause) = link.inspect_queue(queue).await else { return Ok(()) };
-    let text = format!(
-        "read queue {queue:?}: the broker did not answer after the last acknowledgements; \
-         messages that are counted as taken may still be in it"
-    );
-    Err(Error::new(ErrorKind::Lost, text).with_queue(queue).with_source(cause).into())
-}
-
-/// Begins to read, unless there is nothing to be read.
-async fn open(core: &Core) -> Result<Option<Pull>> {
-    let settings = &core.settings;
-    let link = core.client.consuming_link().await?;
-    let doing = if settings.into.is_some() { "replay from" } else { "discard from" };
-    let total = ready(&*link, &settings.from, doing).await?;
+/// Starts to read, unless there is nothing to read.
+async fn open(
+    core: &Core,
+    deadline: Option<Instant>,
+    viewer: Option<Viewer>,
+) -> Result<Option<Pass<'_>>> {
+    let Core { client, settings, .. } = core;
+    let link = client.consuming_link().await?;
+    let total = ready(&*link, &settings.from, "read").await?;
     if let Some(into) = &settings.into {
-        // Asked before anything is touched.
         ready(&*link, into, "replay to").await?;
     }
-    let looks = settings.filter.is_some();
-    let bound = if looks { total } else { total.min(settings.limit) };
+    let bound = if settings.filter.is_some() { total } else { total.min(settings.limit) };
+    let only_counts = settings.dry_run && settings.filter.is_none() && viewer.is_none();
     core.progress.send_modify(|progress| {
         progress.total = total;
-        if settings.dry_run && !looks {
+        if only_counts {
             progress.moved = bound;
         }
     });
-    if bound == 0 || settings.dry_run && !looks {
+    if bound == 0 || only_counts {
         return Ok(None);
     }
+    let keep = Keep::choose(client, &*link, settings).await?;
+    if viewer.as_ref().is_some_and(Viewer::is_closed) {
+        return Ok(None);
+    }
+    let bound = if keep == Keep::Rotate { total } else { bound };
     let from = Arc::clone(&settings.from);
-    Pull::open(&core.client, link, from, bound, !settings.dry_run).await.map(Some)
+    let pull = Pull::open(client, link, from, bound, !settings.dry_run).await?;
+    let (patience, unconfirmed) = (Patience::default(), Vec::new());
+    Ok(Some(Pass { core, deadline, viewer, pull, keep, patience, unconfirmed, selected: 0 }))
 }
 
-async fn move_all(
-    core: &Core,
-    pull: Option<&mut Pull>,
-    flight: &mut Flight<'_>,
-) -> Result<ReplayReason, Stop> {
-    let settings = &core.settings;
-    let mut begun = core.progress.borrow().moved;
-    if let Some(pull) = pull {
-        flight.settler = Some(pull.settler());
-        if settings.filter.is_none() {
-            flight.spare = pull.beyond_window();
-        }
-        let mut patience = Patience::default();
+struct Pass<'a> {
+    core: &'a Core,
+    deadline: Option<Instant>,
+    viewer: Option<Viewer>,
+    pull: Pull,
+    keep: Keep,
+    patience: Patience,
+    /// Messages of the current window whose copies are in flight.
+    unconfirmed: Vec<(Delivery, Target, InFlight)>,
+    selected: u64,
+}
+
+/// Where a copy was published.
+enum Target {
+    Replay,
+    SameQueue,
+}
+
+impl Pass<'_> {
+    async fn read(&mut self) -> Result<(), Stop> {
         let mut position = 0;
-        while begun < settings.limit {
-            let Some(delivery) = flight.until_stopped(pull.next()).await?? else { break };
+        // A rotation has to finish for the queue to keep its order.
+        while self.wants_more() || self.keep == Keep::Rotate {
+            let next = until_stopped(self.core, self.deadline, self.pull.next()).await?;
+            let Some(delivery) = next else {
+                self.await_confirms().await?;
+                if self.pull.next_window().await? { continue } else { break }
+            };
             position += 1;
-            let tag = delivery.tag;
-            match decide(core, flight, &mut patience, position, delivery).await {
-                Ok(Fate::Published(in_flight)) => {
-                    begun += 1;
-                    flight.answers.push(Box::pin(answer(tag, in_flight)));
-                }
-                Ok(Fate::Discarded) => {
-                    begun += 1;
-                    flight.take(tag, Ok(()))?;
-                }
-                Ok(Fate::Counted) => {
-                    begun += 1;
-                    pull.hold(tag);
-                    core.progress.send_modify(|progress| progress.moved += 1);
-                }
-                Ok(Fate::Declined) => {
-                    pull.hold(tag);
-                    core.progress.send_modify(|progress| progress.skipped += 1);
-                }
+            match self.take(position, &delivery).await {
+                Ok(true) => {}
+                Ok(false) => self.keep(delivery).await?,
                 Err(stop) => {
-                    pull.hold(tag);
+                    self.keep(delivery).await?;
                     return Err(stop);
                 }
             }
         }
+        Ok(())
     }
-    let reached = begun == settings.limit;
-    Ok(if reached { ReplayReason::Limit } else { ReplayReason::Drained })
-}
 
-/// What becomes of a message.
-enum Fate {
-    /// For a dry run it would be moved.
-    Counted,
-    Declined,
-    Discarded,
-    Published(InFlight),
-}
-
-async fn decide(
-    core: &Core,
-    flight: &mut Flight<'_>,
-    patience: &mut Patience,
-    position: u64,
-    delivery: Delivery,
-) -> Result<Fate, Stop> {
-    let Some(delivery) = wanted(core, position, delivery)? else { return Ok(Fate::Declined) };
-    if core.settings.dry_run {
-        return Ok(Fate::Counted);
+    fn wants_more(&self) -> bool {
+        self.selected < self.core.settings.limit
+            && !self.viewer.as_ref().is_some_and(Viewer::is_closed)
     }
-    let Some(into) = &core.settings.into else { return Ok(Fate::Discarded) };
-    let handed_over = core.client.hand_over(Arc::new(copy(core, into, delivery)), patience);
-    Ok(Fate::Published(flight.until_stopped(handed_over).await??))
-}
 
-/// Gives a delivery back if it is to be moved.
-fn wanted(core: &Core, position: u64, delivery: Delivery) -> Result<Option<Delivery>> {
-    let Some(filter) = &core.settings.filter else { return Ok(Some(delivery)) };
-    let message = QueuedMessage::new(Arc::clone(&core.settings.from), position, delivery);
-    match catch_unwind(AssertUnwindSafe(|| filter(&message))) {
-        Ok(wanted) => Ok(wanted.then(|| message.into_delivery())),
-        Err(_) => {
-            let text = format!("replay message {}: the filter panicked", message.id());
-            Err(Error::new(ErrorKind::Config, text).with_message_id(message.id()))
+    /// Replays or discards a message if it is selected. Returns `false` if it has to stay.
+    async fn take(&mut self, position: u64, delivery: &Delivery) -> Result<bool, Stop> {
+        let Core { client, settings, progress, .. } = self.core;
+        if !self.wants_more() {
+            return Ok(false);
+        }
+        let message = || QueuedMessage::new(Arc::clone(&settings.from), position, delivery.clone());
+        if let Some(filter) = &settings.filter
+            && !matches(filter, &message())?
+        {
+            progress.send_modify(|progress| progress.skipped += 1);
+            return Ok(false);
+        }
+        self.selected += 1;
+        if let Some(viewer) = &self.viewer {
+            let shown = async { Ok(viewer.send(message()).await.is_ok()) };
+            until_stopped(self.core, self.deadline, shown).await?;
+        } else if settings.dry_run {
+            self.count_moved();
+        } else if let Some(into) = &settings.into {
+            let copy = Arc::new(replayed(self.core, into, delivery));
+            let published = client.hand_over(copy, &mut self.patience);
+            let in_flight = until_stopped(self.core, self.deadline, published).await?;
+            self.unconfirmed.push((delivery.clone(), Target::Replay, in_flight));
+        } else {
+            self.pull.remove(delivery.tag);
+            self.count_moved();
+        }
+        Ok(!settings.dry_run)
+    }
+
+    /// Leaves a message in the queue. If republishing fails, it is requeued.
+    async fn keep(&mut self, delivery: Delivery) -> Result<()> {
+        if self.keep.republishes(&delivery) {
+            let copy = Arc::new(keep::republished(&self.core.settings.from, &delivery));
+            let published = self.core.client.hand_over(copy, &mut self.patience).await;
+            let in_flight = published.inspect_err(|_| self.pull.hold(delivery.tag))?;
+            self.unconfirmed.push((delivery, Target::SameQueue, in_flight));
+        } else {
+            self.pull.hold(delivery.tag);
+        }
+        Ok(())
+    }
+
+    /// Removes each message whose copy is confirmed, keeps the others, and returns the first error.
+    async fn await_confirms(&mut self) -> Result<()> {
+        let mut result = Ok(());
+        while !self.unconfirmed.is_empty() {
+            let confirms = self.unconfirmed.drain(..).map(|(delivery, target, in_flight)| async {
+                (delivery, target, in_flight.confirmed().await)
+            });
+            for (delivery, target, confirmed) in join_all(confirms).await {
+                let is_confirmed = confirmed.is_ok();
+                result = result.and(confirmed);
+                match (is_confirmed, target) {
+                    (true, Target::Replay) => {
+                        self.pull.remove(delivery.tag);
+                        self.count_moved();
+                    }
+                    (true, Target::SameQueue) => self.pull.remove(delivery.tag),
+                    (false, Target::Replay) => result = result.and(self.keep(delivery).await),
+                    (false, Target::SameQueue) => self.pull.hold(delivery.tag),
+                }
+            }
+        }
+        result
+    }
+
+    /// Settles every delivered message, however the reading ended.
+    async fn finish(mut self, read: Result<(), Stop>) -> Result<(), Stop> {
+        let kept = self.keep_prefetched().await;
+        let settled = self.await_confirms().await.and(kept);
+        let Core { settings, progress, .. } = self.core;
+        let moved = if settings.dry_run { 0 } else { progress.borrow().moved };
+        match (self.pull.close().await, read) {
+            (Err(cause), _) if moved > 0 => {
+                Err(unacknowledged(&settings.from, moved, cause).into())
+            }
+            (_, failed @ Err(Stop::Failed(_))) => failed,
+            (closed, read) => settled.and(closed).map_err(Stop::from).and(read),
         }
     }
+
+    async fn keep_prefetched(&mut self) -> Result<()> {
+        self.pull.cancel().await?;
+        while let Some(delivery) = self.pull.next().await? {
+            self.keep(delivery).await?;
+        }
+        Ok(())
+    }
+
+    fn count_moved(&self) {
+        self.core.progress.send_modify(|progress| progress.moved += 1);
+    }
 }
 
-fn copy(core: &Core, into: &str, delivery: Delivery) -> Outgoing {
-    let settings = &core.settings;
-    let mut properties = delivery.properties;
-    let called = |headers| {
-        let context = ReadContext { routing_key: &delivery.routing_key, ..ReadContext::default() };
-        envelope::read(headers, context).id
+/// Runs `work` unless the pass is cancelled or reaches its deadline first.
+async fn until_stopped<T>(
+    core: &Core,
+    deadline: Option<Instant>,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T, Stop> {
+    let work = core.closing.run_until_cancelled(work);
+    let late = Stop::Interrupted(ReplayReason::Deadline);
+    let done = match deadline {
+        None => work.await,
+        // A timeout never fires on work that is always ready.
+        Some(deadline) if deadline <= Instant::now() => return Err(late),
+        Some(deadline) => timeout_at(deadline, work).await.map_err(|_| late)?,
     };
+    Ok(done.ok_or(Stop::Interrupted(ReplayReason::Cancelled))??)
+}
+
+fn matches(filter: impl Fn(&QueuedMessage) -> bool, message: &QueuedMessage) -> Result<bool> {
+    catch_unwind(AssertUnwindSafe(|| filter(message))).map_err(|_| {
+        let text = format!("replay message {}: the filter panicked", message.id());
+        Error::new(ErrorKind::Config, text).with_message_id(message.id())
+    })
+}
+
+fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
+    let settings = &core.settings;
+    let mut properties = delivery.properties.clone();
     let id = match properties.message_id.take().filter(|id| !id.is_empty()) {
         Some(id) => id,
-        None => called(&properties.headers),
+        None => envelope::read(&properties.headers, ReadContext::default()).id,
     };
+    if let Some(original) = Destination::of_queued(delivery, &settings.from) {
+        original.record(&mut properties.headers);
+    }
     let replay = envelope::Replay {
         from: &settings.from,
         at: core.client.clock().now(),
         keep_attempts: settings.keep_attempts,
     };
     envelope::stamp(&mut properties.headers, replay);
-    for_queue(into, properties, || id, delivery.body)
+    for_queue(into, properties, || id, delivery.body.clone())
 }
 
-async fn answer(tag: u64, in_flight: InFlight) -> (u64, Result<()>) {
-    (tag, in_flight.confirmed().await)
-}
-
-/// What was published and is not answered yet.
-struct Flight<'a> {
-    core: &'a Core,
-    deadline: Option<Instant>,
-    /// The answers, with the tags of the originals.
-    answers: FuturesUnordered<BoxFuture<'static, (u64, Result<()>)>>,
-    settler: Option<Arc<dyn Settler>>,
-    /// How many acknowledgements may still be written before the broker would hand over more than
-    /// the bound. The others wait until it hands over nothing more.
-    spare: u64,
-    withheld: Vec<u64>,
-    /// The originals of what was not confirmed.
-    failed: Vec<u64>,
-}
-
-impl<'a> Flight<'a> {
-    fn new(core: &'a Core) -> Self {
-        Self {
-            core,
-            deadline: core.settings.deadline.and_then(|bound| Instant::now().checked_add(bound)),
-            answers: FuturesUnordered::new(),
-            settler: None,
-            spare: u64::MAX,
-            withheld: Vec::new(),
-            failed: Vec::new(),
-        }
-    }
-
-    /// Does something, and acknowledges meanwhile what is confirmed; unless the pass is to stop.
-    async fn until_stopped<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Stop> {
-        let core = self.core;
-        // A timer takes its time to notice, and nothing here may ever wait for anything.
-        if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            return Err(Stop::Deadline);
-        }
-        let mut work = pin!(work);
-        let mut cancelled = pin!(core.closing.cancelled());
-        let deadline = self.deadline;
-        let mut too_late = pin!(async move {
-            match deadline {
-                Some(deadline) => sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
-        });
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut cancelled => return Err(Stop::Cancelled),
-                () = &mut too_late => return Err(Stop::Deadline),
-                Some((tag, answer)) = self.answers.next(), if !self.answers.is_empty() => {
-                    self.take(tag, answer)?;
-                }
-                done = &mut work => return Ok(done),
-            }
-        }
-    }
-
-    /// Acknowledges what is confirmed.
-    fn take(&mut self, tag: u64, answer: Result<()>) -> Result<()> {
-        if let Err(error) = answer {
-            self.failed.push(tag);
-            return Err(error);
-        }
-        if self.spare == 0 {
-            self.withheld.push(tag);
-        } else {
-            self.spare -= 1;
-            self.acknowledge(tag);
-        }
-        self.core.progress.send_modify(|progress| progress.moved += 1);
-        Ok(())
-    }
-
-    fn acknowledge(&self, tag: u64) {
-        // Where the channel has gone the message comes again, and is in both queues.
-        if let Some(settler) = &self.settler {
-            settler.ack(tag);
-        }
-    }
-
-    /// Now that nothing more is handed over: settles everything, within the time a publish may
-    /// take. The error is the first that a publish met.
-    async fn finish(&mut self) -> Result<()> {
-        self.spare = u64::MAX;
-        for tag in std::mem::take(&mut self.withheld) {
-            self.acknowledge(tag);
-        }
-        let mut failed = Ok(());
-        while let Some((tag, answer)) = self.answers.next().await {
-            if let Err(error) = self.take(tag, answer) {
-                failed = failed.and(Err(error));
-            }
-        }
-        failed
-    }
+fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {
+    let text = format!(
+        "read queue {queue:?}: the broker did not confirm the acknowledgements; up to {} counted as \
+         replayed or discarded may still be in it",
+        counted(moved, "message")
+    );
+    Error::new(ErrorKind::Lost, text).with_queue(queue).with_source(cause)
 }

@@ -2,16 +2,25 @@
 
 use std::{collections::HashMap, fmt, sync::Arc};
 
+use tokio::sync::mpsc;
+
 use super::{
-    PeekHazard, QueuedMessage, hazard,
-    pull::{Pull, ready},
+    PeekHazard, QueuedMessage,
+    handle::{Settings, spawn_peek},
+    hazard,
+    pull::ready,
 };
-use crate::{connection::Client, error::Result};
+use crate::{
+    connection::Client,
+    error::{Error, ErrorKind, Result},
+};
 
 /// How many messages are listed unless said otherwise.
 const LISTED: u64 = 100;
 /// How many different reasons are told apart.
 const REASONS: usize = 1_000;
+/// How many messages the reading task may be ahead of the caller.
+const READ_AHEAD: usize = 32;
 
 /// A look at a queue, from [`Client::peek`].
 ///
@@ -37,19 +46,23 @@ const REASONS: usize = 1_000;
 /// # }
 /// ```
 ///
-/// AMQP has no way of reading without taking. Messages are taken, held, and given back, each to its
-/// place, when the look is over, also where its future is dropped on the way. What that leaves:
+/// AMQP cannot browse a queue, so a peek consumes messages and returns them, also when its future is
+/// dropped. Other consumers do not receive them meanwhile. How they return depends on the queue:
 ///
-/// * they are marked as redelivered;
-/// * on a quorum queue it is one delivery more of those that a message has (20 by default
-///   from RabbitMQ 4.0); dead-letter and parking queues are classic queues, and do not count;
-///   [`hazard`](Self::hazard) tells beforehand;
-/// * while it lasts nobody else gets them: do not look at a queue with busy consumers for long.
+/// * **Classic queue:** they are requeued in place and marked as redelivered.
+/// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
+///   used up. This needs write permission on the default exchange. It restarts message TTLs and
+///   drops `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
+/// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
+///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
+///
+/// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
 #[must_use = "nothing is looked at until a question is asked"]
 pub struct Peek {
     client: Client,
     queue: Arc<str>,
     limit: Option<u64>,
+    allow_requeue: bool,
 }
 
 /// How many messages of a queue have which reason, from [`Peek::reasons`].
@@ -79,7 +92,12 @@ pub struct ReasonCount {
 impl Client {
     /// Looks at the messages of a queue, such as `orders.new.dlq`, and leaves them there.
     pub fn peek(&self, queue: impl Into<String>) -> Peek {
-        Peek { client: self.clone(), queue: Arc::from(queue.into()), limit: None }
+        Peek {
+            client: self.clone(),
+            queue: Arc::from(queue.into()),
+            limit: None,
+            allow_requeue: false,
+        }
     }
 }
 
@@ -91,11 +109,19 @@ impl Peek {
         self
     }
 
+    /// Reads a quorum dead-letter queue even if this client cannot publish, for example as a
+    /// read-only user. The messages are then requeued, which counts against the queue's delivery
+    /// limit. By default such a peek fails before it touches a message.
+    pub fn allow_requeue(mut self) -> Self {
+        self.allow_requeue = true;
+        self
+    }
+
     /// The first messages, with their bodies, in the order of the queue.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`](crate::ErrorKind::NotFound) for a queue that does not exist;
-    /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) for one in somebody's exclusive use, and
+    /// [`ErrorKind::NotFound`] for a queue that does not exist;
+    /// [`ErrorKind::Refused`] for one in somebody's exclusive use, and
     /// what the connection meets.
     pub async fn messages(mut self) -> Result<Vec<QueuedMessage>> {
         self.limit.get_or_insert(LISTED);
@@ -182,8 +208,19 @@ impl Peek {
     /// As [`messages`](Self::messages).
     pub async fn hazard(&self) -> Result<Option<PeekHazard>> {
         let link = self.client.consuming_link().await?;
-        ready(&*link, &self.queue, "look at").await?;
+        ready(&*link, &self.queue, "inspect").await?;
         hazard::of(&*link, &self.queue).await
+    }
+
+    /// The queue's `x-delivery-limit` argument. `None` if it has none or this user lacks configure
+    /// permission. Policies and the broker's default are not visible over AMQP.
+    ///
+    /// # Errors
+    /// As [`messages`](Self::messages).
+    pub async fn delivery_limit(&self) -> Result<Option<u32>> {
+        let link = self.client.consuming_link().await?;
+        ready(&*link, &self.queue, "inspect").await?;
+        hazard::delivery_limit(&*link, &self.queue).await
     }
 
     /// Hands the messages to `see` in the order of the queue, for as long as it returns `true`, and
@@ -193,31 +230,21 @@ impl Peek {
     /// # Errors
     /// As [`messages`](Self::messages).
     pub async fn scan(self, mut see: impl FnMut(QueuedMessage) -> bool) -> Result<u64> {
-        let link = self.client.consuming_link().await?;
-        let total = ready(&*link, &self.queue, "look at").await?;
-        let bound = total.min(self.limit.unwrap_or(u64::MAX));
-        if bound == 0 {
-            return Ok(total);
-        }
-        let mut pull =
-            Pull::open(&self.client, link, Arc::clone(&self.queue), bound, false).await?;
-        let mut position = 0;
-        let seen = loop {
-            match pull.next().await {
-                Ok(Some(delivery)) => {
-                    pull.hold(delivery.tag);
-                    position += 1;
-                    let message = QueuedMessage::new(Arc::clone(&self.queue), position, delivery);
-                    if !see(message) {
-                        break Ok(());
-                    }
-                }
-                Ok(None) => break Ok(()),
-                Err(error) => break Err(error),
-            }
+        let settings = Settings {
+            from: Arc::clone(&self.queue),
+            limit: self.limit.unwrap_or(u64::MAX),
+            dry_run: true,
+            allow_requeue: self.allow_requeue,
+            ..Settings::default()
         };
-        pull.close(Vec::new()).await;
-        seen.map(|()| total)
+        let (viewer, mut messages) = mpsc::channel(READ_AHEAD);
+        let pass = spawn_peek(self.client, settings, viewer);
+        while messages.recv().await.is_some_and(&mut see) {}
+        drop(messages);
+        pass.await.map_err(|cause| {
+            let text = format!("read queue {:?}: the reading task ended", self.queue);
+            Error::new(ErrorKind::Closed, text).with_source(cause)
+        })?
     }
 }
 

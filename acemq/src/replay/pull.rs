@@ -1,23 +1,11 @@
-//! Reading what stands in a queue, up to a bound, and leaving it there unless it is settled.
+//! Reading a bounded number of messages from a queue, one window at a time.
 //!
-//! It subscribes with a window instead of asking for one message after the other (`basic.get`): a
-//! round trip for each would make ten thousand dead letters take as many round trips, and on a
-//! quorum queue as many commits of its log. What a subscription lacks is an end: it is over when as
-//! many messages came as there were at the beginning, or nothing comes and the broker says that
-//! nothing is left. Nor does a window know of a bound, so who settles deliveries holds back the
-//! acknowledgements that would let the broker hand over more (see `pass`).
+//! Each window is a consumer whose prefetch is the size of the window. Its messages are acknowledged
+//! only after that consumer is cancelled, so the broker never delivers a message past the bound.
 //!
-//! What is to stay is held unsettled until the reading is over: given back earlier it would come
-//! again, at the head. Of such a message only the tag is kept. A window that is full of them is renewed
-//! on the same channel, so that their number has no bound but the broker's own: it closes a channel on
-//! which a delivery has been unsettled for its consumer timeout, 30 minutes by default.
-//!
-//! Up to a window of them is given back by nacks, and more by closing the channel. A classic queue
-//! looks for the place of each nacked message from its head, which takes time by the square of their
-//! number; what a closed channel held it merges in one go. Either way the messages are ready only some
-//! time after the broker has answered, and the next pass would miss them, so that is waited for. A
-//! quorum queue mixes up what several windows held, in whatever way it is given back. Dead-letter
-//! queues are classic ones, where each message has its place.
+//! Messages that stay are held unacknowledged until the end, or they would be delivered again.
+//! RabbitMQ scans a channel's unacknowledged messages for every ack, so acks behind many held
+//! messages take quadratic time. The reader therefore moves to a new channel as they accumulate.
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
@@ -27,53 +15,59 @@ use crate::{
     connection::Client,
     envelope::Headers,
     error::{Error, ErrorKind, Result},
-    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, Settler, Subscription},
+    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, Subscription},
 };
 
-/// How many deliveries may be here and undecided, and so how many bodies.
+/// The most message bodies in memory, and the most duplicates that a crash can leave.
 const WINDOW: u16 = 256;
 
-/// How long nothing comes before the broker is asked whether anything is left: from the first of
-/// these, doubling up to the second.
+/// How many messages a channel holds, if the connection has enough channels.
+const HELD_PER_CHANNEL: u64 = 1_024;
+
+/// The backoff for asking the broker whether a silent queue is empty.
 const FIRST_QUIET: Duration = Duration::from_millis(200);
 const LONGEST_QUIET: Duration = Duration::from_secs(2);
 
-/// How long nothing may come from a queue that has messages, beyond the time that publishing may hold
-/// up the reader.
+/// How long a queue that has messages may deliver none, on top of the publishing timeouts.
 const LONGEST_SILENCE: Duration = Duration::from_secs(30);
 
-/// How long what was given back is waited for, and how often it is asked for meanwhile. It may never
-/// be there again, having expired or reached a delivery limit.
+/// How long to wait for more requeued messages to become ready. Expired ones never do.
 const LONGEST_RETURN: Duration = Duration::from_secs(2);
 const RETURN_POLL: Duration = Duration::from_millis(10);
 
 /// A queue being read.
 pub(super) struct Pull {
-    channel: Box<dyn ConsumeChannel>,
     link: Arc<dyn Link>,
     queue: Arc<str>,
-    window: u16,
+    current: Segment,
+    earlier: Vec<Segment>,
+    held_per_channel: u64,
+    /// Whether the queue had other consumers, which take requeued messages at once.
+    is_shared: bool,
     patience: Duration,
-    /// Whether some of the messages are settled, which makes room for others.
-    settles: bool,
-    /// How many messages may still come.
+    /// Messages still to read: in all, and in the current window.
     left: u64,
-    /// How many of this window are held.
-    in_window: u16,
-    /// What goes back.
-    held: Vec<u64>,
+    left_in_window: u16,
     reading: Reading,
+}
+
+/// A channel, and the stretch of the queue that was read on it.
+struct Segment {
+    channel: Box<dyn ConsumeChannel>,
+    delivered: u64,
+    held: Vec<u64>,
+    to_ack: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reading {
     Subscribed,
-    /// Nothing more is handed over; what was on its way still comes.
+    /// Deliveries that were in flight still arrive.
     Cancelled,
     Over,
 }
 
-/// How many messages are ready in a queue, which has to be there for `doing` something with it.
+/// The number of ready messages in a queue that must exist. `doing` names the operation in errors.
 pub(super) async fn ready(link: &dyn Link, queue: &str, doing: &str) -> Result<u64> {
     match link.inspect_queue(queue).await? {
         Some(info) => Ok(info.messages),
@@ -85,139 +79,156 @@ pub(super) async fn ready(link: &dyn Link, queue: &str, doing: &str) -> Result<u
 }
 
 impl Pull {
-    /// Begins to read at most `bound` messages. Where none of them is settled, no other one is touched.
+    /// Starts to read at most `bound` messages. `removes` says whether some may be acknowledged
+    /// while others are held.
     pub(super) async fn open(
         client: &Client,
         link: Arc<dyn Link>,
         queue: Arc<str>,
         bound: u64,
-        settles: bool,
+        removes: bool,
     ) -> Result<Self> {
-        let window = window(bound);
         let options = client.options();
-        let patience = LONGEST_SILENCE + options.confirm_timeout + options.blocked_timeout;
-        let subscription = Subscription {
-            queue: queue.as_ref().to_owned(),
-            prefetch: window,
-            exclusive: false,
-            arguments: Headers::new(),
-        };
-        let channel = link.subscribe(subscription).await?;
+        // Half of the free channels are left to the application.
+        let channels = if removes { (link.free_channels() as u64 / 2).max(1) } else { 1 };
         Ok(Self {
-            channel,
+            is_shared: link.inspect_queue(&queue).await?.is_some_and(|queue| queue.consumers > 0),
+            current: Segment::open(&*link, &queue, window(bound)).await?,
+            earlier: Vec::new(),
+            held_per_channel: bound.div_ceil(channels).max(HELD_PER_CHANNEL),
+            patience: LONGEST_SILENCE + options.confirm_timeout + options.blocked_timeout,
+            left: bound,
+            left_in_window: window(bound),
+            reading: Reading::Subscribed,
             link,
             queue,
-            window,
-            patience,
-            settles,
-            left: bound,
-            in_window: 0,
-            held: Vec::new(),
-            reading: Reading::Subscribed,
         })
     }
 
-    /// How many of the messages within the bound have no place in the first window.
-    pub(super) fn beyond_window(&self) -> u64 {
-        self.left.saturating_sub(self.window.into())
-    }
-
-    pub(super) fn link(&self) -> Arc<dyn Link> {
-        Arc::clone(&self.link)
-    }
-
-    pub(super) fn settler(&self) -> Arc<dyn Settler> {
-        self.channel.settler()
-    }
-
-    /// The next message; `None` once as many came as were to, or nothing is left. Then nothing more
-    /// is handed over.
-    ///
-    /// Dropped at any await it loses nothing: call it again, or [`stop`](Self::stop).
+    /// The next message of the current window. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Delivery>> {
         let silent_since = Instant::now();
         let mut quiet = FIRST_QUIET;
-        loop {
-            if self.left == 0 {
-                self.stop().await;
-            }
-            if self.reading == Reading::Over {
-                return Ok(None);
-            }
-            if self.reading == Reading::Subscribed && self.is_full() {
-                let window = window(self.left);
-                // Renewing twice, after this was dropped, does no harm.
-                self.channel.set_prefetch(window).await?;
-                (self.window, self.in_window) = (window, 0);
-            }
-            let event = poll_fn(|context| self.channel.poll_next(context));
+        while self.left_in_window > 0 && self.reading != Reading::Over {
+            let event = poll_fn(|context| self.current.channel.poll_next(context));
             match timeout(quiet, event).await {
                 Ok(ConsumeEvent::Delivery(delivery)) => {
                     self.left -= 1;
+                    self.left_in_window -= 1;
+                    self.current.delivered += 1;
                     return Ok(Some(delivery));
                 }
-                Ok(ConsumeEvent::Ended(ConsumeEnd::Cancelled)) => self.reading = Reading::Over,
-                Ok(ConsumeEvent::Ended(ConsumeEnd::CancelledByBroker)) => {
-                    return Err(self.lost("it was deleted, or its node went"));
+                Ok(ConsumeEvent::Ended(end)) => {
+                    self.reading = Reading::Over;
+                    if end != ConsumeEnd::Cancelled {
+                        return Err(self.error(ErrorKind::Lost, &end.to_string()));
+                    }
                 }
-                Ok(ConsumeEvent::Ended(ConsumeEnd::Lost(reason))) => {
-                    return Err(self.lost(&reason));
+                Err(_) if silent_since.elapsed() > self.patience => {
+                    let why = format!(
+                        "it has messages but delivered none for {:?}; another consumer may be its \
+                         single active consumer",
+                        self.patience
+                    );
+                    return Err(self.error(ErrorKind::Timeout, &why));
                 }
-                Err(_) if self.reading == Reading::Cancelled => {}
                 Err(_) if ready(&*self.link, &self.queue, "read").await? == 0 => {
                     self.cancel().await?;
                 }
-                Err(_) if silent_since.elapsed() > self.patience => return Err(self.silent()),
                 Err(_) => quiet = (quiet * 2).min(LONGEST_QUIET),
             }
         }
+        Ok(None)
     }
 
-    /// Whether the window has no room for what may still come, or too little to be fast.
-    fn is_full(&self) -> bool {
-        let free = self.window.saturating_sub(self.in_window);
-        free == 0 || self.settles && free < self.window / 2 && u64::from(free) < self.left
-    }
-
-    /// Leaves a message that has come where it is.
+    /// Requeues a message of the current window when the reader closes.
     pub(super) fn hold(&mut self, tag: u64) {
-        self.in_window = self.in_window.saturating_add(1);
-        self.held.push(tag);
+        self.current.held.push(tag);
     }
 
-    async fn cancel(&mut self) -> Result<()> {
-        self.channel.cancel().await?;
-        self.reading = Reading::Cancelled;
+    /// Acknowledges a message of the current window when the window ends.
+    pub(super) fn remove(&mut self, tag: u64) {
+        self.current.to_ack.push(tag);
+    }
+
+    /// Starts the next window, if there is one. Each message so far must be held or removed.
+    pub(super) async fn next_window(&mut self) -> Result<bool> {
+        if self.left == 0 || self.reading != Reading::Subscribed {
+            return Ok(false);
+        }
+        self.left_in_window = window(self.left);
+        // The new consumer starts first, so an auto-delete queue is never without one.
+        let scanned = self.current.delivered.saturating_mul(self.current.held.len() as u64);
+        if scanned < self.held_per_channel.saturating_pow(2) {
+            self.current.channel.set_prefetch(self.left_in_window).await?;
+            self.current.acknowledge();
+        } else {
+            let next = Segment::open(&*self.link, &self.queue, self.left_in_window).await?;
+            self.current.channel.cancel().await?;
+            self.current.acknowledge();
+            self.earlier.push(std::mem::replace(&mut self.current, next));
+        }
+        Ok(true)
+    }
+
+    /// Stops deliveries. [`next`](Self::next) still returns those in flight.
+    pub(super) async fn cancel(&mut self) -> Result<()> {
+        if self.reading == Reading::Subscribed {
+            self.current.channel.cancel().await?;
+            self.reading = Reading::Cancelled;
+        }
         Ok(())
     }
 
-    /// Has the broker hand over nothing more. What was on its way stays.
-    pub(super) async fn stop(&mut self) {
-        let cancelled = match self.reading {
-            Reading::Subscribed => self.cancel().await,
-            Reading::Cancelled | Reading::Over => Ok(()),
-        };
-        if let Err(error) = cancelled {
-            tracing::debug!(%error, "stopping to read a queue failed; its channel closes instead");
-            self.reading = Reading::Over;
+    /// Requeues the held messages, after [`cancel`](Self::cancel). `Ok` means that the broker has
+    /// taken every ack.
+    pub(super) async fn close(self) -> Result<()> {
+        let Self { link, queue, mut current, earlier: mut segments, .. } = self;
+        current.acknowledge();
+        segments.push(current);
+        let held: usize = segments.iter().map(|segment| segment.held.len()).sum();
+        let before =
+            if held > 0 && !self.is_shared { link.inspect_queue(&queue).await? } else { None };
+        // Newest first: a classic queue searches from its head for a requeued message's position.
+        while let Some(segment) = segments.pop() {
+            segment.close().await?;
         }
-        while self.reading != Reading::Over {
-            match poll_fn(|context| self.channel.poll_next(context)).await {
-                ConsumeEvent::Delivery(delivery) => self.held.push(delivery.tag),
-                ConsumeEvent::Ended(_) => self.reading = Reading::Over,
-            }
+        match before {
+            Some(before) => wait_until_ready(&*link, &queue, before.messages + held as u64).await,
+            None => Ok(()),
         }
     }
 
-    /// Gives back what was held and this, each to its place, and makes sure of what was settled.
-    pub(super) async fn close(mut self, rest: Vec<u64>) {
-        self.stop().await;
-        self.held.extend(rest);
-        if self.held.is_empty() {
-            return self.channel.close().await;
+    fn error(&self, kind: ErrorKind, why: &str) -> Error {
+        Error::new(kind, format!("read queue {:?}: {why}", self.queue)).with_queue(&*self.queue)
+    }
+}
+
+impl Segment {
+    async fn open(link: &dyn Link, queue: &str, prefetch: u16) -> Result<Self> {
+        let (queue, arguments) = (queue.to_owned(), Headers::new());
+        let channel =
+            link.subscribe(Subscription { queue, prefetch, exclusive: false, arguments }).await?;
+        Ok(Self { channel, delivered: 0, held: Vec::new(), to_ack: Vec::new() })
+    }
+
+    /// If the channel is lost, [`close`](Self::close) reports it.
+    fn acknowledge(&mut self) {
+        let settler = self.channel.settler();
+        self.to_ack.sort_unstable();
+        let first_held = self.held.iter().min().copied().unwrap_or(u64::MAX);
+        let (oldest, others) =
+            self.to_ack.split_at(self.to_ack.partition_point(|tag| *tag < first_held));
+        settler.ack_oldest(oldest);
+        for tag in others {
+            settler.ack(*tag);
         }
-        let inspect = || self.link.inspect_queue(&self.queue);
-        let before = timeout(LONGEST_RETURN, inspect()).await;
+        self.to_ack.clear();
+    }
+
+    async fn close(mut self) -> Result<()> {
+        // Nacks keep a quorum queue's order, but take quadratic time on a classic queue, which
+        // requeues a closed channel's messages in one step.
         if self.held.len() <= WINDOW.into() {
             self.held.sort_unstable();
             let settler = self.channel.settler();
@@ -225,42 +236,32 @@ impl Pull {
                 settler.nack(*tag, true);
             }
         }
-        self.channel.close().await;
-        let Ok(Ok(Some(before))) = before else { return };
-        let all = before.messages + self.held.len() as u64;
-        let returned = async {
-            // Another consumer takes them as they come.
-            while matches!(inspect().await, Ok(Some(now)) if now.messages < all && now.consumers == 0)
-            {
-                sleep(RETURN_POLL).await;
-            }
-        };
-        let _ = timeout(LONGEST_RETURN, returned).await;
-    }
-
-    fn lost(&self, reason: &str) -> Error {
-        let queue = &self.queue;
-        Error::new(
-            ErrorKind::Lost,
-            format!("read queue {queue:?}: {reason}; what was held is back"),
-        )
-        .with_queue(&**queue)
-    }
-
-    fn silent(&self) -> Error {
-        let Self { queue, patience, .. } = self;
-        Error::new(
-            ErrorKind::Timeout,
-            format!(
-                "read queue {queue:?}: it has messages and gave none for {patience:?}; \
-                 another consumer may have it for itself"
-            ),
-        )
-        .with_queue(&**queue)
+        self.channel.close().await
     }
 }
 
-/// The window for at most so many messages.
+/// Requeued messages become ready some time after the channel closes; the next pass would miss them.
+async fn wait_until_ready(link: &dyn Link, queue: &str, expected: u64) -> Result<()> {
+    let (mut most, mut grew) = (0, Instant::now());
+    while let Some(now) = link.inspect_queue(queue).await?
+        && now.messages < expected
+    {
+        if now.messages > most {
+            (most, grew) = (now.messages, Instant::now());
+        } else if grew.elapsed() > LONGEST_RETURN {
+            let missing = expected - now.messages;
+            tracing::warn!(
+                queue,
+                missing,
+                "requeued messages are not ready; they may have expired"
+            );
+            break;
+        }
+        sleep(RETURN_POLL).await;
+    }
+    Ok(())
+}
+
 fn window(bound: u64) -> u16 {
     u16::try_from(bound).map_or(WINDOW, |bound| bound.clamp(1, WINDOW))
 }

@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 
 use crate::{
     codec::{Decode, Json, is_textual},
+    consume::Destination,
     envelope::{self, Envelope, HeaderValue, Headers, ReadContext},
     transport::Delivery,
 };
@@ -45,14 +46,11 @@ impl QueuedMessage {
         let context = ReadContext {
             message_id: delivery.properties.message_id.as_deref(),
             reply_to: delivery.properties.reply_to.as_deref(),
-            routing_key: &delivery.routing_key,
+            routing_key: Destination::of_queued(&delivery, &queue)
+                .map_or(&delivery.routing_key, |original| original.routing_key),
         };
         let envelope = envelope::read(&delivery.properties.headers, context);
         Self { queue, position, envelope, delivery }
-    }
-
-    pub(super) fn into_delivery(self) -> Delivery {
-        self.delivery
     }
 
     /// The queue it stands in.
@@ -126,6 +124,22 @@ impl QueuedMessage {
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.delivery.routing_key
+    }
+
+    /// The exchange that the message was published to before any retry or dead-lettering. The same
+    /// as [`exchange`](Self::exchange) if the message does not record it.
+    #[must_use]
+    pub fn original_exchange(&self) -> &str {
+        let original = Destination::of_queued(&self.delivery, &self.queue);
+        original.map_or(&self.delivery.exchange, |original| original.exchange)
+    }
+
+    /// The routing key that the message was published with before any retry or dead-lettering. The
+    /// same as [`routing_key`](Self::routing_key) if the message does not record it.
+    #[must_use]
+    pub fn original_routing_key(&self) -> &str {
+        let original = Destination::of_queued(&self.delivery, &self.queue);
+        original.map_or(&self.delivery.routing_key, |original| original.routing_key)
     }
 
     /// Whether the broker has delivered it before, to a consumer or for another look.

@@ -97,7 +97,8 @@ impl Source {
 
     async fn close(self) {
         match self {
-            Self::Queue(channel) => channel.close().await,
+            // Nobody waits for a reply any more, so a lost ack has no effect.
+            Self::Queue(channel) => drop(channel.close().await),
             Self::Direct(replies) => drop(replies),
         }
     }

@@ -14,12 +14,9 @@ const JITTER: f64 = 0.2;
 /// How often a failed message is tried again, and after which waits.
 ///
 /// Waits from 30 seconds on are spent in the broker, in queues of one fixed time to live each (a
-/// ladder; `{queue}.retry.5m` is a rung of it), so that a restart shortens none of them. Shorter
+/// ladder; `{queue}.retry.quorum.5m` is a rung of it), so that a restart shortens none of them. Shorter
 /// ones are spent in the consumer, holding a prefetch slot but no handler. The attempt travels on
 /// the message.
-///
-/// **For a quorum queue, say [`wait_in_quorum_queues`](Self::wait_in_quorum_queues).** Without it
-/// RabbitMQ drops the retries whose wait in the broker ends while the broker is down.
 ///
 /// ```
 /// use std::time::Duration;
@@ -73,7 +70,7 @@ impl RetryPolicy {
             jitter: 0.0,
             give_up_after: Duration::ZERO,
             broker_wait_from: BROKER_WAIT_FROM,
-            quorum_rungs: false,
+            quorum_rungs: true,
         }
     }
 
@@ -111,24 +108,19 @@ impl RetryPolicy {
         self
     }
 
-    /// Waits in the broker are spent in quorum queues, `{queue}.retry.quorum.{wait}`, which keep a
-    /// message until its queue has confirmed it.
+    /// Delays retries in classic queues, `{queue}.retry.{delay}`, as the AceMQ libraries for other
+    /// languages do. They cost the broker less, but **lose retries that come due while it restarts**.
+    pub fn wait_in_classic_queues(mut self) -> Self {
+        self.quorum_rungs = false;
+        self
+    }
+
+    /// Delays retries in quorum queues, `{queue}.retry.quorum.{delay}`. This is the default.
     ///
-    /// The default is the classic waiting queues that the whole family declares. RabbitMQ moves a
-    /// message out of those without a confirm, and a node that starts does so before its quorum
-    /// queues take anything: what came due for a quorum queue while it was down is lost.
-    ///
-    /// Both kinds lead back to the same queue, so this can be switched on at any time, also beside
-    /// consumers in other languages. The broker may deliver a retry twice, under one id, and
-    /// repeats a move that failed after some minutes. See RabbitMQ's
-    /// [at-least-once dead lettering](https://www.rabbitmq.com/docs/quorum-queues#dead-lettering).
-    ///
-    /// ```
-    /// use std::time::Duration;
-    /// use acemq::RetryPolicy;
-    ///
-    /// let policy = RetryPolicy::fixed(4, Duration::from_secs(60)).wait_in_quorum_queues();
-    /// ```
+    /// They use [at-least-once dead lettering](https://www.rabbitmq.com/docs/quorum-queues#dead-lettering):
+    /// the broker may deliver a retry twice, and repeats a failed transfer after a few minutes.
+    /// Classic and quorum delay queues lead to the same queue, so consumers can mix them. A consumer
+    /// that may not declare and finds only the classic queues uses those, with a warning.
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.quorum_rungs = true;
         self
@@ -231,7 +223,7 @@ impl RetryPolicy {
         if millis >= self.max.as_secs_f64() * 1_000.0 {
             return self.max;
         }
-        Duration::from_millis(millis.round() as u64)
+        Duration::from_millis(if millis > 0.0 { millis.round().max(1.0) as u64 } else { 0 })
     }
 
     /// Whether all waits after this one are the same.
@@ -244,10 +236,13 @@ impl RetryPolicy {
     }
 
     fn rung(&self, queue: &str, wait: Duration) -> Rung {
-        // A name of its own: the family declares its rungs again, and other arguments conflict.
-        let kind = if self.quorum_rungs { "quorum." } else { "" };
-        let name = format!("{queue}.retry.{kind}{}", render(wait));
-        Rung { name, wait, is_quorum: self.quorum_rungs }
+        // Other libraries redeclare the classic queues, so the quorum ones need their own names.
+        let delay = render(wait.max(Duration::from_millis(1)));
+        let quorum = format!("{queue}.retry.quorum.{delay}");
+        // A queue name may leave room for the shorter, classic name only.
+        let is_quorum = self.quorum_rungs && quorum.len() <= u8::MAX.into();
+        let name = if is_quorum { quorum } else { format!("{queue}.retry.{delay}") };
+        Rung { name, wait, is_quorum }
     }
 
     fn vary(&self, wait: Duration) -> Duration {

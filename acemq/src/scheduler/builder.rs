@@ -15,7 +15,9 @@ use super::{
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{connection::Client, error::Result, transport::BoxFuture};
+use crate::{
+    connection::Client, error::Result, topology::require_delay_queue, transport::BoxFuture,
+};
 
 /// Four times the family's: each message waits here for a confirm that may take tens of milliseconds
 /// on a busy broker, and 50 of them at once are then some 2,000 a second. It is not on the wire.
@@ -52,7 +54,7 @@ impl Client {
             prefetch,
             declares: true,
             moves: true,
-            ladder: &ladder::CLASSIC,
+            ladder: &ladder::QUORUM,
         }
     }
 }
@@ -78,22 +80,20 @@ impl SchedulerBuilder {
         self
     }
 
-    /// Messages wait in quorum queues, `acemq.schedule.quorum.{wait}`, which keep each until the
-    /// next queue has confirmed it. The default is the family's classic queues, out of which
-    /// RabbitMQ may lose what it moves while it is shut down or killed.
+    /// Delays messages in `acemq.schedule.{delay}`, as the AceMQ libraries for other languages do.
+    /// These queues have the virtual host's default type, normally classic. They cost the broker
+    /// less, but **can lose messages when it restarts**.
+    pub fn wait_in_classic_queues(mut self) -> Self {
+        self.ladder = &ladder::CLASSIC;
+        self
+    }
+
+    /// Delays messages in quorum queues, `acemq.schedule.quorum.{delay}`. This is the default.
     ///
-    /// Both kinds work side by side, and whoever moves a message chooses its next queue: it is
-    /// protected all the way only if every scheduler of the virtual host says this. A move that
-    /// the broker has to repeat makes the message some minutes late.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> acemq::Result<()> {
-    /// # let mq = acemq::connect("memory://scheduler-quorum").await?;
-    /// let scheduler = mq.scheduler().wait_in_quorum_queues().await?;
-    /// # scheduler.close().await
-    /// # }
-    /// ```
+    /// The scheduler that moves a message chooses its next queue, so a message is protected all the
+    /// way only if every scheduler on the virtual host uses quorum queues. A transfer that the broker
+    /// has to repeat makes the message a few minutes late. A scheduler that may not declare and finds
+    /// only the classic queues uses those, with a warning.
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.ladder = &ladder::QUORUM;
         self
@@ -107,14 +107,20 @@ impl SchedulerBuilder {
             Some(client.start_moving(DUE, prefetch, declares, mover).await?)
         } else {
             if declares {
-                client.declare(&ladder.topology()).await?;
+                ladder.declare(&client).await?;
             }
             None
         };
+        if !declares {
+            let link = client.consuming_link().await?;
+            for rung in &ladder.rungs {
+                require_delay_queue(&*link, rung.queue).await?;
+            }
+        }
         if !ladder.is_quorum {
             tracing::warn!(
-                "scheduled messages wait in classic queues: RabbitMQ may lose those that it moves \
-                 while it is shut down or killed; add `wait_in_quorum_queues()` to every scheduler"
+                "scheduled messages wait in classic queues, which can lose them when the broker \
+                 restarts; `wait_in_quorum_queues()` is the safe default"
             );
         }
         let closed = AtomicBool::new(false);

@@ -52,15 +52,12 @@ use crate::{
 /// number of waiting ones costs a process nothing. Any scheduler, in any language, moves any
 /// message; there has to be one somewhere. A long delay is hops of an hour and less.
 ///
-/// **When it is delivered.** At most a second early, and about as much late; by the clock of the
+/// **When it is delivered.** Never early, and up to about a second late; by the clock of the
 /// process that moves it, which ought to agree with that of the one that scheduled it. Of what is
 /// due at about the same time nothing is promised about the order.
 ///
 /// **At least once.** A crash between a hop and its acknowledgement doubles a message, under one
-/// and the same id, by which an idempotent consumer recognises it. Out of a waiting queue it is the
-/// broker that moves a message, without a confirm: what it was moving in the second in which it is
-/// killed or shut down may be lost, unless it
-/// [waits in quorum queues](crate::SchedulerBuilder::wait_in_quorum_queues).
+/// and the same id, by which an idempotent consumer recognises it.
 ///
 /// **What nobody is there for.** A message that is due and reaches no queue waits on, and is tried
 /// again every ten seconds until it is delivered, with a warning each time. It is never thrown away.

@@ -5,13 +5,21 @@
 
 use std::time::Duration;
 
-use crate::topology::{Exchange, Queue, Topology};
+use crate::{
+    clock::{Clock, from_epoch_millis},
+    connection::Client,
+    error::Result,
+    topology::{Exchange, Queue, Topology, declare_auxiliary_topology},
+};
 
 /// The exchange of all scheduled messages.
 pub(super) const EXCHANGE: &str = "acemq.schedule";
 
 /// Where a message comes out of the ladder, to be looked at.
 pub(super) const DUE: &str = "acemq.schedule.due";
+
+/// A remainder this short is slept, since another hop would make the message a second late.
+pub(super) const SLEPT: Duration = Duration::from_millis(5);
 
 /// A queue, and how long a message stays in it.
 #[derive(Debug, PartialEq, Eq)]
@@ -64,19 +72,37 @@ impl Ladder {
     }
 
     /// Where a message waits next that is due at that time, both in milliseconds since 1970: in the
-    /// longest queue that does not make it late. `None` where it is due, or would be within a second.
+    /// longest queue that does not make it late, or else the shortest. `None` means that it is
+    /// delivered after [`sleep_until`].
     pub(super) fn next(&self, due: i64, now: i64) -> Option<&Rung> {
         let remaining = u64::try_from(due.saturating_sub(now)).map(Duration::from_millis).ok()?;
-        self.rungs.iter().find(|rung| rung.wait <= remaining)
+        let shortest = self.rungs.last().filter(|_| remaining > SLEPT);
+        self.rungs.iter().find(|rung| rung.wait <= remaining).or(shortest)
+    }
+
+    pub(super) async fn declare(&self, client: &Client) -> Result<()> {
+        declare_auxiliary_topology(client, &self.topology()).await
     }
 
     pub(super) fn topology(&self) -> Topology {
-        let waiting =
-            |rung: &Rung| Queue::waiting(rung.queue, rung.wait, (EXCHANGE, DUE), self.is_quorum);
-        let queues = self.rungs.iter().map(waiting).chain([Queue::new(DUE).classic()]);
+        // Other languages declare the classic ladder and `DUE` too, and send no queue type.
+        let waiting = |rung: &Rung| {
+            let queue = Queue::waiting(rung.queue, rung.wait, (EXCHANGE, DUE), self.is_quorum);
+            if self.is_quorum { queue } else { queue.untyped() }
+        };
+        let queues = self.rungs.iter().map(waiting).chain([Queue::new(DUE).untyped()]);
         queues.fold(Topology::new().exchange(Exchange::direct(EXCHANGE)), |topology, queue| {
             let name = queue.spec.name.clone();
             topology.queue(queue).bind(&*name, EXCHANGE, &*name)
         })
+    }
+}
+
+/// Sleeps through the last milliseconds before `due`, so that no message is early.
+pub(super) async fn sleep_until(due: i64, clock: Clock) {
+    if let Some(due) = from_epoch_millis(due)
+        && let Ok(remaining) = due.duration_since(clock.time_of_day())
+    {
+        tokio::time::sleep(remaining.min(SLEPT)).await;
     }
 }

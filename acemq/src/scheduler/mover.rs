@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     counters::Counters,
-    ladder::{Ladder, Rung},
+    ladder::{DUE, Ladder, Rung, sleep_until},
     scheduled::{self, Scheduled},
 };
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
     connection::Client,
     consume::{Moved, Mover, Received, Way},
     error::{Error, ErrorKind, Result},
+    topology::{classic_fallback, declare_untyped_dead_letters},
+    transport::Outgoing,
 };
 
 /// The pauses between attempts while the broker takes nothing.
@@ -35,9 +37,18 @@ impl DueMover {
     }
 
     async fn hop(&self, received: &Received, rung: &Rung, way: &Way<'_>) -> Result<Moved> {
-        let Some(sent) = way.publish(scheduled::hop(received, rung)).await else {
-            return Ok(Moved::Kept);
-        };
+        let hop = || scheduled::hop(received, rung);
+        let missed = |sent: &Option<Result<()>>| matches!(sent, Some(Err(error)) if is_missing(error.kind()));
+        let mut sent = way.publish(hop()).await;
+        if missed(&sent) && way.declare_again().await {
+            sent = way.publish(hop()).await;
+        }
+        if missed(&sent)
+            && let Some(classic) = classic_fallback(rung.queue)
+        {
+            sent = way.publish(Outgoing { routing_key: classic.into(), ..hop() }).await;
+        }
+        let Some(sent) = sent else { return Ok(Moved::Kept) };
         match sent {
             Ok(()) => {
                 self.counters.hopped();
@@ -46,12 +57,7 @@ impl DueMover {
             Err(error) if error.kind() == ErrorKind::TooLarge => {
                 Ok(Moved::Refused(format!("it cannot wait in {}: {error}", rung.queue)))
             }
-            Err(error) => {
-                if is_missing(error.kind()) {
-                    way.declare_again().await;
-                }
-                Err(error)
-            }
+            Err(error) => Err(error),
         }
     }
 
@@ -62,6 +68,7 @@ impl DueMover {
         received: &Received,
         way: &Way<'_>,
     ) -> Result<Moved> {
+        sleep_until(scheduled.due, self.client.clock()).await;
         let now = self.client.clock().time_of_day();
         let Some(sent) = way.publish(scheduled.delivery(received, now)).await else {
             return Ok(Moved::Kept);
@@ -99,7 +106,8 @@ impl DueMover {
 
 impl Mover for DueMover {
     async fn declare(&self) -> Result<()> {
-        self.client.declare(&self.ladder.topology()).await
+        self.ladder.declare(&self.client).await?;
+        declare_untyped_dead_letters(&self.client, DUE).await
     }
 
     async fn move_on(&self, received: &Received, way: Way<'_>) -> Moved {

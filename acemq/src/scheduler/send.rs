@@ -3,14 +3,14 @@
 use std::{
     fmt,
     future::IntoFuture,
-    sync::atomic::Ordering,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime},
 };
 
 use super::{
     Scheduler,
     handle::Inner,
-    ladder::Rung,
+    ladder::{Rung, sleep_until},
     mover::is_missing,
     scheduled::{self, LATEST, PREFIX},
 };
@@ -19,6 +19,7 @@ use crate::{
     envelope,
     error::{Error, ErrorKind, Result},
     publish::{Receipt, SendMessage, draft_options},
+    topology::classic_fallback,
     transport::{BoxFuture, Outgoing, check_texts},
 };
 
@@ -36,7 +37,9 @@ impl Due {
     }
 
     pub(super) fn at(time: SystemTime) -> Self {
-        Self(Some(epoch_millis(time)).filter(|due| *due <= LATEST))
+        // Rounded up, so that the message is not early.
+        let time = time.checked_add(Duration::from_nanos(999_999));
+        Self(time.map(epoch_millis).filter(|due| *due <= LATEST))
     }
 }
 
@@ -72,12 +75,10 @@ impl<'a> ScheduleMessage<'a> {
             let Some(rung) = rung else { return Ok(()) };
             postpone(message, due, rung, client.frame_max())
         })?;
-        let receipt = prepared
-            // Somebody may have deleted what was declared at the start.
-            .send_mended(|error| async move {
-                rung.is_some() && is_missing(error) && scheduler.declare_again().await
-            })
-            .await?;
+        if let (Some(due), None) = (due, rung) {
+            sleep_until(due, client.clock()).await;
+        }
+        let receipt = prepared.send_with(|message| scheduler.publish(message, rung)).await?;
         counters.scheduled();
         if rung.is_none() {
             counters.delivered(Duration::ZERO);
@@ -87,12 +88,29 @@ impl<'a> ScheduleMessage<'a> {
 }
 
 impl Inner {
+    /// Publishes a message. If its delay queue is missing, declares it or uses the classic one.
+    async fn publish(&self, message: Arc<Outgoing>, rung: Option<&Rung>) -> Result<()> {
+        let mut sent = self.client.publish(Arc::clone(&message)).await;
+        let Some(rung) = rung else { return sent };
+        let missed = |sent: &Result<()>| sent.as_ref().is_err_and(|error| is_missing(error.kind()));
+        if missed(&sent) && self.declare_again().await {
+            sent = self.client.publish(Arc::clone(&message)).await;
+        }
+        if missed(&sent)
+            && let Some(classic) = classic_fallback(rung.queue)
+        {
+            let message = Outgoing { routing_key: classic.into(), ..Arc::unwrap_or_clone(message) };
+            sent = self.client.publish(Arc::new(message)).await;
+        }
+        sent
+    }
+
     /// Declares the waiting queues again, and says whether they are all there.
     async fn declare_again(&self) -> bool {
         if !self.declares {
             return false;
         }
-        let declared = self.client.declare(&self.ladder.topology()).await;
+        let declared = self.ladder.declare(&self.client).await;
         if let Err(error) = &declared {
             tracing::warn!(%error, "declaring the scheduler's queues again failed");
         }

@@ -139,6 +139,8 @@ impl Queue {
                  make it a classic one",
                 spec.name
             )),
+            // An untyped queue may become either type, so only the broker can check it.
+            None => Ok(()),
             kind => self.check_limits(kind == Some("quorum")),
         }
     }

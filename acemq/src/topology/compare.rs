@@ -2,6 +2,7 @@
 
 use super::{
     Topology,
+    existing::{declare_auxiliary, declare_primary, has_fallback},
     objects::Objects,
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
@@ -66,7 +67,10 @@ impl Client {
         }
         for queue in &objects.queues {
             let exists = link.inspect_queue(&queue.name).await.map(|queue| queue.is_some());
-            let same = async || link.declare_queue(queue).await.map(drop);
+            let same = async || match topology.is_auxiliary(&queue.name) {
+                true => declare_auxiliary(&*link, queue).await,
+                false => declare_primary(&*link, queue).await.map(drop),
+            };
             items.push(PlannedObject { status: status(exists, same).await?, object: queue.into() });
         }
         for binding in &objects.bindings {
@@ -107,7 +111,8 @@ impl Client {
 
     /// Says whether all exchanges and queues are there in this form, and changes nothing, for a service
     /// at its start. To one that may not declare them a broker only tells that they are there, which is
-    /// then enough, and is logged. Bindings cannot be asked for.
+    /// then enough, and is logged. Bindings cannot be asked for. A classic delay queue is
+    /// accepted in place of a missing quorum one, with a warning.
     ///
     /// # Errors
     /// As [`plan`](Self::plan); [`ErrorKind::Conflict`] with the plan for what is there in another form;
@@ -133,11 +138,17 @@ impl Client {
                 item.object
             );
         }
-        let is_missing =
-            |item: &PlannedObject| !matches!(item.object, TopologyObject::Binding { .. });
-        if plan.changes().any(is_missing) {
-            let what = "some of it is missing; apply it";
-            return Err(refused(ErrorKind::NotFound, "validate a topology", what, &plan));
+        let link = self.consuming_link().await?;
+        for item in plan.changes() {
+            match &item.object {
+                TopologyObject::Binding { .. } => {}
+                TopologyObject::Queue { name, .. }
+                    if topology.is_auxiliary(name) && has_fallback(&*link, name).await => {}
+                _ => {
+                    let what = "some of it is missing; apply it";
+                    return Err(refused(ErrorKind::NotFound, "validate a topology", what, &plan));
+                }
+            }
         }
         Ok(())
     }

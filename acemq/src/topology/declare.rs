@@ -1,7 +1,8 @@
 //! Declaring, asking and deleting on a client.
 
 use super::{
-    Queue, Topology,
+    DeadLetterType, Queue, Topology,
+    existing::declare_primary,
     objects::{Objects, binding, with_dead_letters},
     stream::{is_stream, warn_about_retention},
 };
@@ -123,7 +124,7 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     }
     warn_about_delivery_limit(&spec);
     warn_about_retention(&spec);
-    let info = link.declare_queue(&spec).await?;
+    let info = declare_primary(link, &spec).await?;
     after.declare(link).await?;
     client.owned_topology().add_queue(spec);
     Ok(info)
@@ -151,7 +152,18 @@ pub(crate) async fn declare_for_consumer(
     queue: &str,
     policy: &RetryPolicy,
 ) -> Result<()> {
-    let mut objects = Objects::set_aside(queue);
+    let mut objects = Objects::set_aside(queue, DeadLetterType::Classic);
     objects.add(Objects::waiting(queue, policy));
     objects.declare(link).await
+}
+
+/// Declares a queue's `.dlq` and `.parked` as the AceMQ libraries for other languages do.
+pub(crate) async fn declare_untyped_dead_letters(client: &Client, queue: &str) -> Result<()> {
+    let objects = Objects::set_aside(queue, DeadLetterType::Untyped);
+    objects.declare(&*client.consuming_link().await?).await
+}
+
+/// Declares a topology of the library's own, whose queues may exist with any type.
+pub(crate) async fn declare_auxiliary_topology(client: &Client, topology: &Topology) -> Result<()> {
+    Objects::of(topology)?.declare(&*client.consuming_link().await?).await
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Topology,
+    existing::is_essential,
     objects::{Objects, binding},
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
@@ -61,7 +62,15 @@ impl Client {
         }
         for (item, declared) in queues.iter_mut().zip(&objects.queues) {
             let there = management.queue(&declared.name).await?;
-            let differences = there.as_ref().map(|there| of_queue(there, declared));
+            let mut differences = there.as_ref().map(|there| of_queue(there, declared));
+            if let Some(differences) = &mut differences
+                && topology.is_auxiliary(&declared.name)
+            {
+                // Each difference starts with the name of the property.
+                differences.retain(|it| {
+                    it.split(' ').next().is_some_and(|name| is_essential(declared, name))
+                });
+            }
             let is_anothers = there.as_ref().is_some_and(|there| there.exclusive);
             compare(item, differences, is_anothers, management)?;
             plan.notes.extend(there.as_ref().and_then(policies));
@@ -178,8 +187,9 @@ fn of_exchange(there: &ExchangeDetails, here: &ExchangeSpec) -> Vec<String> {
 fn of_queue(there: &QueueDetails, here: &QueueSpec) -> Vec<String> {
     const TYPE: &str = "x-queue-type";
     let mut differences = Vec::new();
-    let kind = here.arguments.get(TYPE).and_then(HeaderValue::as_str).unwrap_or("classic");
-    if there.kind != kind {
+    if let Some(kind) = here.arguments.get(TYPE).and_then(HeaderValue::as_str)
+        && there.kind != kind
+    {
         differences.push(format!("{TYPE} is {} there and {kind} here", there.kind));
     }
     of_switches(

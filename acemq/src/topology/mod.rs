@@ -20,6 +20,7 @@
 mod check;
 mod compare;
 mod declare;
+mod existing;
 mod headers;
 mod limits;
 #[cfg(feature = "management")]
@@ -31,9 +32,13 @@ mod stream;
 
 use std::time::Duration;
 
-pub(crate) use self::declare::declare_for_consumer;
+pub(crate) use self::declare::{
+    declare_auxiliary_topology, declare_for_consumer, declare_untyped_dead_letters,
+};
+pub(crate) use self::existing::{differences, require_delay_queue};
 pub(crate) use self::names::{
-    DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, check_names_of, dead_letter_queue, parking_queue,
+    DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, check_names_of, classic_fallback, dead_letter_queue,
+    holds_failures, parking_queue,
 };
 pub use self::{
     headers::HeaderMatch,
@@ -49,6 +54,8 @@ use crate::{
 
 /// The argument that names the exchange for what another one has no queue for.
 const ALTERNATE: &str = "alternate-exchange";
+
+const QUEUE_TYPE: &str = "x-queue-type";
 
 /// An exchange to declare. Durable unless said otherwise.
 #[derive(Clone, Debug, PartialEq)]
@@ -142,7 +149,16 @@ impl Exchange {
 pub struct Queue {
     pub(crate) spec: QueueSpec,
     pub(crate) dead_letters: bool,
+    dead_letter_type: DeadLetterType,
     pub(crate) retries: Option<RetryPolicy>,
+}
+
+/// The type of a queue's `.dlq` and `.parked`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum DeadLetterType {
+    Classic,
+    Quorum,
+    Untyped,
 }
 
 impl Queue {
@@ -157,9 +173,10 @@ impl Queue {
                 arguments: Headers::new(),
             },
             dead_letters: false,
+            dead_letter_type: DeadLetterType::Classic,
             retries: None,
         };
-        queue.argument("x-queue-type", "quorum")
+        queue.argument(QUEUE_TYPE, "quorum")
     }
 
     /// A queue in which each message stays for `wait`, and then goes to that exchange with that key:
@@ -181,10 +198,15 @@ impl Queue {
         }
     }
 
-    /// A classic queue: for exclusive, auto-delete and short-lived ones, or where the broker has
-    /// no quorum queues.
-    pub fn classic(mut self) -> Self {
-        self.spec.arguments.remove("x-queue-type");
+    /// Makes it a classic queue, whatever the virtual host's default queue type.
+    pub fn classic(self) -> Self {
+        self.argument(QUEUE_TYPE, "classic")
+    }
+
+    /// Declares the queue without `x-queue-type`, so that it gets the virtual host's default type.
+    /// Use this if another client declares the same queue without a type.
+    pub fn untyped(mut self) -> Self {
+        self.spec.arguments.remove(QUEUE_TYPE);
         self
     }
 
@@ -204,10 +226,11 @@ impl Queue {
         self.classic()
     }
 
-    /// How long a message stays before it expires, in whole milliseconds.
+    /// How long a message stays before it expires, in whole milliseconds. A non-zero TTL is at
+    /// least 1 ms, because zero means "expire unless a consumer is ready".
     pub fn message_ttl(self, ttl: Duration) -> Self {
         let millis = i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
-        self.argument("x-message-ttl", millis)
+        self.argument("x-message-ttl", millis.max((!ttl.is_zero()).into()))
     }
 
     /// An argument of the broker's that has no method here, such as `x-max-priority`.
@@ -218,10 +241,25 @@ impl Queue {
 
     /// Declares the queue's dead-letter wiring as well: the exchange `acemq.dlx`, the queues
     /// `{queue}.dlq` and `{queue}.parked`, and what the broker itself gives up on goes to the
-    /// former.
+    /// former. Both are classic queues. If they exist, they are used whatever their type.
     pub fn dead_letters(mut self) -> Self {
         self.dead_letters = true;
         self
+    }
+
+    /// Like [`dead_letters`](Self::dead_letters), with replicated (quorum) `.dlq` and `.parked`
+    /// queues that stay available when a cluster node fails. They have no effective delivery limit.
+    ///
+    /// Declare this before the first consumer starts: existing queues keep their type.
+    pub fn quorum_dead_letters(self) -> Self {
+        Self { dead_letter_type: DeadLetterType::Quorum, ..self.dead_letters() }
+    }
+
+    /// Like [`dead_letters`](Self::dead_letters), with [`untyped`](Self::untyped) `.dlq` and
+    /// `.parked` queues. Use this if consumers in other languages share the queue and the virtual
+    /// host's default queue type is not classic.
+    pub fn untyped_dead_letters(self) -> Self {
+        Self { dead_letter_type: DeadLetterType::Untyped, ..self.dead_letters() }
     }
 
     /// Declares the queues as well in which messages wait for their next attempt under this policy,

@@ -22,6 +22,18 @@ pub(crate) fn parking_queue(queue: &str) -> String {
     format!("{queue}.parked")
 }
 
+/// Whether `queue` is a dead-letter or parking queue.
+pub(crate) fn holds_failures(queue: &str) -> bool {
+    queue.ends_with(".dlq") || queue.ends_with(".parked")
+}
+
+/// The classic delay queue with the same delay and target as the quorum delay queue `name`.
+pub(crate) fn classic_fallback(name: &str) -> Option<String> {
+    let (prefix, delay) = name.rsplit_once('.')?;
+    let prefix = prefix.strip_suffix(".quorum")?;
+    (!holds_failures(name)).then(|| format!("{prefix}.{delay}"))
+}
+
 /// Refuses a queue whose name is too long, or leaves no room for those that are made of it: its
 /// failed messages would find nowhere to go.
 pub(crate) fn check_names_of(queue: &str, policy: &RetryPolicy) -> Result<()> {

@@ -1,7 +1,9 @@
 //! What a declaration comes to, object by object.
 
 use super::{
-    DEAD_LETTER_EXCHANGE, Exchange, Queue, RETRY_EXCHANGE, Topology, dead_letter_queue,
+    DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, Queue, RETRY_EXCHANGE, Topology,
+    dead_letter_queue,
+    existing::{declare_auxiliary, has_fallback},
     parking_queue,
 };
 use crate::{
@@ -12,6 +14,9 @@ use crate::{
         BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name, check_queue_name,
     },
 };
+
+/// In effect no limit. RabbitMQ 3 reads -1 as zero, and RabbitMQ 4 defaults to 20.
+const NO_DELIVERY_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// Exchanges, queues and bindings, each once, in the order in which they are declared.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -58,7 +63,7 @@ impl Objects {
                     "it has both `dead_letters()` and a dead-letter exchange of its own; choose one",
                 );
             }
-            before = Self::set_aside(name);
+            before = Self::set_aside(name, queue.dead_letter_type);
         }
         if let Some(policy) = &queue.retries {
             if is_nameless {
@@ -71,18 +76,22 @@ impl Objects {
     }
 
     /// Where the failed messages of a queue go.
-    pub(super) fn set_aside(queue: &str) -> Self {
+    pub(super) fn set_aside(queue: &str, queue_type: DeadLetterType) -> Self {
         let mut objects = Self::default();
         objects.exchange(Exchange::direct(DEAD_LETTER_EXCHANGE).0);
         for name in [dead_letter_queue(queue), parking_queue(queue)] {
             objects.bindings.push(binding(&name, DEAD_LETTER_EXCHANGE, &name));
-            objects.queues.push(Queue::new(name).classic().spec);
+            let queue = match queue_type {
+                DeadLetterType::Classic => Queue::new(name).classic(),
+                DeadLetterType::Quorum => Queue::new(name).delivery_limit(NO_DELIVERY_LIMIT),
+                DeadLetterType::Untyped => Queue::new(name).untyped(),
+            };
+            objects.queues.push(queue.spec);
         }
         objects
     }
 
-    /// Where the messages of a queue wait for their next attempt. The classic ones are the same,
-    /// argument for argument, in every library of the family.
+    /// Where the messages of a queue wait for their next attempt.
     pub(super) fn waiting(queue: &str, policy: &RetryPolicy) -> Self {
         let mut objects = Self::default();
         objects.exchange(Exchange::direct(RETRY_EXCHANGE).0);
@@ -101,27 +110,34 @@ impl Objects {
         self.queues.iter().try_for_each(|it| check_queue_name("declare", &it.name))
     }
 
-    /// Declares what a queue has beside itself. Those are classic queues, each on one node: one that
-    /// is down is passed over, or that node would stop the consumers of a quorum queue that is well.
+    /// Declares auxiliary objects. A queue whose node is down is skipped, or that node would stop the
+    /// consumers of a healthy quorum queue.
     pub(super) async fn declare(&self, link: &dyn Link) -> Result<()> {
         for exchange in &self.exchanges {
             link.declare_exchange(exchange).await?;
         }
-        let mut down = Vec::new();
+        let mut skipped = Vec::new();
         for queue in &self.queues {
-            match link.declare_queue(queue).await {
-                Ok(_) => {}
+            match declare_auxiliary(link, queue).await {
+                Ok(()) => {}
+                // The user's permissions may cover the classic names only.
+                Err(error)
+                    if error.kind() == ErrorKind::Refused
+                        && has_fallback(link, &queue.name).await =>
+                {
+                    skipped.push(&queue.name);
+                }
                 Err(error) if error.queue_is_down() => {
                     tracing::warn!(
                         queue = %queue.name, %error,
                         "a queue for failed messages is down; they stay where they are until it is back"
                     );
-                    down.push(&queue.name);
+                    skipped.push(&queue.name);
                 }
                 Err(error) => return Err(error),
             }
         }
-        for binding in self.bindings.iter().filter(|binding| !down.contains(&&binding.queue)) {
+        for binding in self.bindings.iter().filter(|binding| !skipped.contains(&&binding.queue)) {
             link.bind_queue(binding).await?;
         }
         Ok(())
@@ -149,6 +165,14 @@ impl Objects {
         if !self.bindings.contains(&binding) {
             self.bindings.push(binding);
         }
+    }
+}
+
+impl Topology {
+    /// Whether one of this topology's objects is a dead-letter, parking or delay queue that it
+    /// implies, rather than a queue that it lists.
+    pub(super) fn is_auxiliary(&self, queue: &str) -> bool {
+        self.queues.iter().all(|listed| listed.spec.name != queue)
     }
 }
 

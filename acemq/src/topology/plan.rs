@@ -59,7 +59,7 @@ pub enum TopologyObject {
     Queue {
         /// Its name.
         name: String,
-        /// `quorum`, `classic`, `stream`, or what else its `x-queue-type` says.
+        /// `quorum`, `classic`, `stream`, `untyped`, or what else its `x-queue-type` says.
         kind: String,
     },
     /// A binding.
@@ -262,7 +262,7 @@ impl From<&BindingSpec> for TopologyObject {
 }
 
 fn kind(arguments: &Headers) -> &str {
-    arguments.get("x-queue-type").and_then(|kind| kind.as_str()).unwrap_or("classic")
+    arguments.get("x-queue-type").and_then(|kind| kind.as_str()).unwrap_or("untyped")
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl Stream {
             auto_delete: false,
             arguments: Headers::new(),
         });
-        stream.argument("x-queue-type", "stream")
+        stream.argument(super::QUEUE_TYPE, "stream")
     }
 
     /// How old a segment of messages becomes before it may be removed, in whole seconds, at least
@@ -75,7 +75,7 @@ impl Stream {
 
 impl From<Stream> for Queue {
     fn from(stream: Stream) -> Self {
-        Self { spec: stream.0, dead_letters: false, retries: None }
+        Self { spec: stream.0, ..Self::new("") }
     }
 }
 
@@ -105,7 +105,7 @@ impl Client {
 
 /// Whether what is declared is a stream.
 pub(super) fn is_stream(spec: &QueueSpec) -> bool {
-    spec.arguments.get("x-queue-type").and_then(HeaderValue::as_str) == Some("stream")
+    spec.arguments.get(super::QUEUE_TYPE).and_then(HeaderValue::as_str) == Some("stream")
 }
 
 /// A broker does not tell what a stream was declared with, so this is said at the declaration.

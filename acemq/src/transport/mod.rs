@@ -125,6 +125,11 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
 
     fn limits(&self) -> Limits;
 
+    /// How many more channels can be opened.
+    fn free_channels(&self) -> usize {
+        u16::MAX.into()
+    }
+
     /// The broker's address, without a secret, for people.
     fn address(&self) -> &str;
 
@@ -282,8 +287,8 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     fn set_prefetch(&mut self, prefetch: u16) -> BoxFuture<'_, Result<()>>;
 
     /// Makes sure that the broker has taken every settlement handed over before, then closes the
-    /// channel.
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
+    /// channel. After an error, acknowledged messages may be redelivered.
+    fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>>;
 
     /// As [`close`](Self::close), where order matters: what is not settled goes back in its order, and
     /// nobody is given what comes behind it before. It is never cancelled. A quorum queue that is told
@@ -291,7 +296,7 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     /// had when its channel closes; as the channel closes both happen in one step (measured on
     /// RabbitMQ 3.10 and 4.0 while messages kept coming). `alone` says that the queue has a single
     /// active consumer.
-    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, ()>;
+    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
 }
 
 /// Where replies to a request go that are to come on the channel it was published on. A reply's own
@@ -312,6 +317,11 @@ pub(crate) trait Settler: Send + Sync + fmt::Debug {
 
     /// `false` if the channel has ended, so that the delivery will come again.
     fn ack(&self, tag: u64) -> bool;
+
+    /// Acknowledges the channel's oldest unsettled deliveries, given in ascending order.
+    fn ack_oldest(&self, tags: &[u64]) -> bool {
+        tags.iter().all(|tag| self.ack(*tag))
+    }
 
     /// `false` if the channel has ended.
     fn nack(&self, tag: u64, requeue: bool) -> bool;

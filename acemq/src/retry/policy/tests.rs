@@ -20,19 +20,27 @@ fn the_schedule_and_the_rungs_are_the_familys() {
         (
             RetryPolicy::exponential(6, 10 * SECOND, MINUTE),
             &[10, 20, 40, 60, 60],
-            &["orders.new.retry.40s", "orders.new.retry.1m"],
+            &["orders.new.retry.quorum.40s", "orders.new.retry.quorum.1m"],
         ),
         (
             RetryPolicy::exponential(6, 10 * SECOND, 5 * MINUTE),
             &[10, 20, 40, 80, 160],
-            &["orders.new.retry.40s", "orders.new.retry.80s", "orders.new.retry.160s"],
+            &[
+                "orders.new.retry.quorum.40s",
+                "orders.new.retry.quorum.80s",
+                "orders.new.retry.quorum.160s",
+            ],
         ),
-        (RetryPolicy::fixed(4, 30 * SECOND), &[30, 30, 30], &["orders.new.retry.30s"]),
+        (RetryPolicy::fixed(4, 30 * SECOND), &[30, 30, 30], &["orders.new.retry.quorum.30s"]),
         (RetryPolicy::none(), &[], &[]),
         (
             RetryPolicy::exponential(4, MINUTE, HOUR).multiplier(3.0),
             &[60, 180, 540],
-            &["orders.new.retry.1m", "orders.new.retry.3m", "orders.new.retry.9m"],
+            &[
+                "orders.new.retry.quorum.1m",
+                "orders.new.retry.quorum.3m",
+                "orders.new.retry.quorum.9m",
+            ],
         ),
     ];
     for (policy, schedule, rungs) in cases {
@@ -62,7 +70,7 @@ fn a_rung_is_named_by_the_largest_unit_that_says_its_wait() {
     for (millis, unit) in cases {
         let policy = RetryPolicy::fixed(2, Duration::from_millis(millis))
             .wait_in_broker_from(Duration::from_millis(1));
-        assert_eq!(rung_names(&policy), [format!("orders.new.retry.{unit}")]);
+        assert_eq!(rung_names(&policy), [format!("orders.new.retry.quorum.{unit}")]);
         assert_eq!(policy.rungs("q")[0].wait, Duration::from_millis(millis));
     }
 }

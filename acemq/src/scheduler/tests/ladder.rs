@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use crate::{
     envelope::HeaderValue,
     scheduler::{
-        ladder::{CLASSIC, DUE, EXCHANGE},
+        ladder::{CLASSIC, DUE, EXCHANGE, SLEPT},
         scheduled::LATEST,
     },
 };
@@ -38,7 +38,9 @@ fn a_message_waits_in_the_longest_queue_that_does_not_make_it_late() {
         (i64::MIN, None),
         (-HOUR, None),
         (0, None),
-        (999, None),
+        (5, None),
+        (6, Some("1s")),
+        (999, Some("1s")),
         (SECOND, Some("1s")),
         (9_999, Some("1s")),
         (10 * SECOND, Some("10s")),
@@ -66,7 +68,10 @@ fn a_message_waits_in_the_longest_queue_that_does_not_make_it_late() {
 fn four_hours_are_four_hops_of_an_hour_and_a_day_is_twenty_four() {
     assert_eq!(way(4 * HOUR, 0), ["1h"; 4]);
     assert_eq!(way(24 * HOUR, 0), ["1h"; 24]);
-    assert_eq!(way(HOUR + 600 * SECOND + 71 * SECOND + 500, 0), ["1h", "10m", "1m", "10s", "1s"]);
+    assert_eq!(
+        way(HOUR + 600 * SECOND + 71 * SECOND + 500, 0),
+        ["1h", "10m", "1m", "10s", "1s", "1s"]
+    );
     assert_eq!(way(YEAR, 0).len(), 365 * 24);
     let last_of_a_day = way(24 * HOUR, 20);
     assert_eq!(last_of_a_day[..23], ["1h"; 23], "{last_of_a_day:?}");
@@ -76,18 +81,18 @@ fn four_hours_are_four_hops_of_an_hour_and_a_day_is_twenty_four() {
 proptest! {
     /// However long the delay and however slow the hops.
     #[test]
-    fn a_message_is_at_most_a_second_early_and_late_by_no_more_than_the_last_hop(
+    fn a_message_is_never_early_and_at_most_a_second_and_a_hop_late(
         due in 0..40 * HOUR,
         hop in 0..2 * SECOND,
     ) {
         let mut now = 0;
         while let Some(rung) = CLASSIC.next(due, now) {
             let wait = i64::try_from(rung.wait.as_millis()).unwrap();
-            prop_assert!(now + wait <= due);
+            prop_assert!(now + wait <= due || wait == SECOND);
             now += wait + hop;
         }
-        prop_assert!(due - now < SECOND);
-        prop_assert!(now - due <= hop);
+        prop_assert!(due - now <= i64::try_from(SLEPT.as_millis()).unwrap());
+        prop_assert!(now - due < SECOND + hop);
     }
 }
 

@@ -59,6 +59,10 @@ impl Channels {
         })
     }
 
+    pub(super) fn free(&self) -> usize {
+        self.free.available_permits()
+    }
+
     /// Waits for one as long as questions have some.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use std::{
 use tokio::time::timeout;
 
 use self::channel::SubscriptionChannel;
-use super::{channels::Use, limits, link::Core, over::Over};
+use super::{channels::Use, error, limits, link::Core, over::Over};
 use crate::{
     error::Result,
     transport::{
@@ -111,11 +111,11 @@ impl ConsumeChannel for AmqpConsume {
         })
     }
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+    fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move { self.close_after(self.inner.flush()).await })
     }
 
-    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, ()> {
+    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let flush = async {
                 if alone {
@@ -124,20 +124,23 @@ impl ConsumeChannel for AmqpConsume {
                     self.inner.flush_in_time().await
                 }
             };
-            self.close_after(flush).await;
+            self.close_after(flush).await
         })
     }
 }
 
 impl AmqpConsume {
     /// Closes the channel once the broker has all settlements.
-    async fn close_after(&self, flush: impl Future<Output = Result<(), Over>>) {
+    async fn close_after(&self, flush: impl Future<Output = Result<(), Over>>) -> Result<()> {
         let take = async {
             flush.await?;
             self.inner.close().await
         };
         // Where this fails or takes too long, the drop closes the channel as it is.
-        let _ = timeout(self.inner.core.step, take).await;
+        let action = format!("close the channel of queue {:?}", self.inner.subscription.queue);
+        let bound = self.inner.core.step;
+        let closed = timeout(bound, take).await.map_err(|_| error::timed_out(&action, bound))?;
+        closed.map_err(|over| over.error(&action))
     }
 
     /// Runs `work` to its end, whether or not this is dropped.

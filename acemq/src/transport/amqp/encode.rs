@@ -117,10 +117,10 @@ pub(super) fn basic_cancel(out: &mut BytesMut, channel: u16, consumer_tag: &str)
     });
 }
 
-pub(super) fn basic_ack(out: &mut BytesMut, channel: u16, tag: u64) {
+pub(super) fn basic_ack(out: &mut BytesMut, channel: u16, tag: u64, multiple: bool) {
     method(out, channel, (BASIC, 80), |out| {
         out.put_u64(tag);
-        out.put_u8(0);
+        out.put_u8(multiple.into());
     });
 }
 

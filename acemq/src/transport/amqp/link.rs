@@ -262,6 +262,10 @@ impl Link for AmqpLink {
         self.core.state.subscribe()
     }
 
+    fn free_channels(&self) -> usize {
+        self.core.channels.free()
+    }
+
     fn limits(&self) -> Limits {
         self.core.limits
     }

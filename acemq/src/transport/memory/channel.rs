@@ -87,12 +87,14 @@ impl ConsumeChannel for MemoryChannel {
         Box::pin(std::future::ready(self.act("change the prefetch", act)))
     }
 
-    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+    fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
         // Settling is done by the time it returns, so dropping is all there is to do.
-        Box::pin(async move { drop(self) })
+        Box::pin(async move {
+            if self.settler().is_open() { Ok(()) } else { Err(ended("close a channel")) }
+        })
     }
 
-    fn leave(self: Box<Self>, _alone: bool) -> BoxFuture<'static, ()> {
+    fn leave(self: Box<Self>, _alone: bool) -> BoxFuture<'static, Result<()>> {
         self.close()
     }
 }

@@ -222,16 +222,16 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_consumer_whose_dead_letter_queue_has_another_form_does_not_start(broker: Broker) {
+    async fn a_consumer_whose_dead_letter_queue_is_auto_delete_does_not_start(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let dead_letters = bench.dead_letters();
         bench.mq.delete_queue(&dead_letters).await.unwrap();
-        let other = Queue::new(&*dead_letters).classic().message_ttl(Duration::from_secs(60));
+        let other = Queue::new(&*dead_letters).auto_delete();
         bench.mq.declare_queue(&other).await.unwrap();
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let error = builder.start(recorder().0).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
-        assert_eq!(error.conflict().unwrap().argument, "x-message-ttl");
+        assert_eq!(error.conflict().unwrap().argument, "auto_delete");
         bench.mq.close().await.unwrap();
     }
 }

@@ -230,7 +230,7 @@ on_every_broker! {
         // What a new member declares exists in another form.
         bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
         let other = acemq::Queue::new(bench.dead_letters()).classic();
-        bench.mq.declare_queue(&other.message_ttl(SOON)).await.unwrap();
+        bench.mq.declare_queue(&other.auto_delete()).await.unwrap();
         let error = group.scale_to(4).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
         assert_eq!(group.members(), 2);

@@ -4,6 +4,7 @@ pub(crate) mod ack_timeout;
 pub(crate) mod bench;
 mod closing;
 mod consuming;
+mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
 mod faults;

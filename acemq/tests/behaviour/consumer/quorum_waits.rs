@@ -1,11 +1,11 @@
 //! Retries that wait in quorum queues.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
-use acemq::{Consumer, HandlerError, Message, RetryPolicy};
+use acemq::{Consumer, ErrorKind, HandlerError, Message, Queue, RetryPolicy, Topology};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use super::bench::{Bench, SOON, settled};
+use super::bench::{Bench, SOON, recorder, settled};
 use crate::{on_every_broker, support::Broker};
 
 /// RabbitMQ repeats a move that was not confirmed after three minutes at the latest.
@@ -25,11 +25,37 @@ async fn failing(bench: &Bench, policy: RetryPolicy) -> Consumer {
 }
 
 on_every_broker! {
+    async fn a_consumer_that_may_not_declare_uses_whichever_delay_queue_exists(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600));
+        let [classic, quorum] = ["1h", "quorum.1h"].map(|it| format!("{}.retry.{it}", bench.queue));
+        broker.leaves(&*classic);
+        broker.leaves(&*quorum);
+        let fail = |_| async { Err::<(), _>(HandlerError::transient("not yet")) };
+        let builder = || bench.mq.consumer::<String>(&*bench.queue).retry(policy.clone());
+        let error = builder().declare(false).start(fail).await.unwrap_err();
+        assert_eq!((error.kind(), error.queue()), (ErrorKind::NotFound, Some(&*quorum)));
+
+        let topology = |it| Topology::from(Queue::new(&*bench.queue).dead_letters().retries(it));
+        bench.mq.declare(&topology(policy.clone().wait_in_classic_queues())).await.unwrap();
+        let (log, _guard) = testkit::logs::of_this_thread();
+        let _consumer = builder().declare(false).start(fail).await.unwrap();
+        assert_eq!(log.lines_with(&["WARN", &quorum, &classic]).len(), 1);
+        bench.mq.validate(&topology(policy.clone())).await.unwrap();
+        bench.send("o-1").await;
+        bench.eventually_ready(&classic, 1).await;
+
+        bench.mq.declare(&topology(policy)).await.unwrap();
+        bench.send("o-2").await;
+        bench.eventually_ready(&quorum, 1).await;
+        bench.mq.close().await.unwrap();
+    }
+
     async fn quorum_waiting_queues_lead_back_each_time_beside_the_familys(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = in_broker(3, Duration::from_millis(100));
         for (policy, rung) in
-            [(policy.clone(), "100ms"), (policy.wait_in_quorum_queues(), "quorum.100ms")]
+            [(policy.clone().wait_in_classic_queues(), "100ms"), (policy, "quorum.100ms")]
         {
             let rung = format!("{}.retry.{rung}", bench.queue);
             broker.leaves(&*rung);
@@ -49,28 +75,48 @@ async fn only_waits_in_classic_queues_are_warned_about() {
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let [short, long] = [1, 60].map(|seconds| RetryPolicy::fixed(2, Duration::from_secs(seconds)));
-    for (policy, warnings) in [(short, 0), (long.clone().wait_in_quorum_queues(), 0), (long, 1)] {
+    for (policy, warnings) in [(short, 0), (long.clone(), 0), (long.wait_in_classic_queues(), 1)] {
         let _consumer = failing(&bench, policy).await;
         assert_eq!(log.lines_with(&["WARN", "wait_in_quorum_queues"]).len(), warnings);
     }
 }
 
+/// One queue on one Erlang scheduler would hide the loss that classic delay queues have here.
 async fn come_due_while_it_is_down(version: BrokerVersion) {
-    let options = BrokerOptions { version, ..BrokerOptions::default() };
+    let options = BrokerOptions { version, all_schedulers: true, ..BrokerOptions::default() };
     let Some(mut server) = OwnBroker::start_with(options).await else { return };
-    let bench = Bench::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
-    let wait = Duration::from_secs(4);
-    let consumer = failing(&bench, in_broker(2, wait).wait_in_quorum_queues()).await;
-    for order in ["o-1", "o-2", "o-3"] {
-        bench.send(order).await;
+    let mq = acemq::connect(server.url()).await.unwrap();
+    let scheduler = mq.scheduler().await.unwrap();
+    // The shortest delay that is spent in the broker by default.
+    let delay = Duration::from_secs(30);
+    let (record, mut seen) = recorder::<bool>();
+    let handler = move |message: Message<bool>| match *message.payload() && message.attempt() == 1 {
+        true => std::future::ready(Err(HandlerError::transient("not yet"))),
+        false => record(message),
+    };
+    let mut consumers = Vec::new();
+    for queue in ["a", "b", "c", "d"] {
+        mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
+        let consumer = mq.consumer::<bool>(queue).retry(RetryPolicy::fixed(3, delay));
+        consumers.push(consumer.start(handler.clone()).await.unwrap());
+        mq.publisher::<bool>("", queue).send_all(&[true; 100]).await.unwrap();
+        for _ in 0..10 {
+            scheduler.after(delay, "", queue, &false).await.unwrap();
+        }
     }
-    eventually("they wait", SOON, async || consumer.counters().retried == 3).await;
+    let all_wait = async || consumers.iter().all(|it| it.counters().retried == 100);
+    eventually("they wait", SOON, all_wait).await;
     let failed = tokio::time::Instant::now();
     server.stop().await;
-    eventually("they are due", SOON, async || failed.elapsed() > wait).await;
+    eventually("they are due", delay + SOON, async || failed.elapsed() > delay).await;
     server.restart().await;
-    eventually("they are handled", REPEATED, async || consumer.counters().acknowledged >= 3).await;
-    bench.mq.close().await.unwrap();
+    let mut handled = HashSet::new();
+    while handled.len() < 440 {
+        let message = tokio::time::timeout(REPEATED, seen.recv()).await;
+        let message = message.unwrap_or_else(|_| panic!("{} of 440 arrived", handled.len()));
+        handled.insert(message.unwrap().id().to_owned());
+    }
+    mq.close().await.unwrap();
 }
 
 // promise: RT-1

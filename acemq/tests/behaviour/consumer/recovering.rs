@@ -329,7 +329,7 @@ async fn what_the_broker_has_taken_back_is_not_begun() {
 async fn a_restart_of_the_broker_neither_shortens_nor_loses_a_wait() {
     let Some(mut server) = OwnBroker::start().await else { return };
     let bench = Bench::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
-    // Longer than a slow restart: what comes due during it is lost, as docs/failures.md says.
+    // Longer than a slow restart: what comes due during it is lost, as docs/reference/failures.md says.
     let wait = Duration::from_secs(45);
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {

@@ -84,7 +84,7 @@ on_every_broker! {
     // promise: RT-1
     async fn a_long_wait_is_spent_in_the_broker_and_outlives_the_consumer(broker: Broker) {
         let bench = Bench::new(&broker).await;
-        let rung = format!("{}.retry.400ms", bench.queue);
+        let rung = format!("{}.retry.quorum.400ms", bench.queue);
         broker.leaves(&*rung);
         let failed = Instant::now();
         let consumer = bench
@@ -106,14 +106,15 @@ on_every_broker! {
     }
 
     // promise: RT-1
-    async fn a_waiting_queue_has_exactly_the_three_arguments_of_the_family(broker: Broker) {
+    async fn a_classic_delay_queue_matches_the_familys_declaration(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let rung = format!("{}.retry.400ms", bench.queue);
         broker.leaves(&*rung);
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(in_broker(2));
+        let policy = in_broker(2).wait_in_classic_queues();
+        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
         let _consumer = builder.start(recorder().0).await.unwrap();
         let familys = Queue::new(&*rung)
-            .classic()
+            .untyped()
             .argument("x-message-ttl", 400)
             .argument("x-dead-letter-exchange", "acemq.retry")
             .argument("x-dead-letter-routing-key", &*bench.queue);
@@ -122,7 +123,7 @@ on_every_broker! {
         let error = bench.mq.declare_queue(&with_another).await.unwrap_err();
         assert!(matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Unsupported), "{error}");
         for name in [bench.dead_letters(), bench.parked()] {
-            bench.mq.declare_queue(&Queue::new(name).classic()).await.unwrap();
+            bench.mq.declare_queue(&Queue::new(name).untyped()).await.unwrap();
         }
         bench.mq.close().await.unwrap();
     }
@@ -130,7 +131,7 @@ on_every_broker! {
     // promise: RT-3
     async fn a_waiting_queue_that_was_deleted_is_made_again(broker: Broker) {
         let bench = Bench::new(&broker).await;
-        let rung = format!("{}.retry.400ms", bench.queue);
+        let rung = format!("{}.retry.quorum.400ms", bench.queue);
         broker.leaves(&*rung);
         let consumer = bench
             .mq
@@ -157,6 +158,8 @@ on_every_broker! {
                 Err::<(), _>(HandlerError::transient("not yet"))
             }
         };
+        let queue = Queue::new(&*bench.queue).dead_letters().retries(in_broker(2));
+        bench.mq.declare_queue(&queue).await.unwrap();
         let consumer = bench
             .mq
             .consumer::<String>(&*bench.queue)
@@ -165,6 +168,7 @@ on_every_broker! {
             .start(handler)
             .await
             .unwrap();
+        bench.mq.delete_queue(&format!("{}.retry.quorum.400ms", bench.queue)).await.unwrap();
         // Before the first is handled, which this task may hear of late.
         let begun = Instant::now();
         bench.send("o-1").await;

@@ -140,7 +140,7 @@ async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
         })
     };
     assert!(count("acemq.messages.set.aside.failed", "target", &bench.dead_letters()));
-    assert!(count("acemq.retry.rung.missing", "rung", &format!("{}.retry.5s", bench.queue)));
+    assert!(count("acemq.retry.rung.missing", "rung", &format!("{}.retry.quorum.5s", bench.queue)));
 }
 
 // promise: BX-7

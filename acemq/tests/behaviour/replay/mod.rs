@@ -1,8 +1,10 @@
 //! What going back out of a dead-letter queue promises, and looking into it, on every broker.
 
+mod acks;
 mod foreign;
 mod looking;
 mod moving;
+mod quorum;
 mod trouble;
 
 use acemq::{Client, HandlerError, Message};

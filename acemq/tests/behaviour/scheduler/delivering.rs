@@ -32,11 +32,11 @@ on_every_broker! {
         let before = UNIX_EPOCH - Duration::from_secs(1_000_000);
         bench.scheduler.at(before, "", &*bench.queue, "longer past").await.unwrap();
 
-        for expected in ["soon", "long past", "longer past"] {
+        for expected in ["long past", "longer past", "soon"] {
             assert_eq!(arrivals.next().await.payload(), expected);
         }
         let mut late = [arrivals.next().await, arrivals.next().await].map(|m| m.into_payload());
-        assert!(begun.elapsed() >= delay - Duration::from_secs(1), "after {:?}", begun.elapsed());
+        assert!(begun.elapsed() >= delay, "after {:?}", begun.elapsed());
         late.sort();
         assert_eq!(late, ["after", "at"]);
         bench.mq.close().await.unwrap();
@@ -55,7 +55,7 @@ on_every_broker! {
             assert_eq!(arrivals.next().await.payload(), expected);
         }
         assert_eq!(arrivals.next().await.payload(), "long");
-        assert!(begun.elapsed() >= Duration::from_millis(9_500), "after {:?}", begun.elapsed());
+        assert!(begun.elapsed() >= Duration::from_millis(10_500), "after {:?}", begun.elapsed());
         bench.mq.close().await.unwrap();
     }
 
@@ -153,7 +153,7 @@ async fn a_time_with_a_zone_is_the_moment_that_it_names() {
     to.at(utc, &1).await.unwrap();
     to.at(elsewhere, &1).await.unwrap();
     to.at(SystemTime::from(utc), &1).await.unwrap();
-    for waiting in broker.memory.as_ref().unwrap().queue("acemq.schedule.1h").unwrap() {
+    for waiting in broker.memory.as_ref().unwrap().queue("acemq.schedule.quorum.1h").unwrap() {
         assert_eq!(waiting.headers()["x-schedule-due-at"], HeaderValue::I64(4_102_444_800_000));
     }
     bench.mq.close().await.unwrap();
@@ -168,13 +168,14 @@ async fn a_message_that_waits_is_on_the_wire_as_the_family_has_it() {
     let message = bench.scheduler.at(due, "billing", "invoice.due", &7);
     message.id("i-7").correlation_id("c-7").header("x-tenant", "acme").await.unwrap();
 
-    let [waiting] = &*broker.memory.as_ref().unwrap().queue("acemq.schedule.1h").unwrap() else {
+    let [waiting] = &*broker.memory.as_ref().unwrap().queue("acemq.schedule.quorum.1h").unwrap()
+    else {
         panic!("it does not wait there")
     };
     assert_eq!(&**waiting.body(), b"7");
     assert_eq!(
         (waiting.exchange(), waiting.routing_key()),
-        ("acemq.schedule", "acemq.schedule.1h")
+        ("acemq.schedule", "acemq.schedule.quorum.1h")
     );
     assert_eq!(waiting.content_type(), Some("application/octet-stream"));
     assert_eq!(waiting.message_id(), Some("i-7"));

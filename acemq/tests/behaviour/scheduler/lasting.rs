@@ -137,7 +137,7 @@ async fn restarted(version: BrokerVersion) {
     server.restart().await;
     assert_eq!(arrivals.whenever().await.payload(), "soon");
     assert!(begun.elapsed() >= wait - Duration::from_secs(1), "after {:?}", begun.elapsed());
-    assert_eq!(bench.ready("acemq.schedule.1h").await, 1);
+    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 1);
 
     // Also one that comes out of the ladder while no scheduler is there.
     bench.scheduler.close().await.unwrap();
@@ -147,7 +147,7 @@ async fn restarted(version: BrokerVersion) {
     server.restart().await;
     let scheduler = again(&bench.mq).await;
     assert_eq!(arrivals.whenever().await.payload(), "unmoved");
-    assert_eq!(bench.ready("acemq.schedule.1h").await, 1);
+    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 1);
     scheduler.close().await.unwrap();
     bench.mq.close().await.unwrap();
 }
@@ -207,13 +207,13 @@ async fn queues_that_somebody_has_deleted_are_made_again() {
     states.mark_unchanged();
     bench.mq.delete_queue(DUE).await.unwrap();
     states.changed().await.unwrap();
-    bench.mq.delete_queue("acemq.schedule.1s").await.unwrap();
+    bench.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
     bench.mq.delete_exchange("acemq.schedule").await.unwrap();
     bench.after(MOMENT, "o-1").await;
     assert_eq!(arrivals.next().await.payload(), "o-1");
 
     // One that a message has to go on to.
-    bench.mq.delete_queue("acemq.schedule.1s").await.unwrap();
+    bench.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
     let stranger = bench.mq.send_to_queue(DUE, "o-2");
     stranger
         .header("x-schedule-exchange", "")

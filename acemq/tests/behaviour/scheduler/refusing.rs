@@ -95,7 +95,7 @@ async fn times_up_to_the_year_9999_are_taken_and_later_ones_refused() {
     let until_then = last_second().duration_since(SystemTime::now()).unwrap();
     scheduler.after(until_then - HOUR, "", &*bench.queue, &1).await.unwrap();
     scheduler.after(100 * 8_766 * HOUR, "", &*bench.queue, &1).await.unwrap();
-    assert_eq!(bench.ready("acemq.schedule.1h").await, 3);
+    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 3);
 
     let second = Duration::from_secs(1);
     for error in [

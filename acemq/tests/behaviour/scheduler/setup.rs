@@ -52,21 +52,22 @@ async fn a_scheduler_declares_its_queues_unless_it_is_not_to() {
     let names = || broker.queues().into_iter().map(|queue| queue.name).collect::<Vec<_>>();
     let error = mq.scheduler().declare(false).await.unwrap_err();
     assert_eq!((error.kind(), error.queue()), (ErrorKind::NotFound, Some(DUE)));
-    let scheduling = mq.scheduler().declare(false).moves(false).await.unwrap();
-    assert!(names().is_empty());
-    let error = scheduling.after(MOMENT, "", "orders", &1).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::NotFound);
+    let scheduling = || mq.scheduler().declare(false).moves(false);
+    let error = scheduling().await.unwrap_err();
+    assert_eq!(
+        (error.kind(), error.queue()),
+        (ErrorKind::NotFound, Some("acemq.schedule.quorum.1h"))
+    );
     assert!(names().is_empty());
 
     drop(mq.scheduler().moves(false).await.unwrap());
     let ladder =
-        ["10m", "10s", "1h", "1m", "1s", "due"].map(|rung| format!("acemq.schedule.{rung}"));
-    assert_eq!(names(), ladder);
-    scheduling.after(MOMENT, "", "orders", &1).await.unwrap();
+        ["10m", "10s", "1h", "1m", "1s"].map(|rung| format!("acemq.schedule.quorum.{rung}"));
+    let due = ["", ".dlq", ".parked"].map(|suffix| format!("{DUE}{suffix}"));
+    assert_eq!(names(), [&due[..1], &ladder[..]].concat());
+    scheduling().await.unwrap().after(MOMENT, "", "orders", &1).await.unwrap();
     mq.scheduler().await.unwrap().close().await.unwrap();
-    let [.., due] = &ladder;
-    let set_aside = [".dlq", ".parked"].map(|suffix| format!("{due}{suffix}"));
-    assert_eq!(names(), [&ladder[..], &set_aside[..]].concat());
+    assert_eq!(names(), [&due[..], &ladder[..]].concat());
     mq.close().await.unwrap();
 }
 
@@ -74,14 +75,15 @@ async fn a_scheduler_declares_its_queues_unless_it_is_not_to() {
 async fn a_waiting_queue_in_another_form_and_a_prefetch_of_nothing_are_refused() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
-    let other = Queue::new("acemq.schedule.1m").classic().message_ttl(Duration::from_secs(61));
+    let other =
+        Queue::new("acemq.schedule.quorum.1m").classic().message_ttl(Duration::from_secs(61));
     mq.declare_queue(&other).await.unwrap();
     for moves in [true, false] {
         let error = mq.scheduler().moves(moves).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
-        assert!(error.to_string().contains("acemq.schedule.1m"), "{error}");
+        assert!(error.to_string().contains("acemq.schedule.quorum.1m"), "{error}");
     }
-    mq.delete_queue("acemq.schedule.1m").await.unwrap();
+    mq.delete_queue("acemq.schedule.quorum.1m").await.unwrap();
     let error = mq.scheduler().prefetch(0).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
     mq.close().await.unwrap();
@@ -133,9 +135,21 @@ async fn a_publish_interceptor_sees_a_message_once_when_it_is_scheduled() {
 async fn only_a_scheduler_on_classic_queues_warns_and_only_once() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let mq = Broker::memory().client().await;
-    for (builder, warnings) in [(mq.scheduler().wait_in_quorum_queues(), 0), (mq.scheduler(), 1)] {
+    for (builder, warnings) in [(mq.scheduler(), 0), (mq.scheduler().wait_in_classic_queues(), 1)] {
         builder.await.unwrap().after(MOMENT, "", "orders", &1).await.unwrap();
         assert_eq!(log.lines_with(&["WARN", "wait_in_quorum_queues"]).len(), warnings);
     }
     mq.close().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scheduler_that_may_not_declare_uses_the_classic_queues_with_a_warning() {
+    let mq = Broker::memory().client().await;
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    mq.scheduler().wait_in_classic_queues().await.unwrap().close().await.unwrap();
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let scheduler = mq.scheduler().declare(false).await.unwrap();
+    assert_eq!(log.lines_with(&["WARN", "acemq.schedule.quorum.1h"]).len(), 1);
+    scheduler.after(Duration::from_secs(12), "", "orders", "o-1").await.unwrap();
+    assert_eq!(Arrivals::at(&mq, "orders").await.next().await.payload(), "o-1");
 }

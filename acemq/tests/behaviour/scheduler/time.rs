@@ -38,10 +38,14 @@ async fn a_four_hour_delay_is_four_hops_of_an_hour_under_one_id() {
     let message = arrivals.whenever().await;
     assert_eq!((message.id(), message.envelope().correlation_id()), ("o-1", "c-1"));
     assert_eq!(begun.elapsed().as_secs() / 60, 4 * 60);
-    let expected = BTreeMap::from([("acemq.schedule.1h".to_owned(), 4), (bench.queue.clone(), 1)]);
+    let expected = BTreeMap::from([
+        ("acemq.schedule.quorum.1h".to_owned(), 4),
+        ("acemq.schedule.quorum.1s".to_owned(), 1),
+        (bench.queue.clone(), 1),
+    ]);
     assert_eq!(ways(&broker), expected);
     let counters = bench.scheduler.counters();
-    assert_eq!((counters.scheduled, counters.hops, counters.delivered), (1, 3, 1));
+    assert_eq!((counters.scheduled, counters.hops, counters.delivered), (1, 4, 1));
     assert!(real.elapsed() < Duration::from_secs(10), "it took {:?}", real.elapsed());
     bench.mq.close().await.unwrap();
 }
@@ -65,7 +69,7 @@ async fn whatever_the_delays_each_message_comes_within_a_second_of_its_time() {
     for _ in &delays {
         let due = Duration::from_millis(arrivals.whenever().await.payload().parse().unwrap());
         let after = begun.elapsed();
-        assert!(after + SECOND >= due && after <= due + SECOND, "{due:?}: after {after:?}");
+        assert!(after >= due && after <= due + SECOND, "{due:?}: after {after:?}");
     }
     delays.sort_unstable();
     assert_eq!(bench.scheduler.counters().delivered, delays.len() as u64);
@@ -84,7 +88,7 @@ async fn a_year_passes_in_no_time_and_costs_nothing_meanwhile() {
     bench.after(year, "happy birthday").await;
     tokio::time::sleep(year / 2 + HOUR / 2).await;
     let memory = broker.memory.as_ref().unwrap();
-    assert_eq!(memory.queue("acemq.schedule.1h").unwrap().len(), 1);
+    assert_eq!(memory.queue("acemq.schedule.quorum.1h").unwrap().len(), 1);
     assert_eq!(memory.queue(DUE).unwrap().len(), 0);
     assert_eq!(bench.scheduler.consumer().unwrap().counters().in_flight, 0);
     let mut arrivals = bench.receive().await;
@@ -103,13 +107,13 @@ async fn quorum_waiting_queues_keep_a_message_until_the_next_queue_takes_it() {
     let mut arrivals = bench.receive().await;
     bench.scheduler.close().await.unwrap();
     let mq = broker.client().await;
-    let scheduler = mq.scheduler().wait_in_quorum_queues().moves(false).await.unwrap();
+    let scheduler = mq.scheduler().moves(false).await.unwrap();
     let delay = 3 * HOUR + Duration::from_millis(900);
     scheduler.after(delay, "", &*bench.queue, "o-1").await.unwrap();
 
     mq.delete_queue(DUE).await.unwrap();
     tokio::time::sleep(HOUR + SECOND).await;
-    let _moving = mq.scheduler().wait_in_quorum_queues().await.unwrap();
+    let _moving = mq.scheduler().await.unwrap();
     let arrived = tokio::time::timeout(3 * HOUR, arrivals.whenever()).await;
     assert_eq!(arrived.unwrap().payload(), "o-1");
     let ways = ways(&broker);

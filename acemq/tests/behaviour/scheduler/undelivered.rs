@@ -77,7 +77,7 @@ async fn it_is_tried_every_ten_seconds_with_a_warning_each_time_and_is_never_dea
         assert_eq!(warnings(), tried);
     }
     // Meanwhile it is nobody's.
-    assert_eq!(memory.queue("acemq.schedule.10s").unwrap().len(), 1);
+    assert_eq!(memory.queue("acemq.schedule.quorum.10s").unwrap().len(), 1);
     assert_eq!(bench.scheduler.consumer().unwrap().counters().in_flight, 0);
     // It is not given up.
     tokio::time::sleep(Duration::from_secs(3 * 3_600)).await;

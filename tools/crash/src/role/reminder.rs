@@ -14,7 +14,7 @@ use crate::{
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
     worker
         .serve(async |mq| {
-            let scheduler = mq.scheduler().wait_in_quorum_queues().await?;
+            let scheduler = mq.scheduler().await?;
             let (scheduling, reminding) = (shop.clone(), shop.clone());
             let orders = mq
                 .consumer::<Order>(routes::FOLLOW_UP)

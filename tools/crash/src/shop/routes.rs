@@ -50,5 +50,5 @@ pub(crate) async fn declare(mq: &Client, names: &Names) -> acemq::Result<()> {
     }
     mq.declare(&topology).await?;
     postings(mq).await?;
-    mq.scheduler().wait_in_quorum_queues().await?.close().await
+    mq.scheduler().await?.close().await
 }

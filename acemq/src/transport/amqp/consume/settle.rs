@@ -96,7 +96,13 @@ impl Settler for SubscriptionChannel {
     }
 
     fn ack(&self, tag: u64) -> bool {
-        self.settle(|out, number| encode::basic_ack(out, number, tag))
+        self.settle(|out, number| encode::basic_ack(out, number, tag, false))
+    }
+
+    /// One frame is one settlement, which the broker passes to a quorum queue without waiting.
+    fn ack_oldest(&self, tags: &[u64]) -> bool {
+        tags.last()
+            .is_none_or(|tag| self.settle(|out, number| encode::basic_ack(out, number, *tag, true)))
     }
 
     fn nack(&self, tag: u64, requeue: bool) -> bool {

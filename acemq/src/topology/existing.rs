@@ -1,0 +1,141 @@
+//! Working with queues that already exist in another form.
+
+use super::{QUEUE_TYPE, classic_fallback};
+use crate::{
+    envelope::HeaderValue,
+    error::{Conflict, Error, ErrorKind, Result},
+    transport::{Link, QueueInfo, QueueSpec},
+};
+
+/// More than the number of properties that RabbitMQ compares.
+const MAX_DIFFERENCES: usize = 32;
+
+/// Lists how an existing queue differs from `spec`, as [`ErrorKind::Conflict`] errors.
+///
+/// AMQP cannot read a queue's arguments, but a refused declaration names the first difference. So
+/// this adopts the existing value and declares again. The list is empty without configure
+/// permission, and incomplete if the broker truncates its reply.
+pub(crate) async fn differences(link: &dyn Link, mut spec: QueueSpec) -> Result<Vec<Error>> {
+    let mut found: Vec<Error> = Vec::new();
+    while found.len() < MAX_DIFFERENCES
+        && let Err(error) = link.declare_queue(&spec).await
+    {
+        match error.conflict() {
+            Some(conflict) if adopt(&mut spec, conflict) => found.push(error),
+            None if error.is_transient() => return Err(error),
+            _ => break,
+        }
+    }
+    Ok(found)
+}
+
+/// Gives `spec` the existing value, and returns whether that changed it.
+fn adopt(spec: &mut QueueSpec, Conflict { argument, existing, .. }: &Conflict) -> bool {
+    let before = spec.clone();
+    match (argument.as_str(), existing.as_str()) {
+        ("durable", _) => spec.durable = !spec.durable,
+        ("auto_delete", _) => spec.auto_delete = !spec.auto_delete,
+        (_, "none") => drop(spec.arguments.remove(argument)),
+        (_, text) => {
+            let typed =
+                text.parse().map(HeaderValue::I64).or_else(|_| text.parse().map(HeaderValue::Bool));
+            spec.arguments.insert(argument.clone(), typed.unwrap_or_else(|_| text.into()));
+        }
+    }
+    if argument == QUEUE_TYPE && existing != "quorum" {
+        // Only valid on quorum queues.
+        spec.arguments.remove("x-dead-letter-strategy");
+        spec.arguments.remove("x-delivery-limit");
+    }
+    *spec != before
+}
+
+/// Whether an auxiliary queue would lose or misroute messages if `property` differed from `spec`.
+pub(super) fn is_essential(spec: &QueueSpec, property: &str) -> bool {
+    match property {
+        "durable" | "auto_delete" | "exclusive" => true,
+        "x-message-ttl" | "x-dead-letter-exchange" | "x-dead-letter-routing-key" => {
+            spec.arguments.contains_key(property)
+        }
+        _ => false,
+    }
+}
+
+/// Declares a dead-letter, parking or delay queue. An existing one may have any type and extra
+/// arguments, because operators and other languages declare these queues too.
+pub(super) async fn declare_auxiliary(link: &dyn Link, spec: &QueueSpec) -> Result<()> {
+    let Err(error) = link.declare_queue(spec).await else { return Ok(()) };
+    // With a long queue name the broker's reply is cut off before the values.
+    let text = error.to_string();
+    let named = || Some(text.split_once("inequivalent arg '")?.1.split_once('\'')?.0);
+    let argument = error.conflict().map(|conflict| &*conflict.argument).or_else(named);
+    if argument.is_none_or(|argument| is_essential(spec, argument)) {
+        return Err(error);
+    }
+    if spec.arguments.keys().all(|name| name == QUEUE_TYPE) {
+        return Ok(());
+    }
+    for error in differences(link, spec.clone()).await? {
+        let argument = error.conflict().map_or("", |conflict| &conflict.argument);
+        if is_essential(spec, argument) {
+            return Err(error);
+        }
+        if spec.arguments.contains_key(argument) {
+            tracing::warn!(queue = %spec.name, %error, "using the existing queue as it is");
+        }
+    }
+    Ok(())
+}
+
+/// Declares one of the application's queues.
+///
+/// A classic queue that was first declared without a type has the virtual host's default type. It
+/// is accepted, since the only alternative is to delete it with its messages.
+pub(super) async fn declare_primary(link: &dyn Link, spec: &QueueSpec) -> Result<QueueInfo> {
+    let declared = link.declare_queue(spec).await;
+    if let Some(conflict) = declared.as_ref().err().and_then(Error::conflict)
+        && conflict.argument == QUEUE_TYPE
+        && conflict.declared == "classic"
+    {
+        let mut untyped = spec.clone();
+        untyped.arguments.remove(QUEUE_TYPE);
+        if let Ok(info) = link.declare_queue(&untyped).await {
+            tracing::warn!(
+                queue = %spec.name, existing = conflict.existing,
+                "the queue is not classic: it was created with the virtual host's default type"
+            );
+            return Ok(info);
+        }
+    }
+    declared
+}
+
+/// Whether a classic delay queue can stand in for the quorum delay queue `name`. Warns if so.
+pub(super) async fn has_fallback(link: &dyn Link, name: &str) -> bool {
+    let Some(classic) = classic_fallback(name) else { return false };
+    let found = may_exist(link, &classic).await;
+    if found {
+        tracing::warn!(
+            "delay queue {name:?} is missing; using the classic queue {classic:?}, which can lose \
+             messages when the broker restarts; declare the quorum queue"
+        );
+    }
+    found
+}
+
+/// Checks at start that a service which declares nothing has the delay queue `name`.
+pub(crate) async fn require_delay_queue(link: &dyn Link, name: &str) -> Result<()> {
+    if may_exist(link, name).await || has_fallback(link, name).await {
+        return Ok(());
+    }
+    let text = format!(
+        "cannot start: delay queue {name:?} does not exist; declare it first, or remove \
+         `declare(false)`"
+    );
+    Err(Error::new(ErrorKind::NotFound, text).with_queue(name))
+}
+
+/// A queue that is unavailable, or that this user may not inspect, must not stop a service.
+async fn may_exist(link: &dyn Link, name: &str) -> bool {
+    !matches!(link.inspect_queue(name).await, Ok(None))
+}
