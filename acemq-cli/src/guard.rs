@@ -1,7 +1,7 @@
 //! What keeps a command from reading a queue that would lose messages by it.
 
 use acemq::{
-    Client, PeekHazard,
+    Client, Peek, PeekHazard,
     management::{Management, QueueDetails},
 };
 use tokio::sync::OnceCell;
@@ -12,6 +12,9 @@ use crate::{
     failure::{Failure, Result},
     management::ManagementArguments,
 };
+
+/// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
+const LOWEST_SAFE_LIMIT: u32 = 10;
 
 /// Decides whether messages may be taken out of a queue and given back.
 pub(crate) struct Guard<'a> {
@@ -36,12 +39,24 @@ impl<'a> Guard<'a> {
         Self { mq, broker, interface, force, context, management: OnceCell::new() }
     }
 
-    /// Fails where reading has a cost that the user has not accepted.
-    pub(crate) async fn check(&self, queue: &str) -> Result {
+    /// Prepares a peek, or fails if reading has a cost that the user has not accepted.
+    pub(crate) async fn peek(&self, queue: &str) -> Result<Peek> {
+        let peek = self.mq.peek(queue);
         match self.hazard(queue).await? {
-            Some(hazard) if !self.accepts(hazard) => Err(refusal(queue, hazard)),
-            _ => Ok(()),
+            None => Ok(peek.allow_requeue()),
+            Some(hazard) if self.accepts(hazard) => Ok(peek.allow_requeue()),
+            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => Ok(peek),
+            Some(hazard) => Err(refusal(queue, hazard)),
         }
+    }
+
+    /// Whether a quorum queue is safe to read because the library republishes its messages.
+    pub(crate) async fn can_republish(&self, queue: &str) -> Result<bool> {
+        if !queue.ends_with(".dlq") && !queue.ends_with(".parked") {
+            return Ok(false);
+        }
+        let limit = self.mq.peek(queue).delivery_limit().await?;
+        Ok(limit.is_none_or(|limit| limit >= LOWEST_SAFE_LIMIT))
     }
 
     pub(crate) fn accepts(&self, hazard: PeekHazard) -> bool {
@@ -91,7 +106,12 @@ fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
         // Until it has been counted its policy is not told either.
         "quorum" if queue.messages_ready.is_none() => false,
         "quorum" if version.starts_with("3.") => limits.is_empty(),
-        "quorum" => !limits.is_empty() && limits.iter().all(|limit| *limit == Some(-1)),
+        "quorum" => {
+            !limits.is_empty()
+                && limits
+                    .iter()
+                    .all(|limit| limit.is_some_and(|limit| limit == -1 || limit >= i32::MAX.into()))
+        }
         _ => false,
     }
 }

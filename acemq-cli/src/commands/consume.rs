@@ -123,8 +123,7 @@ impl Consume {
             Some(queue) if queue.messages == 0 => Vec::new(),
             _ => {
                 let guard = Guard::new(mq, &self.broker, &self.management, self.force, context);
-                guard.check(&self.queue).await?;
-                mq.peek(&*self.queue).limit(limit).messages().await?
+                guard.peek(&self.queue).await?.limit(limit).messages().await?
             }
         };
         for message in &messages {

@@ -19,6 +19,8 @@ pub(crate) struct MessageView<'a> {
     queue: &'a str,
     exchange: &'a str,
     routing_key: &'a str,
+    original_exchange: &'a str,
+    original_routing_key: &'a str,
     redelivered: bool,
     /// Why it is where it is, for dead letters.
     reason: Option<&'a str>,
@@ -34,6 +36,8 @@ impl<'a> From<&'a Message<Bytes>> for MessageView<'a> {
             queue: message.queue(),
             exchange: message.exchange(),
             routing_key: message.routing_key(),
+            original_exchange: message.exchange(),
+            original_routing_key: message.routing_key(),
             redelivered: message.redelivered(),
             reason: message.envelope().error(),
             body: Body::new(content_type, message.payload()),
@@ -50,6 +54,8 @@ impl<'a> From<&'a QueuedMessage> for MessageView<'a> {
             queue: message.queue(),
             exchange: message.exchange(),
             routing_key: message.routing_key(),
+            original_exchange: message.original_exchange(),
+            original_routing_key: message.original_routing_key(),
             redelivered: message.redelivered(),
             reason: message.reason(),
             body: Body::new(content_type, message.body()),
@@ -77,6 +83,8 @@ struct Fields<'a> {
     queue: &'a str,
     exchange: &'a str,
     routing_key: &'a str,
+    original_exchange: &'a str,
+    original_routing_key: &'a str,
     redelivered: bool,
     content_type: Option<&'a str>,
     #[serde(flatten)]
@@ -122,7 +130,7 @@ impl MessageView<'_> {
             headers: headers(envelope.headers()),
             queue: self.queue,
             exchange: self.exchange,
-            routing_key: self.routing_key,
+            routing_key: self.routing_key, original_exchange: self.original_exchange, original_routing_key: self.original_routing_key,
             redelivered: self.redelivered,
             content_type: self.content_type,
             body: self.body,
@@ -147,11 +155,12 @@ impl MessageView<'_> {
             let from = replayed.from.as_deref().unwrap_or("an unknown queue");
             format!("{}, last out of {from}", crate::store::counted(replayed.count, "time"))
         });
-        let exchange = if self.exchange.is_empty() { "(default)" } else { self.exchange };
+        let exchange =
+            if self.original_exchange.is_empty() { "(default)" } else { self.original_exchange };
         let correlation = envelope.correlation_id();
         let first_seen = envelope.first_seen().map(timestamp);
         let fields = [
-            ("sent to", Some(format!("{exchange}, key {}", self.routing_key))),
+            ("sent to", Some(format!("{exchange}, key {}", self.original_routing_key))),
             ("origin", envelope.origin().map(str::to_owned)),
             ("first seen", first_seen),
             ("correlation", (correlation != envelope.id()).then(|| correlation.to_owned())),

@@ -10,7 +10,7 @@ use crate::{
     support::{Run as _, acemq},
 };
 
-const DOCUMENT: &str = include_str!("../../../docs/cli.md");
+const DOCUMENT: &str = include_str!("../../../docs/reference/cli.md");
 
 /// A file in a folder of the test's own.
 fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
@@ -107,12 +107,14 @@ async fn the_management_interface_tells_of_bindings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retries_wait_in_quorum_queues_only_where_the_file_says_so() {
+async fn retries_wait_in_quorum_queues_unless_the_file_says_otherwise() {
     on_every_broker("waits", async |broker: Arc<Broker>| {
         let queue = format!("{}.q", broker.queue);
-        for (setting, waiting) in
-            [("", "retry.1m"), (", wait-in-quorum-queues = true", "retry.quorum.1m")]
-        {
+        for (setting, waiting) in [
+            ("", "retry.quorum.1m"),
+            (", wait-in-quorum-queues = false", "retry.1m"),
+            (", wait-in-quorum-queues = true", "retry.quorum.1m"),
+        ] {
             let retries = format!("retries = {{ attempts = 2, delay = '1m'{setting} }}");
             let (_folder, file) =
                 file("topology.toml", &format!("[[queues]]\nname = '{queue}'\n{retries}"));

@@ -130,10 +130,11 @@ impl Pass {
             let ready = queue.messages;
             self.check_positions(&queue)?;
             // What arrives from now on is read as well, so an empty queue is no exception.
-            self.check_hazard(plan, queues, &context.output).await?;
+            let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
             let missing = watch::Sender::new(self.filter.named());
-            let outcome =
-                self.follow(self.builder(plan, queues, missing.clone()), ready, context).await?;
+            let replay = self.builder(plan, queues, missing.clone());
+            let replay = if may_requeue { replay.allow_requeue() } else { replay };
+            let outcome = self.follow(replay, ready, context).await?;
             ignore_broken_pipe(plan.print(&outcome, ready, &context.output))?;
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
@@ -151,13 +152,18 @@ impl Pass {
     }
 
     /// Without a filter no message is given back, unless the pass is cut short; nor is any read for
-    /// a dry run.
-    async fn check_hazard(&self, plan: &Plan<'_>, queues: &Queues<'_>, output: &Output) -> Result {
+    /// a dry run. Returns whether requeueing is harmless or accepted.
+    async fn check_hazard(
+        &self,
+        plan: &Plan<'_>,
+        queues: &Queues<'_>,
+        output: &Output,
+    ) -> Result<bool> {
         if plan.dry_run && self.filter.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         match queues.guard.hazard(plan.from).await? {
-            None => {}
+            None => return Ok(true),
             Some(hazard @ PeekHazard::AutoDelete) if plan.dry_run => {
                 let text = format!("\"{}\" was not read: {hazard}", plan.from);
                 return Err(Failure::usage(text).help(
@@ -165,7 +171,8 @@ impl Pass {
                      with --force, --to a queue that stays",
                 ));
             }
-            Some(hazard) if queues.guard.accepts(hazard) => {}
+            Some(hazard) if queues.guard.accepts(hazard) => return Ok(true),
+            Some(PeekHazard::Quorum) if queues.guard.can_republish(plan.from).await? => {}
             Some(PeekHazard::Quorum | PeekHazard::UnknownType) if self.filter.is_empty() => {
                 output.note(format!(
                     "\"{}\" may have a delivery limit: stopping halfway costs the messages in hand \
@@ -175,7 +182,7 @@ impl Pass {
             }
             Some(hazard) => return Err(refusal(plan.from, hazard)),
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Each message that it takes is struck off `missing`.

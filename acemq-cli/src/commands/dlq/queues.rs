@@ -108,14 +108,14 @@ impl Queues<'_> {
         if queue.messages == 0 {
             return Ok(());
         }
-        self.guard.check(&queue.name).await?;
+        let peek = self.guard.peek(&queue.name).await?;
         let limit = limit.min(queue.messages);
         let progress = self.context.output.progress(Some(limit), "reading");
         let counting = |message| {
             progress.add(1);
             see(message)
         };
-        self.mq.peek(&*queue.name).limit(limit).scan(counting).await?;
+        peek.limit(limit).scan(counting).await?;
         Ok(())
     }
 }

@@ -58,6 +58,8 @@ struct QueueEntry {
     auto_delete: bool,
     #[serde(default)]
     dead_letters: bool,
+    /// Implies `dead-letters`.
+    dead_letter_queue_type: Option<DeadLetterQueueType>,
     retries: Option<RetriesEntry>,
     #[serde(default, deserialize_with = "duration")]
     message_ttl: Option<Duration>,
@@ -87,6 +89,15 @@ enum QueueType {
     Quorum,
     Classic,
     Stream,
+    Untyped,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum DeadLetterQueueType {
+    Classic,
+    Quorum,
+    Untyped,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -114,8 +125,7 @@ struct RetriesEntry {
     multiplier: Option<f64>,
     #[serde(default, deserialize_with = "duration")]
     wait_in_broker_from: Option<Duration>,
-    #[serde(default)]
-    wait_in_quorum_queues: bool,
+    wait_in_quorum_queues: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -177,7 +187,7 @@ pub(super) fn read(file: &Path) -> Result<Topology> {
     };
     let topology = parsed.and_then(|file: TopologyFile| file.topology()).map_err(|why| {
         Failure::usage(format!("read the topology in {shown}: {why}"))
-            .help("what a topology's file may say is in docs/cli.md")
+            .help("what a topology's file may say is in docs/reference/cli.md")
     })?;
     topology.check()?;
     Ok(topology)
@@ -239,6 +249,7 @@ impl QueueEntry {
         let mut queue = match self.r#type {
             QueueType::Quorum => Queue::new(&*name),
             QueueType::Classic => Queue::new(&*name).classic(),
+            QueueType::Untyped => Queue::new(&*name).untyped(),
             QueueType::Stream => {
                 let mut stream = Stream::new(&*name);
                 if let Some(age) = self.max_age {
@@ -266,9 +277,12 @@ impl QueueEntry {
             }
             queue = queue.auto_delete();
         }
-        if self.dead_letters {
-            queue = queue.dead_letters();
-        }
+        queue = match self.dead_letter_queue_type {
+            None if !self.dead_letters => queue,
+            None | Some(DeadLetterQueueType::Classic) => queue.dead_letters(),
+            Some(DeadLetterQueueType::Quorum) => queue.quorum_dead_letters(),
+            Some(DeadLetterQueueType::Untyped) => queue.untyped_dead_letters(),
+        };
         if let Some(retries) = self.retries {
             queue =
                 queue.retries(retries.policy().map_err(|why| format!("queue \"{name}\": {why}"))?);
@@ -324,8 +338,10 @@ impl RetriesEntry {
             Some(multiplier) => policy.multiplier(multiplier),
             None => policy,
         };
-        let policy =
-            if self.wait_in_quorum_queues { policy.wait_in_quorum_queues() } else { policy };
+        let policy = match self.wait_in_quorum_queues {
+            Some(false) => policy.wait_in_classic_queues(),
+            Some(true) | None => policy,
+        };
         Ok(match self.wait_in_broker_from {
             Some(threshold) => policy.wait_in_broker_from(threshold),
             None => policy,

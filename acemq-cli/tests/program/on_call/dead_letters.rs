@@ -102,6 +102,19 @@ async fn a_queue_that_reading_would_harm_is_only_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_dead_letter_queue_is_read_without_force_and_without_a_redelivery() {
+    on_every_site(async |site| {
+        site.with_dlq(|queue| queue).await;
+        assert_eq!(site.json(0, "dlq list QUEUE").len(), 2);
+        site.ends(0, "dlq replay QUEUE --position 2");
+        assert_eq!(site.json(0, "dlq show QUEUE")[0]["redelivered"], false);
+        site.holds(&site.dlq, 1).await;
+        site.holds(&site.queue, 1).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_done_says_why_and_moves_nothing() {
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;

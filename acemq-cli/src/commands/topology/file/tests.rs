@@ -115,7 +115,7 @@ fn what_a_file_may_not_say_is_named_with_its_place() {
 
 #[test]
 fn the_examples_of_the_documents_can_be_read() {
-    let text = include_str!("../../../../../docs/cli.md");
+    let text = include_str!("../../../../../docs/reference/cli.md");
     let example = |begin: &str| {
         let (_, rest) = text.split_once(begin).expect(begin);
         rest.split_once("```").expect(begin).0.to_owned()
