@@ -5,6 +5,7 @@ mod idle;
 mod program;
 mod recovery;
 mod relay_memory;
+mod replay;
 mod scheduler_memory;
 
 use std::{fmt::Display, fs};
@@ -69,6 +70,7 @@ pub(crate) fn all() -> Vec<Row> {
         )
         .rounds(1)
         .messages(100_000),
+        row("replay/growth", replay::ABOUT, replay::FIGURES, replay::run).messages(200_000),
         row("relay/memory", relay_memory::ABOUT, relay_memory::FIGURES, relay_memory::run)
             .rounds(1)
             .messages(1_000_000),

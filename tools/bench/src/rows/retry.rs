@@ -55,7 +55,7 @@ pub(super) fn rows() -> Vec<Row> {
 async fn reading(bench: &Bench, waits: Waits, way: Way) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
     let queue = declare(mq, Classic).await?;
-    let rung = (waits == Waits::InBroker).then(|| format!("{queue}.retry.1ms"));
+    let rung = (waits == Waits::InBroker).then(|| format!("{queue}.retry.quorum.1ms"));
     let policy = RetryPolicy::fixed(2, WAIT).jitter(0.0);
     let policy = if rung.is_some() { policy.wait_in_broker_from(WAIT) } else { policy };
     let builder = || consumer(mq, &queue, MANY_HANDLERS).retry(policy.clone());
