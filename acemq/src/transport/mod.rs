@@ -351,7 +351,7 @@ impl fmt::Display for ConsumeEnd {
         f.write_str(match self {
             Self::Cancelled => "the subscription was cancelled",
             Self::CancelledByBroker => {
-                "the broker cancelled the consumer; its queue was deleted or its node went"
+                "the broker cancelled the consumer; its queue was deleted or became unavailable"
             }
             Self::Lost(reason) => reason,
         })

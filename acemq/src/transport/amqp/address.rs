@@ -50,10 +50,10 @@ impl Address {
             Some(Host::Domain(name)) => decode("host", name)?,
             Some(Host::Ipv4(ip)) => ip.to_string(),
             Some(Host::Ipv6(ip)) => ip.to_string(),
-            None => return Err(invalid("it names no host")),
+            None => return Err(invalid("it has no host")),
         };
         if host.is_empty() {
-            return Err(invalid("it names no host"));
+            return Err(invalid("it has no host"));
         }
         if url.fragment().is_some() {
             return Err(invalid("it has a fragment; write # as %23"));
@@ -61,15 +61,13 @@ impl Address {
         // What ends with it is the rest of a password, which is not to be taken for anything else.
         if url.path().contains('@') || url.query().is_some_and(|query| query.contains('@')) {
             return Err(invalid(
-                "it has an @ behind its host; write / ? # @ in a password as %2f %3f %23 %40",
+                "it has an @ after the host; write / ? # @ in a password as %2f %3f %23 %40",
             ));
         }
         let (login, path) = written(address);
         let username = match url.username() {
             "" if login => {
-                return Err(invalid(
-                    "its user is empty, and no broker has such a one; leave out the @ as well for guest",
-                ));
+                return Err(invalid("its user is empty; remove the @ to connect as guest"));
             }
             "" => "guest".to_owned(),
             name => decode("user", name)?,
@@ -80,7 +78,7 @@ impl Address {
             None => String::new(),
         };
         if [&username, &password].iter().any(|text| text.contains('\0')) {
-            return Err(invalid("its user or password holds a NUL, which no login can carry"));
+            return Err(invalid("its user or password contains a NUL"));
         }
         let Query { amqp, tls, connection_timeout } = Query::of(&url, &scheme)?;
         Ok(Self {
@@ -158,7 +156,7 @@ fn invalid(why: &str) -> Error {
     Error::new(
         ErrorKind::Config,
         format!(
-            "parse the broker's address: {why}; write amqp://user:password@host:5672/vhost, with special characters in the parts percent-encoded"
+            "parse the broker URL: {why}; expected amqp://user:password@host:5672/vhost with special characters percent-encoded"
         ),
     )
 }

@@ -88,7 +88,7 @@ impl Channels {
         Error::new(
             ErrorKind::LimitReached,
             format!(
-                "{action}: the connection has no channel left, of which channel_max allows {most}; publishing has one, and each running consumer, stream and reader of replies: close some, use another client, or raise channel_max at the broker and in the address"
+                "{action}: no channel left (channel_max allows {most}); publishing uses one, as does each consumer, stream consumer and requester. Close some, use another client, or raise channel_max on the broker and in the URL"
             ),
         )
     }

@@ -100,7 +100,7 @@ impl ConsumeChannel for AmqpConsume {
         Box::pin(async move {
             let inner = Arc::clone(&self.inner);
             self.ended = false;
-            self.complete("consume again", async move { inner.begin(prefetch).await }).await
+            self.complete("resume consuming", async move { inner.begin(prefetch).await }).await
         })
     }
 

@@ -69,7 +69,7 @@ impl Target {
         let Access { credentials, external, tls } = access;
         if addresses.windows(2).any(|pair| pair[0].wants_tls() != pair[1].wants_tls()) {
             return Err(contradiction(
-                "some of the addresses are amqps:// and some amqp://: a connection would be encrypted or not by chance",
+                "the URLs mix amqps:// and amqp://; use one scheme for all of them",
             ));
         }
         let mut nodes = Vec::new();
@@ -80,18 +80,18 @@ impl Target {
             let tls = tls_of(&address, tls.as_ref())?;
             if address.is_external() && !tls.as_ref().is_some_and(Tls::has_client_certificate) {
                 return Err(contradiction(
-                    "the login is to be by certificate (EXTERNAL), and there is no client certificate; give one by Tls::client_certificate_files, on an amqps:// address",
+                    "EXTERNAL authentication requires a client certificate; set Tls::client_certificate_files and use an amqps:// URL",
                 ));
             }
             if address.is_external() && credentials.is_some() {
                 return Err(contradiction(
-                    "the login is to be by certificate (EXTERNAL), and there are credentials as well; leave one of them out",
+                    "EXTERNAL authentication cannot be combined with credentials; leave one of them out",
                 ));
             }
             nodes.push(Node { address, tls });
         }
         if nodes.is_empty() {
-            return Err(contradiction("there is no address"));
+            return Err(contradiction("no broker URL was given"));
         }
         Ok(Self { nodes, credentials, first: Arc::default() })
     }
@@ -111,14 +111,12 @@ fn tls_of(address: &Address, set: Option<&Tls>) -> Result<Option<Tls>> {
             tls.check()?;
             return Ok(None);
         }
-        (false, Some(_), _) => {
-            "TLS is set up, and the address is amqp://, which has none; write amqps://"
-        }
+        (false, Some(_), _) => "TLS is configured but the URL is amqp://; use amqps://",
         (true, Some(tls), _) if tls.is_disabled() => {
-            "TLS is disabled, and the address is amqps://; write amqp:// for a plain connection"
+            "TLS is disabled but the URL is amqps://; use amqp:// for a plain connection"
         }
         (true, Some(_), Some(_)) => {
-            "TLS is set up both by the address's parameters and by Connect::tls; leave one of them out"
+            "TLS is configured by both URL parameters and Connect::tls; leave one of them out"
         }
         (true, set, own) => {
             let tls = own.as_ref().or(set).cloned().unwrap_or_default();
@@ -142,7 +140,7 @@ pub(super) async fn dial(target: &Target, options: DialOptions) -> Result<Arc<dy
         Some(provider) => Some(
             timeout(bound, provider.ask())
                 .await
-                .map_err(|_| error::timed_out("ask for the login", bound))??,
+                .map_err(|_| error::timed_out("load credentials", bound))??,
         ),
     };
     let count = target.nodes.len();
@@ -182,7 +180,7 @@ fn none_of(mut failures: Vec<Error>) -> Error {
         return failures.remove(0);
     }
     let texts: Vec<_> = failures.iter().map(Error::to_string).collect();
-    let text = format!("none of {} addresses let us in: {}", failures.len(), texts.join(" | "));
+    let text = format!("all {} addresses failed: {}", failures.len(), texts.join(" | "));
     // What waiting does not mend says more than a node that has no room for us, and that more than one
     // that is down.
     let refuses = |error: &Error| !error.is_transient();
@@ -198,7 +196,7 @@ async fn connect(address: &Address, tls: Option<&Tls>, options: DialOptions) -> 
     if tls.is_some_and(Tls::verifies_nothing) {
         tracing::warn!(
             connection = %options.connection_name, %address,
-            "the broker's certificate is not verified: whoever is on the way can read and change everything"
+            "the broker's certificate is not verified: traffic can be intercepted and modified"
         );
     }
     let uri = &address.uri;

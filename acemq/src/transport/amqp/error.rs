@@ -36,7 +36,7 @@ pub(super) fn of_reply(action: &str, code: u16, text: &str) -> Error {
         311 => ErrorKind::TooLarge,
         403 | 405 => ErrorKind::Refused,
         404 if QUEUE_IS_DOWN.iter().any(|ending| text.ends_with(ending)) => {
-            let message = format!("{action}: {text}; it exists, try again when its node is back");
+            let message = format!("{action}: {text}; it exists but is unavailable, retry later");
             return Error::new(ErrorKind::Lost, message).with_queue_down();
         }
         404 => {
@@ -54,21 +54,21 @@ fn of_precondition(action: &str, text: &str) -> Error {
     let message = format!("{action}: {text}");
     match conflict(text) {
         Some(conflict) => {
-            let message = format!("{message}; declare it as it is, or delete it first");
+            let message = format!("{message}; match the existing declaration, or delete it first");
             Error::new(ErrorKind::Conflict, message).with_conflict(conflict)
         }
         None if text.contains("invalid arg 'x-priority'") && text.contains("stream") => Error::new(
             ErrorKind::Config,
-            format!("{message}; it is a stream, which a stream consumer reads"),
+            format!("{message}; it is a stream, so use a stream consumer"),
         ),
         None if text.contains("invalid arg 'x-stream-offset'") => Error::new(
             ErrorKind::Config,
-            format!("{message}; it is no stream, and an ordinary consumer consumes it"),
+            format!("{message}; it is not a stream, so use an ordinary consumer"),
         ),
         None if text.contains("larger than") => Error::new(ErrorKind::TooLarge, message),
         None if text.contains("limit") && text.contains("is reached") => Error::new(
             ErrorKind::LimitReached,
-            format!("{message}; delete what is not needed, or have the limit raised"),
+            format!("{message}; delete unused objects or raise the limit"),
         ),
         None if text.contains("user_id property") => Error::new(ErrorKind::Refused, message),
         None => Error::new(ErrorKind::Config, message),
@@ -105,7 +105,7 @@ pub(super) fn of_dial(address: &Address, error: lapin::Error) -> Error {
     let vhost = &address.uri.vhost;
     let check = match address.is_external() {
         true => {
-            "is the plugin rabbitmq_auth_mechanism_ssl enabled, EXTERNAL among its auth_mechanisms, and the certificate's name a user?"
+            "check that rabbitmq_auth_mechanism_ssl is enabled, auth_mechanisms includes EXTERNAL, and the certificate names a user"
         }
         false => "check the user and the password",
     };
@@ -120,11 +120,11 @@ pub(super) fn of_dial(address: &Address, error: lapin::Error) -> Error {
             (ErrorKind::NotFound, format!("the virtual host {vhost:?} does not exist: {text}"))
         }
         Some(Reply { code: 530, text }) if says_limit(text) => {
-            let remedy = "close connections that are not needed, or have the limit raised; a client has two";
+            let remedy = "close unused connections or raise the limit (each client uses two)";
             (ErrorKind::LimitReached, format!("{text}; {remedy}"))
         }
         Some(Reply { code: 530, text }) if text.contains("negotiated frame_max") => {
-            (ErrorKind::Config, format!("{text}; change it in the address or at the broker"))
+            (ErrorKind::Config, format!("{text}; change it in the URL or on the broker"))
         }
         Some(Reply { code: 530, text }) => {
             (ErrorKind::Refused, format!("no access to the virtual host {vhost:?}: {text}"))
@@ -139,12 +139,12 @@ pub(super) fn of_dial(address: &Address, error: lapin::Error) -> Error {
             // closes the socket (seen with RabbitMQ 3.10 and TLS 1.3).
             _ if address.wants_tls() => (
                 ErrorKind::Connect,
-                "the peer closed the connection while logging in; is this RabbitMQ's AMQP port? If it demands a client certificate, give it one that it takes"
+                "the peer closed the connection during the handshake; is this RabbitMQ's AMQP port? If it requires a client certificate, provide one that it trusts"
                     .to_owned(),
             ),
             _ => (
                 ErrorKind::Connect,
-                "the peer closed the connection while logging in; is this RabbitMQ's AMQP port? If it is the one for TLS, write amqps://"
+                "the peer closed the connection during the handshake; is this RabbitMQ's AMQP port? For a TLS port, use amqps://"
                     .to_owned(),
             ),
         },
@@ -170,7 +170,7 @@ fn says_limit(text: &str) -> bool {
 pub(super) fn not_plain(peer: &str, error: lapin::Error) -> Error {
     Error::new(
         ErrorKind::Tls,
-        format!("connect to {peer}: the peer speaks TLS there; write amqps://, or the plain port"),
+        format!("connect to {peer}: the port expects TLS; use amqps:// or the plain AMQP port"),
     )
     .with_source(error)
 }
@@ -181,7 +181,7 @@ pub(super) fn of_close(code: u16, text: &str) -> String {
     let times_out = ["consumer ack timed out", "delivery acknowledgement on channel"];
     let advice = match times_out.iter().any(|words| text.contains(words)) {
         true => {
-            "; a message was not settled within the broker's consumer_timeout: bound handlers by handler_timeout, or lower the prefetch where messages wait that long behind others"
+            "; a message was not settled within the broker's consumer_timeout: set handler_timeout, or lower the prefetch if messages wait that long for a handler"
         }
         false => "",
     };
@@ -197,7 +197,7 @@ pub(super) fn no_channel(action: &str, after: std::time::Duration) -> Error {
     Error::new(
         ErrorKind::LimitReached,
         format!(
-            "{action}: no channel came free within {after:?}, and the broker was not asked; ask less at once, or raise channel_max at the broker and in the address"
+            "{action}: no channel became free within {after:?}, so the request was not sent; reduce concurrency, or raise channel_max on the broker and in the URL"
         ),
     )
 }

@@ -106,7 +106,7 @@ pub(super) fn refuse(publish: Publish, kind: ErrorKind, why: &str) -> Settled {
     let error = match written {
         false => limits::about(&message, kind, why),
         true => {
-            let why = format!("{why}; before that it may have been published");
+            let why = format!("{why}; the message may have been published earlier");
             limits::about(&message, kind, &why).maybe_published(true)
         }
     };

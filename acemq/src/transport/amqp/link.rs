@@ -288,7 +288,7 @@ impl Link for AmqpLink {
         match &self.publisher {
             Some(publisher) => publisher.publish(publish),
             None => {
-                let reason = "the link does not publish".to_owned();
+                let reason = "the connection has no publishing channel".to_owned();
                 publish.answer.complete(Err(PublishFailure::Lost { written: false, reason }));
             }
         }
@@ -303,9 +303,9 @@ impl Link for AmqpLink {
 
     fn direct_replies(&self) -> BoxFuture<'_, Result<Box<dyn ReplyStream>>> {
         Box::pin(async {
-            let what = "have replies come directly";
+            let what = "consume direct replies";
             let Some(publisher) = &self.publisher else {
-                return Err(error::lost(what, "the link does not publish"));
+                return Err(error::lost(what, "the connection has no publishing channel"));
             };
             let replies: Box<dyn ReplyStream> = Box::new(publisher.listen().await?);
             Ok(replies)
@@ -359,7 +359,7 @@ impl Link for AmqpLink {
             if self.core.end().is_none() && !connection.status().blocked() {
                 let _ = timeout(self.core.step, connection.close(200, "OK".into())).await;
             }
-            self.end("closed by this side");
+            self.end("closed by the client");
             if !connection.status().connected() {
                 // lapin's thread is about to end by itself, and logs a cut as an error.
                 let _ = timeout(PARTING, self.wire.0.gone()).await;

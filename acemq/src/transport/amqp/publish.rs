@@ -145,7 +145,7 @@ impl Publisher {
 
     /// Has replies come to what is published from now on.
     pub(super) async fn listen(self: &Arc<Self>) -> Result<DirectReplies> {
-        const WHAT: &str = "have replies come directly";
+        const WHAT: &str = "consume direct replies";
         let (listener, replies, has_begun) = Listener::new(self);
         let mut refused = None;
         self.act(|state, _| {
@@ -155,8 +155,8 @@ impl Publisher {
                 (Phase::Open(_), Some(_)) => Some(Error::new(
                     ErrorKind::Unsupported,
                     format!(
-                        "{WHAT}: another requester of this client does, and a connection has \
-                             one; share it, or let this one have a queue"
+                        "{WHAT}: another requester of this client already uses direct \
+                         reply-to; share that requester, or use a reply queue"
                     ),
                 )),
                 (Phase::Open(_), None) => None,

@@ -68,7 +68,7 @@ impl Agreement {
         let name = tls.name_for(address.host()).to_owned();
         let server = ServerName::try_from(name.clone()).map_err(|cause| {
             let text = format!(
-                "connect to {address}: {name:?} is no name that a certificate can hold; say which it holds by Tls::server_name"
+                "connect to {address}: {name:?} is not a valid TLS server name; set Tls::server_name"
             );
             Error::new(ErrorKind::Config, text).with_source(cause)
         })?;
@@ -76,7 +76,8 @@ impl Agreement {
         // Reading files may block.
         let config = tokio::task::spawn_blocking(move || reads.client_config()).await;
         let config = config.map_err(|cause| {
-            let text = format!("connect to {address}: reading the settings of TLS was stopped");
+            let text =
+                format!("connect to {address}: loading the TLS configuration was interrupted");
             Error::new(ErrorKind::Connect, text).with_source(cause)
         })??;
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name, server })
@@ -99,9 +100,10 @@ async fn reach(address: &Address, deadline: Instant) -> Result<TcpStream> {
     };
     let found: Vec<SocketAddr> = lookup_host((address.host(), address.port()))
         .await
-        .map_err(|error| failed(error, "does the host's name resolve on this machine?"))?
+        .map_err(|error| failed(error, "does the host name resolve on this machine?"))?
         .collect();
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host's name has no address");
+    let mut last =
+        io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     for (index, one) in found.iter().enumerate() {
         let now = Instant::now();
         let left = u32::try_from(found.len() - index).unwrap_or(u32::MAX);

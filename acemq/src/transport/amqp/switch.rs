@@ -43,7 +43,7 @@ const PROTOCOL_HEADER: usize = 8;
 /// How long the last words may take.
 const PARTING: Duration = Duration::from_millis(200);
 
-pub(super) const NOT_AMQP: &str = "the broker sent something that is not AMQP 0-9-1";
+pub(super) const NOT_AMQP: &str = "the broker sent data that is not AMQP 0-9-1";
 
 /// Carries bytes until either side has ended; tells the line of an error.
 pub(super) async fn run<S>(socket: S, lapin: DuplexStream, tap: Arc<Tap>, line: Line)

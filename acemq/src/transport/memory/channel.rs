@@ -78,7 +78,7 @@ impl ConsumeChannel for MemoryChannel {
 
     fn resume(&mut self, prefetch: u16) -> BoxFuture<'_, Result<()>> {
         self.ended = false;
-        let resumed = self.act("consume again", |state, id| state.resume(id, prefetch));
+        let resumed = self.act("resume consuming", |state, id| state.resume(id, prefetch));
         Box::pin(std::future::ready(resumed))
     }
 

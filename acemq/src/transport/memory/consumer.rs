@@ -145,11 +145,11 @@ impl State {
     /// Lets a consumer that was cancelled consume again. Where it cannot, its channel ends.
     pub(super) fn resume(&mut self, id: Id, prefetch: u16) -> Result<()> {
         let found = self.consumers.get(&id).filter(|_| self.holds_deliveries(id));
-        let Some(consumer) = found else { return Err(ended("consume again")) };
+        let Some(consumer) = found else { return Err(ended("resume consuming")) };
         let (link, name, exclusive) = (consumer.link, consumer.queue.clone(), consumer.exclusive);
         // What it holds may be of a queue that is gone; another of that name is for a new channel.
         let joined = match (self.queue_of(id), self.queues.contains_key(&name)) {
-            (None, true) => Err(ended("consume again")),
+            (None, true) => Err(ended("resume consuming")),
             _ => self.join(link, &name, id, exclusive),
         };
         if let Err(error) = joined {

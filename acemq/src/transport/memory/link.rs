@@ -252,7 +252,7 @@ impl Link for MemoryLink {
     fn direct_replies(&self) -> BoxFuture<'_, Result<Box<dyn ReplyStream>>> {
         Box::pin(std::future::ready(Err(Error::new(
             ErrorKind::Unsupported,
-            "have replies come directly: the memory transport has no direct reply-to; let the \
+            "consume direct replies: the memory transport has no direct reply-to; let the \
              requester have a queue",
         ))))
     }

@@ -77,7 +77,7 @@ async fn the_broker_has_to_show_a_certificate_of_a_trusted_authority_for_its_nam
     let error = refused(acemq::connect(plain_port).tls(trusting()), "TLS port").await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
     let tls_port = url.replace("amqps://", "amqp://");
-    let error = refused(acemq::connect(tls_port), "write amqps://").await;
+    let error = refused(acemq::connect(tls_port), "use amqps://").await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
 }
 
@@ -138,7 +138,7 @@ ssl_cert_login_from = common_name
 
     // The certificate is the login.
     let external = || acemq::connect(&url).tls(known.clone()).external_login();
-    let error = refused(external(), "the certificate's name a user?").await;
+    let error = refused(external(), "the certificate names a user").await;
     assert_eq!(error.kind(), ErrorKind::Authentication, "{error:?}");
     broker.ctl(&["add_user", "ada", "never used"]).await;
     broker.ctl(&["set_permissions", "ada", ".*", ".*", ".*"]).await;

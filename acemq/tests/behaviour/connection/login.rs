@@ -114,5 +114,5 @@ async fn a_provider_that_never_answers_costs_the_bound() {
         .await
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
-    assert!(error.to_string().contains("login"), "{error}");
+    assert!(error.to_string().contains("load credentials"), "{error}");
 }

@@ -17,11 +17,11 @@ const SAFE: &str = "amqps://ada:hush@broker";
 async fn tls_is_never_given_up_or_promised_in_vain() {
     for (connect, says) in [
         (connect(SAFE).tls(Tls::disabled()), "disabled"),
-        (connect(PLAIN).tls(Tls::required()), "write amqps://"),
-        (connect(PLAIN).tls(Tls::insecure_without_verification()), "write amqps://"),
+        (connect(PLAIN).tls(Tls::required()), "use amqps://"),
+        (connect(PLAIN).tls(Tls::insecure_without_verification()), "use amqps://"),
         (connect(format!("{SAFE}?cacertfile=ca.pem")).tls(Tls::required()), "leave one"),
-        (connect(SAFE).also_at(PLAIN), "by chance"),
-        (connect(format!("{PLAIN},{SAFE}")), "by chance"),
+        (connect(SAFE).also_at(PLAIN), "use one scheme"),
+        (connect(format!("{PLAIN},{SAFE}")), "use one scheme"),
         (connect(SAFE).tls(Tls::disabled().authority_file("ca.pem")), "disabled"),
         (
             connect(SAFE).tls(Tls::insecure_without_verification().authority_file("ca.pem")),
@@ -39,9 +39,9 @@ async fn tls_is_never_given_up_or_promised_in_vain() {
 async fn a_login_by_certificate_takes_a_certificate_and_no_other_login() {
     let with = Tls::required().client_certificate_files("client.pem", "client.key");
     for (connect, says) in [
-        (connect(PLAIN).external_login(), "no client certificate"),
-        (connect(SAFE).external_login(), "no client certificate"),
-        (connect(format!("{SAFE}?auth_mechanism=external")), "no client certificate"),
+        (connect(PLAIN).external_login(), "requires a client certificate"),
+        (connect(SAFE).external_login(), "requires a client certificate"),
+        (connect(format!("{SAFE}?auth_mechanism=external")), "requires a client certificate"),
         (
             connect(SAFE)
                 .tls(with.clone())

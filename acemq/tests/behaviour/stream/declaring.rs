@@ -72,7 +72,7 @@ on_every_rabbitmq! {
             let reader = mq.stream_consumer::<u64>(&*queue).from(StreamOffset::First);
             let error = reader.start(|_: Message<u64>| done()).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Config, "{error}");
-            assert!(error.to_string().contains("it is no stream"), "{error}");
+            assert!(error.to_string().contains("it is not a stream"), "{error}");
             assert_eq!(error.queue(), Some(&*queue));
         }
         // The connection has taken no harm.

@@ -13,7 +13,7 @@ pub(crate) fn virtual_host(path: &str) -> Result<String, String> {
             let name = decode("virtual host", segment)?;
             if name.len() > 255 {
                 return Err(format!(
-                    "its virtual host is {} bytes long; at most 255 are possible",
+                    "its virtual host is {} bytes long; the maximum is 255",
                     name.len()
                 ));
             }
@@ -25,9 +25,7 @@ pub(crate) fn virtual_host(path: &str) -> Result<String, String> {
 pub(crate) fn decode(what: &str, text: &str) -> Result<String, String> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(format!(
-            "its {what} has a % that two hexadecimal digits do not follow; write % as %25"
-        ));
+        return Err(format!("its {what} has an invalid percent escape; write % as %25"));
     }
     match percent_decode_str(text).decode_utf8() {
         Ok(decoded) => Ok(decoded.into_owned()),

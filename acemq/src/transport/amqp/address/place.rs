@@ -23,7 +23,7 @@ impl Place {
     pub(crate) fn of(address: &str) -> Result<Self> {
         let address = Address::parse(address)?;
         let Some(user) = address.user() else {
-            return Err(invalid("its login is by certificate, and a password is wanted here"));
+            return Err(invalid("it authenticates by certificate, but a password is required"));
         };
         let password = &address.uri.authority.userinfo.password;
         Ok(Self {

@@ -65,16 +65,14 @@ impl Query {
             ..AMQPQueryString::default()
         };
         let connection_timeout = match number(&mut given, "connection_timeout")? {
-            Some(0) => return Err(invalid("its connection_timeout is 0; it is in milliseconds")),
+            Some(0) => return Err(invalid("its connection_timeout must be at least 1 ms")),
             milliseconds => milliseconds.map(Duration::from_millis),
         };
         // What is left is for TLS.
         if *scheme != AMQPScheme::AMQPS
             && let Some(name) = KNOWN.iter().find(|name| given.contains_key(**name))
         {
-            return Err(invalid(&format!(
-                "its parameter {name} is for TLS, which amqp:// does not have; write amqps://"
-            )));
+            return Err(invalid(&format!("its parameter {name} requires TLS; use amqps://")));
         }
         Ok(Self { amqp, tls: tls(&mut given)?, connection_timeout })
     }
@@ -93,14 +91,16 @@ fn given(url: &Url) -> Result<HashMap<String, String>> {
             // What is no word may be part of a password.
             let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             let shown = if is_word { format!(" {name:?}") } else { String::new() };
-            return Err(invalid(&format!("its parameter{shown} is not known; there are {known}")));
+            return Err(invalid(&format!(
+                "its parameter{shown} is unknown; expected one of {known}"
+            )));
         }
         let value = decode(&format!("parameter {name}"), value)?;
         if value.is_empty() {
             return Err(invalid(&format!("its parameter {name} has no value")));
         }
         if given.insert(name.clone(), value).is_some() {
-            return Err(invalid(&format!("its parameter {name} is there twice")));
+            return Err(invalid(&format!("its parameter {name} is repeated")));
         }
     }
     Ok(given)
@@ -121,7 +121,7 @@ fn frame_max(given: &mut HashMap<String, String>) -> Result<Option<u32>> {
     match number(given, "frame_max")? {
         Some(0) => Ok(Some(FRAME_LIMIT)),
         Some(bytes) if !(FRAME_MIN..=FRAME_LIMIT).contains(&bytes) => Err(invalid(&format!(
-            "its frame_max is {bytes}; it is {FRAME_MIN} to {FRAME_LIMIT} bytes, or 0 for the most"
+            "its frame_max is {bytes}; expected {FRAME_MIN} to {FRAME_LIMIT} bytes, or 0 for the maximum"
         ))),
         bytes => Ok(bytes),
     }
@@ -159,7 +159,7 @@ fn tls(given: &mut HashMap<String, String>) -> Result<Option<Tls>> {
         None => Ok(Some(tls)),
         // Erlang's way to leave the name of the host unverified.
         Some(name) if name == "disable" => Err(invalid(
-            "its server_name_indication is disable, which would leave the broker's name unverified; name what its certificate holds",
+            "server_name_indication=disable would skip host name verification; use a name in the broker's certificate",
         )),
         Some(name) => Ok(Some(tls.server_name(name))),
     }

@@ -20,7 +20,7 @@ pub(in super::super) fn is_of_tls(error: &io::Error) -> bool {
 
 /// An error of agreeing on TLS; `name` is the one that the certificate has to hold.
 pub(in super::super) fn of_tls(peer: &str, name: &str, error: &io::Error) -> Error {
-    let action = format!("agree on TLS with {peer}");
+    let action = format!("negotiate TLS with {peer}");
     let (kind, why) = match (cause(error), error.kind()) {
         (Some(cause), _) => (ErrorKind::Tls, advice(cause, name)),
         (
@@ -46,10 +46,10 @@ fn advice(error: &Rustls, name: &str) -> String {
         Rustls::InvalidCertificate(problem) => of_certificate(problem, name),
         Rustls::AlertReceived(alert) => of_alert(*alert),
         Rustls::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the peer does not speak TLS there; is this its TLS port, usually 5671?".to_owned()
+            "the peer does not speak TLS; is this its TLS port, usually 5671?".to_owned()
         }
         Rustls::PeerIncompatible(why) => format!(
-            "the two sides have no version or cipher of TLS in common ({why:?}); let the broker take TLS 1.2 or 1.3, and see whether Tls::only_tls_1_3 is wanted"
+            "no TLS version or cipher suite in common ({why:?}); enable TLS 1.2 or 1.3 on the broker, and check Tls::only_tls_1_3"
         ),
         error => format!("{error}; is this the broker's TLS port?"),
     }
@@ -58,26 +58,26 @@ fn advice(error: &Rustls, name: &str) -> String {
 fn of_certificate(problem: &CertificateError, name: &str) -> String {
     match problem {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the broker's certificate has expired; renew it at the broker, and see whether this machine's clock is right".to_owned()
+            "the broker's certificate has expired; renew it, or check this machine's clock".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the broker's certificate is not valid yet; see whether the clocks of both machines are right".to_owned()
+            "the broker's certificate is not valid yet; check the clocks of both machines".to_owned()
         }
         CertificateError::NotValidForName => wrong_name(name, &[]),
         CertificateError::NotValidForNameContext { presented, .. } => wrong_name(name, presented),
         CertificateError::UnknownIssuer => {
-            "the broker's certificate is by an authority that is not trusted here; give its file by Tls::authority_file, or as cacertfile in the address".to_owned()
+            "the broker's certificate was issued by a CA that is not trusted; set Tls::authority_file, or cacertfile in the URL".to_owned()
         }
         CertificateError::Revoked => {
-            "the broker's certificate has been revoked; give the broker another".to_owned()
+            "the broker's certificate has been revoked; replace it".to_owned()
         }
         CertificateError::Other(other) if other.0.is::<DevelopmentCertificate>() => {
             other.0.to_string()
         }
         CertificateError::BadSignature => {
-            "the broker's certificate is signed with another key than that of the authority of that name that is trusted here; see whether its file is the present one".to_owned()
+            "the broker's certificate signature does not match the trusted CA's key; check that the CA file is current".to_owned()
         }
-        problem => format!("the broker's certificate cannot be taken: {problem}"),
+        problem => format!("the broker's certificate is invalid: {problem}"),
     }
 }
 
@@ -87,20 +87,20 @@ fn wrong_name(name: &str, presented: &[String]) -> String {
         names => format!(", but for {}", names.join(", ")),
     };
     format!(
-        "the broker's certificate is not for {name:?}{holds}; connect by a name that it holds, or say which it is to hold by Tls::server_name"
+        "the broker's certificate is not for {name:?}{holds}; connect to a name in the certificate, or set Tls::server_name"
     )
 }
 
 fn of_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired => {
-            "the broker demands a client certificate; give one by Tls::client_certificate_files, or as certfile and keyfile in the address".to_owned()
+            "the broker requires a client certificate; set Tls::client_certificate_files, or certfile and keyfile in the URL".to_owned()
         }
         AlertDescription::ProtocolVersion => {
-            "the broker takes none of the versions of TLS that this side takes; let it take 1.2 or 1.3, and see whether Tls::only_tls_1_3 is wanted".to_owned()
+            "the broker supports none of the offered TLS versions; enable 1.2 or 1.3 on the broker, and check Tls::only_tls_1_3".to_owned()
         }
         AlertDescription::HandshakeFailure => {
-            "the broker refused: the two sides have no cipher in common, or it demands a client certificate; give one by Tls::client_certificate_files".to_owned()
+            "the broker has no cipher suite in common with the client, or requires a client certificate; set Tls::client_certificate_files".to_owned()
         }
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
@@ -109,8 +109,8 @@ fn of_alert(alert: AlertDescription) -> String {
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnknownCA
         | AlertDescription::AccessDenied => format!(
-            "the broker does not take the client certificate ({alert:?}); it has to be in its time, and by an authority in the broker's cacertfile"
+            "the broker rejected the client certificate ({alert:?}); it must be currently valid and issued by a CA in the broker's cacertfile"
         ),
-        alert => format!("the broker ended it with {alert:?}; its log says why"),
+        alert => format!("the broker sent the alert {alert:?}; see its log"),
     }
 }

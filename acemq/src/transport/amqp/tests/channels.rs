@@ -29,7 +29,7 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, most: &str) {
     let error: Error = asked.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::LimitReached, "{error:?}");
     assert!(error.is_transient());
-    for part in [most, "channel_max", "each running consumer"] {
+    for part in [most, "channel_max", "each consumer"] {
         assert!(error.to_string().contains(part), "{error}");
     }
 }
@@ -46,7 +46,7 @@ async fn one_more_than_there_are(url: &str, most: usize) {
         let _ = link.inspect_queue(&queue).await;
         subscribed
     });
-    let shown = format!("allows {most};");
+    let shown = format!("allows {most});");
     for subscribed in futures_util::future::join_all(asked).await {
         match subscribed {
             Ok(channel) => channels.push(channel),
@@ -135,7 +135,7 @@ async fn a_publish_for_which_no_question_is_possible_says_so_and_others_go_out()
     let link = dial(&format!("{url}?channel_max=1")).await;
     let failure = verdict(send(&link, message("amq.topic", "key", "m-1"))).await.unwrap_err();
     let PublishFailure::Refused(error) = failure else { panic!("{failure:?}") };
-    refused::<()>(Err(error), "allows 1;");
+    refused::<()>(Err(error), "allows 1);");
     let failure = verdict(send(&link, message("", "no such queue", "m-2"))).await.unwrap_err();
     assert!(matches!(failure, PublishFailure::Unroutable { .. }), "{failure:?}");
     link.close().await;
@@ -197,7 +197,7 @@ async fn channels_that_come_and_go_five_thousand_times_are_all_there_in_the_end(
             }
         };
         let all = tokio::time::timeout(BOUND, all).await.expect("all of them are there");
-        refused(link.inspect_queue(&queue).await, "allows 12;");
+        refused(link.inspect_queue(&queue).await, "allows 12);");
         drop(all);
         for queue in [queue, steady, quiet] {
             link.delete_queue(&queue).await.unwrap();
@@ -234,7 +234,7 @@ async fn what_a_virtual_host_may_have_no_more_of_is_refused_by_name() {
             let error = AmqpTransport::new(&broker.url()).unwrap().dial(options()).await;
             let error = error.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::LimitReached, "{error:?}");
-            assert!(error.to_string().contains("have the limit raised"), "{error}");
+            assert!(error.to_string().contains("raise the limit"), "{error}");
             testkit::said_once(&error);
             // It says more than a node that is down.
             let url = broker.url();
