@@ -1,13 +1,13 @@
-//! What a handler answers.
+//! Handler results.
 
 use std::fmt;
 
 use super::onward::Onward;
 use crate::error::BoxError;
 
-/// What becomes of a message that its handler has seen.
+/// How to settle a message after its handler returns.
 ///
-/// A handler that returns `Ok(())` accepts the message.
+/// Returning `Ok(())` accepts the message.
 #[derive(Debug)]
 pub struct Ack(pub(super) Answer);
 
@@ -22,23 +22,23 @@ pub(super) enum Answer {
 }
 
 impl Ack {
-    /// The message is done with.
+    /// Acknowledges the message.
     #[must_use]
     pub fn accept() -> Self {
         Self(Answer::Accept)
     }
 
-    /// Try again: the retry policy decides when, and whether.
+    /// Fails this attempt. The retry policy decides whether and when to retry.
     pub fn retry(reason: impl Into<BoxError>) -> Self {
         Self(Answer::Retry(reason.into()))
     }
 
-    /// To the dead-letter queue at once.
+    /// Dead-letters the message without retrying.
     pub fn reject(reason: impl Into<BoxError>) -> Self {
         Self(Answer::Reject(reason.into()))
     }
 
-    /// To the parking queue at once.
+    /// Parks the message without retrying.
     pub fn park(reason: impl Into<BoxError>) -> Self {
         Self(Answer::Park(reason.into()))
     }
@@ -50,10 +50,11 @@ impl From<()> for Ack {
     }
 }
 
-/// Why a handler failed.
+/// The error that a handler returns.
 ///
-/// Every error converts with `?` and counts as transient: the retry policy decides. What will not
-/// get better is [`HandlerError::fatal`], and goes to the dead-letter queue at once.
+/// `?` converts a `std::error::Error + Send + Sync + 'static` into a transient error, to which the
+/// retry policy applies. Strings, `Box<dyn Error + Send + Sync>` and `anyhow::Error` need
+/// `.map_err(HandlerError::transient)`. [`HandlerError::fatal`] dead-letters without retrying.
 ///
 /// ```
 /// use acemq::HandlerError;
@@ -71,17 +72,17 @@ pub struct HandlerError {
 }
 
 impl HandlerError {
-    /// A failure that may be gone next time.
+    /// Creates an error to which the retry policy applies.
     pub fn transient(cause: impl Into<BoxError>) -> Self {
         Self { fatal: false, cause: cause.into() }
     }
 
-    /// A failure that will not get better: no retry is spent on it.
+    /// Creates an error that dead-letters the message without retrying.
     pub fn fatal(cause: impl Into<BoxError>) -> Self {
         Self { fatal: true, cause: cause.into() }
     }
 
-    /// Whether it skips the retries.
+    /// Whether the error skips retries.
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         self.fatal

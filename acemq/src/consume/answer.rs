@@ -1,4 +1,4 @@
-//! Answering a request: the reply, or the word that there will be none.
+//! Sending replies and error replies.
 
 use std::{
     sync::{

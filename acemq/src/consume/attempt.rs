@@ -1,5 +1,4 @@
-//! One attempt at a message, as metrics, the log and interceptors see it: each that a retry policy
-//! makes, which is a delivery of its own, and each that is made in place.
+//! Reports each attempt, including in-place retries, to metrics, logs and interceptors.
 
 use tokio::time::Instant;
 use tracing::Span;

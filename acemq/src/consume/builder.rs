@@ -1,4 +1,4 @@
-//! How a consumer is set up and started.
+//! The consumer builder.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ use crate::{
 const DEFAULT_PREFETCH: u16 = 20;
 const DEFAULT_IN_PROGRESS_WAIT: Duration = Duration::from_secs(1);
 
-/// A consumer about to be started, from [`Client::consumer`].
+/// Configures a consumer. Created by [`Client::consumer`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -66,9 +66,8 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
 }
 
 impl Client {
-    /// Sets up a consumer of a queue whose messages carry a `T`, in the format that each names, see
-    /// [`AnyFormat`], unless another [`codec`](ConsumerBuilder::codec) is chosen. The queue has to
-    /// exist.
+    /// Creates a consumer builder for an existing queue. By default [`AnyFormat`] decodes each
+    /// message into a `T` by its content type; see [`codec`](ConsumerBuilder::codec).
     pub fn consumer<T>(&self, queue: impl Into<String>) -> ConsumerBuilder<T> {
         ConsumerBuilder {
             settings: Settings {
@@ -93,30 +92,29 @@ impl Client {
 }
 
 impl<T, C> ConsumerBuilder<T, C> {
-    /// How many messages the broker hands over before the first of them is settled; messages that
-    /// wait in the consumer for their next attempt count. Default 20, at least 1.
+    /// Sets the maximum number of unacknowledged messages, including retries that wait in the
+    /// consumer. Default 20, minimum 1.
     pub fn prefetch(mut self, count: u16) -> Self {
         self.settings.prefetch = count;
         self
     }
 
-    /// How many handlers run at once. Default 1. More than the prefetch never run.
+    /// Sets how many handlers run concurrently, up to the prefetch. Default 1.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.settings.concurrency = handlers;
         self
     }
 
-    /// What becomes of a message whose handler failed. Default [`RetryPolicy::none`]: one attempt,
-    /// then the dead-letter queue.
+    /// Sets the retry policy. The default, [`RetryPolicy::none`], dead-letters a message after one
+    /// failed attempt.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.policy = policy;
         self
     }
 
-    /// Handles the messages that have one value in that header one after the other, in the order of
-    /// the queue, while those of others are handled at the same time, up to the
-    /// [`concurrency`](Self::concurrency). That a key is in use is remembered only while messages of
-    /// it are here.
+    /// Handles messages with the same value of this header sequentially, in queue order. Different
+    /// keys run in parallel, up to the [`concurrency`](Self::concurrency). A key uses memory only
+    /// while it has messages in flight.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -139,38 +137,33 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// # }
     /// ```
     ///
-    /// The order is that of this process: with several on one queue each has its share of a key's
-    /// messages. For an order over several processes see [`Client::partitions`]. A broker that takes
-    /// messages back, because a connection was lost, delivers them again, also those that were handled:
-    /// what may not happen twice is for [`idempotent`](Self::idempotent).
+    /// Ordering holds within this process only; use [`Client::partitions`] across processes. After
+    /// a lost connection the broker may redeliver handled messages;
+    /// [`idempotent`](Self::idempotent) deduplicates them.
     ///
-    /// A failure never lets the next message of the key overtake: see
-    /// [`on_failure`](Self::on_failure). A message that somebody else is handling is waited for in its
-    /// place. One that the handler rejects or parks, or declares to be beyond help
-    /// ([`HandlerError::fatal`]), and one that cannot be read, is set aside in every case, and the next
-    /// has its turn.
+    /// Later messages never overtake a failed one (see [`on_failure`](Self::on_failure)) or one
+    /// that is in progress elsewhere. A message that is rejected, parked, undecodable or fails with
+    /// [`HandlerError::fatal`] is always dead-lettered or parked, and its key continues.
     ///
-    /// A key is text or an integer, and the empty text is one as any other. A message without the
-    /// header, or with another type of value in it, goes to the dead-letter queue with that reason.
+    /// The header must be a string, which may be empty, or an integer. Otherwise, or if it is
+    /// missing, the message is dead-lettered.
     pub fn ordered_by_header(mut self, name: impl Into<String>) -> Self {
         self.settings.ordered_by = Some(OrderedBy::Header(name.into()));
         self
     }
 
-    /// As [`ordered_by_header`](Self::ordered_by_header), by the routing key: for messages that were
-    /// published under their key. A message that comes back through a dead-letter exchange or a
-    /// replay has another.
+    /// Like [`ordered_by_header`](Self::ordered_by_header), keyed by the original [routing
+    /// key](crate::Message::routing_key), which replays preserve.
     pub fn ordered_by_routing_key(mut self) -> Self {
         self.settings.ordered_by = Some(OrderedBy::RoutingKey);
         self
     }
 
-    /// As [`ordered_by_header`](Self::ordered_by_header), by something that the payload says.
+    /// Like [`ordered_by_header`](Self::ordered_by_header), keyed by the payload.
     ///
-    /// The body is read once more for it, one message after the other, when it arrives: a header or
-    /// the routing key costs less. While a body cannot be read for a while (its claim-check store is
-    /// away), what is behind it waits. A message for which making the key panics goes to the
-    /// dead-letter queue.
+    /// Each body is decoded an extra time, sequentially, so a header or routing key is cheaper. A
+    /// transient decode failure, such as a claim-check store outage, blocks later messages. If the
+    /// key function panics, the message is dead-lettered.
     pub fn ordered_by<K: Into<String>>(
         mut self,
         key: impl Fn(&T) -> K + Send + Sync + 'static,
@@ -186,34 +179,33 @@ impl<T, C> ConsumerBuilder<T, C> {
         self
     }
 
-    /// What becomes of a message that fails, where messages are handled in order. Default
-    /// [`OnFailure::stop`]: nothing of its key is handled any more, what has come of it is held, and
-    /// other keys go on; [`Consumer::halted`](super::Consumer::halted) lists such keys and
-    /// [`Consumer::resume_key`](super::Consumer::resume_key) lets one go on. What is held has its place in the
-    /// [`prefetch`](Self::prefetch); a broker takes it back after its consumer timeout (30 minutes by
-    /// default), and then the message is tried again, as after a lost connection or a pause.
+    /// Sets how an ordered consumer treats failures. The default, [`OnFailure::stop`], halts the
+    /// key and holds its messages while other keys continue. See
+    /// [`Consumer::halted`](super::Consumer::halted) and
+    /// [`Consumer::resume_key`](super::Consumer::resume_key).
     ///
-    /// That a body cannot be read for a while, because its claim-check store is away, is a failure as
-    /// any other: give it some attempts.
+    /// Held messages count against the [`prefetch`](Self::prefetch). The failed message is retried
+    /// after a reconnect, a pause or the broker's consumer timeout (30 minutes by default).
+    ///
+    /// A claim-check store outage counts as a failure, so allow several attempts if you use one.
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.settings.on_failure = Some(on_failure);
         self
     }
 
-    /// Handles each message once in effect: a delivery whose id is confirmed in the store is
-    /// acknowledged without running the handler. The key is `queue/id`, so that consumers of
-    /// different queues may share a store.
+    /// Deduplicates messages: if the store has confirmed a message's id, it is acknowledged without
+    /// running the handler. The key is `queue/id`, so queues can share a store.
     pub fn idempotent(mut self, store: impl IdempotencyStore) -> Self {
         self.settings.store = Some(SharedIdempotencyStore::new(store));
         self
     }
 
-    /// Recognises a message by something that it carries instead of by its id: what its sender
-    /// sends twice under two ids is then handled once. As with an id, the key is `queue/` and what
-    /// this makes. It is for [`idempotent`](Self::idempotent) and transactional consumers.
+    /// Deduplicates by a key computed from the message, which also catches duplicates sent under
+    /// different ids. The key is prefixed with `queue/`. Applies to
+    /// [`idempotent`](Self::idempotent) and transactional consumers.
     ///
-    /// A message for which the key is empty, or for which making it panics, goes to the dead-letter
-    /// queue with that reason. Its id is never taken instead.
+    /// If the key is empty or the function panics, the message is dead-lettered. There is no
+    /// fallback to the id.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -238,71 +230,74 @@ impl<T, C> ConsumerBuilder<T, C> {
         self
     }
 
-    /// Uses the bare message id as the key, as the family's other libraries do: for one queue that
-    /// is served by several languages on one table.
+    /// Uses the bare message id as the idempotency key, so that AceMQ consumers in other languages
+    /// can share the queue and its table.
     pub fn key_shared_with_family(mut self) -> Self {
         self.key.scope = KeyScope::Family;
         self
     }
 
-    /// How long a message that somebody else is handling waits before it goes round again.
-    /// Default 1 second. A transactional consumer also waits that long (at most 10 seconds) for
-    /// another transaction that has the message.
+    /// Sets how long a message that is in progress elsewhere waits before it is requeued. Default 1
+    /// second. A transactional consumer also waits this long, up to 10 seconds, for a competing
+    /// transaction.
     pub fn in_progress_wait(mut self, wait: Duration) -> Self {
         self.settings.in_progress_wait = wait;
         self
     }
 
-    /// How long a handler may run. Past it the handler is dropped at its next await, and the
-    /// message has failed. Default: no limit of ours; the broker's own (30 minutes by default)
-    /// closes the channel.
+    /// Limits how long a handler may run. On timeout it is cancelled at its next await and the
+    /// attempt fails. By default only the broker's consumer timeout applies (normally 30 minutes),
+    /// which closes the channel.
     pub fn handler_timeout(mut self, limit: Duration) -> Self {
         self.settings.handler_timeout = Some(limit);
         self
     }
 
-    /// Asks for a classic queue alone: the start fails while it has another consumer. A quorum queue
-    /// does not look at it; there, and where another is to take over, declare the queue with
+    /// Consumes a classic queue exclusively: starting fails if it has another consumer. Quorum
+    /// queues ignore this. For those, and for failover, declare the queue with
     /// [`single_active_consumer`](crate::Queue::single_active_consumer).
     pub fn exclusive(mut self) -> Self {
         self.settings.exclusive = true;
         self
     }
 
-    /// Whether the dead-letter and waiting queues are declared at the start. Default `true`;
-    /// `false` for a service without the permission, which then needs them declared elsewhere.
+    /// Whether to declare the dead-letter, parking and delay queues at start. Default `true`. Pass
+    /// `false` if the service lacks configure permission.
+    ///
+    /// With `false`, starting checks that the retry policy's delay queues exist. If a quorum delay
+    /// queue is missing, its classic counterpart is used with a warning. If both are missing,
+    /// starting fails with [`ErrorKind::NotFound`].
     pub fn declare(mut self, declare: bool) -> Self {
         self.settings.declares = declare;
         self
     }
 
-    /// The same consumer with another codec, which then reads just what it accepts. Default
-    /// [`AnyFormat`].
+    /// Sets the codec, which determines the accepted content types. Default [`AnyFormat`].
     pub fn codec<D>(self, codec: D) -> ConsumerBuilder<T, D> {
         ConsumerBuilder { settings: self.settings, key: self.key, order_key: self.order_key, codec }
     }
 
-    /// Starts to consume. Awaiting it means that the broker has accepted the subscription. To start
-    /// several at once, as a group that can grow and shrink, put
-    /// [`group`](StartConsumer::group) before the await.
+    /// Starts the consumer. Resolves once the broker accepts the subscription. Call
+    /// [`group`](StartConsumer::group) before awaiting to start a resizable group.
     ///
-    /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure; for
-    /// shared state write `move |message| charge(app.clone(), message)`, since an `async` closure
-    /// may not own what it captures. A handler that fails, panics or runs too long fails its own
-    /// message and nothing else. What keeps its thread for long, by calculating or blocking,
-    /// belongs into tokio's `spawn_blocking`: others wait for that thread, the connection among
-    /// them. A handler runs inside a tracing span `consume` with the queue, the message's id, type
-    /// and attempt, and at last the outcome.
+    /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. To share
+    /// state, write `move |message| charge(app.clone(), message)`; an `async` closure that owns its
+    /// captures is not accepted. An error, panic or timeout fails only that message. Move blocking
+    /// or CPU-bound work to tokio's `spawn_blocking`, or it can stall the connection.
+    ///
+    /// Each handler runs in a `consume` tracing span that records the queue, message id, type,
+    /// attempt and outcome.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] for a queue that does not exist; [`ErrorKind::Conflict`] for a
-    /// dead-letter or waiting queue that exists in another form; [`ErrorKind::Config`] for
-    /// settings that cannot work; [`ErrorKind::Refused`], and what the connection meets. A store
-    /// that could never be used, for want of its table, say, fails the start with its own error;
-    /// one that is merely away is waited for, with the consumer started and its messages held.
+    /// * [`ErrorKind::NotFound`] if the queue or a required delay queue does not exist.
+    /// * [`ErrorKind::Conflict`] if a dead-letter or delay queue has incompatible settings.
+    /// * [`ErrorKind::Config`] for invalid settings.
+    /// * [`ErrorKind::Refused`] or a connection error.
+    /// * The store's error if it is permanent, such as a missing table. If the store is only
+    ///   unavailable, the consumer starts and holds its messages.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn start<F, Fut, R>(self, handler: F) -> StartConsumer
     where
         T: Send + 'static,
@@ -328,17 +323,16 @@ impl<T, C> ConsumerBuilder<T, C> {
         Recipe { settings: self.settings, handle, fault }
     }
 
-    /// Starts to answer requests. The handler is an `async fn(Message<T>) -> Result<R,
-    /// HandlerError>`; the `R` that it returns goes in JSON to the reply address of the request,
-    /// for [`Requester`](crate::Requester)s here and in the family's other languages. See
-    /// [`Responder`](crate::Responder) for what becomes of requests that fail and of replies that do
-    /// not arrive.
+    /// Starts a request/reply (RPC) server. The handler is an
+    /// `async fn(Message<T>) -> Result<R, HandlerError>`. Its result is sent as JSON to the
+    /// request's reply address, for a [`Requester`](crate::Requester) in any AceMQ language.
+    /// [`Responder`](crate::Responder) describes failure handling.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start).
+    /// See [`start`](Self::start).
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn respond<F, Fut, R>(self, handler: F) -> StartResponder
     where
         T: Send + 'static,
@@ -351,13 +345,13 @@ impl<T, C> ConsumerBuilder<T, C> {
         self.respond_in(Json, handler)
     }
 
-    /// As [`respond`](Self::respond), with another codec for the replies.
+    /// Like [`respond`](Self::respond), with a custom codec for replies.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start).
+    /// See [`start`](Self::start).
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn respond_in<D, F, Fut, R>(self, codec: D, handler: F) -> StartResponder
     where
         T: Send + 'static,
@@ -379,33 +373,30 @@ impl<T, C> ConsumerBuilder<T, C> {
         StartResponder::new(Recipe { settings: self.settings, handle, fault }, counters)
     }
 
-    /// Starts to consume with a handler whose writes, the claim on its message and the confirmation
-    /// are one transaction: each message takes effect exactly once in that database, through any
-    /// crash. The store is `acemq_sql::SqlIdempotency`, or a [`TransactionalStore`] of your own.
+    /// Starts a consumer that commits the handler's writes and the idempotency record in one
+    /// transaction. Each message takes effect exactly once in that database, even across crashes.
+    /// Pass `acemq_sql::SqlIdempotency` or your own [`TransactionalStore`].
     ///
-    /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`:
-    /// it is given an open transaction, and gives it back to have it committed. Then the message
-    /// is acknowledged. An outbox's records that it adds in the transaction commit with the rest.
-    /// A handler that fails, panics or runs too long has done nothing, and its message takes the
-    /// usual way: the retry policy, or the dead-letter queue for [`HandlerError::fatal`]. There is
-    /// no [`Ack`] to choose: what is given back is accepted, and what is not is undone.
+    /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`;
+    /// it does not return an [`Ack`]. Returning the transaction commits it, including any outbox
+    /// records, and then acknowledges the message. An error, panic or timeout rolls it back and
+    /// applies the retry policy; [`HandlerError::fatal`] dead-letters the message.
     ///
-    /// A transaction that the database undoes for the sake of another (a deadlock, a serialization
-    /// failure), or loses, is run again at once, up to five times in all, before it counts as a
-    /// failed attempt: a handler must not do anything outside of its transaction that may not
-    /// happen twice. While the database is away, messages wait as they do for an
-    /// [`idempotent`](Self::idempotent) consumer. A commit whose answer is lost sends its message
-    /// back to the broker, and the database knows when it comes again.
+    /// After a deadlock, serialization failure or lost transaction, the handler reruns immediately,
+    /// up to five runs per attempt. Side effects outside the transaction must therefore be
+    /// idempotent. While the database is unavailable, messages wait as with
+    /// [`idempotent`](Self::idempotent). If a commit's outcome is unknown, the message is requeued
+    /// and deduplicated on redelivery.
     ///
-    /// Each handler that runs holds a transaction, and with it a connection: give the pool at least
-    /// as many as the [`concurrency`](Self::concurrency); handlers beyond that wait for one.
+    /// Each running handler holds a connection. Size the pool to at least the
+    /// [`concurrency`](Self::concurrency), or handlers wait for one.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start), and [`ErrorKind::Config`] beside
-    /// [`idempotent`](Self::idempotent): the transaction does what that store is for.
+    /// See [`start`](Self::start). Also [`ErrorKind::Config`] if combined with
+    /// [`idempotent`](Self::idempotent), which the transaction replaces.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn start_in_transaction<S, F, Fut>(self, store: S, handler: F) -> StartConsumer
     where
         T: Send + 'static,

@@ -1,5 +1,4 @@
-//! The claim around a handler: taken before it, renewed while it runs, confirmed or given up
-//! after it.
+//! Acquiring, renewing, confirming and releasing a handler's idempotency claim.
 
 use std::{
     collections::HashSet,

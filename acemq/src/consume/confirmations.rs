@@ -1,4 +1,4 @@
-//! Confirmations that wait at the same time, written down by the store in one go.
+//! Batches concurrent idempotency confirmations into one store call.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

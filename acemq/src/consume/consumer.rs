@@ -11,46 +11,46 @@ use crate::{
     error::{Error, ErrorKind, Result},
 };
 
-/// What a consumer is doing.
+/// The state of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConsumerState {
-    /// Subscribed: messages come in.
+    /// Subscribed and receiving messages.
     Receiving,
-    /// Subscribed, and held up: the idempotency store fails, or a stream's checkpoint store. No
-    /// handler begins with a message that it was not asked about; it is asked again and again.
+    /// Subscribed, but the idempotency or checkpoint store is failing. Messages wait while the
+    /// store call is retried.
     Waiting {
-        /// What the store failed with.
+        /// The store's error.
         reason: String,
     },
-    /// Not subscribed, because that was asked for: see [`Consumer::pause`].
+    /// Unsubscribed by [`Consumer::pause`].
     Paused,
-    /// Not subscribed, and trying again: the connection or channel was lost, or the queue is gone.
+    /// Resubscribing after losing the connection, channel or queue.
     Recovering {
-        /// Which attempt is next, counted from 1.
+        /// The number of the next attempt, starting at 1.
         attempt: u32,
-        /// Why it was lost, or why the last attempt failed.
+        /// The most recent error.
         reason: String,
     },
-    /// Not subscribed: a message failed, and nothing behind it may be handled before somebody resumes
-    /// it. Only a partition's consumer does this, and a stream's, which is not resumed: see
-    /// [`StreamConsumer::stopped_by`](crate::StreamConsumer::stopped_by).
+    /// Unsubscribed because a message failed and later ones must not overtake it. A partition
+    /// consumer can be resumed; a stream consumer cannot (see
+    /// [`StreamConsumer::stopped_by`](crate::StreamConsumer::stopped_by)).
     Halted {
-        /// The message that failed.
+        /// The id of the failed message.
         message_id: String,
-        /// How many attempts it has had.
+        /// The number of attempts made.
         attempts: u32,
-        /// Why the last of them failed.
+        /// The error of the last attempt.
         reason: String,
     },
     /// Closed.
     Closed,
 }
 
-/// A running consumer, from [`ConsumerBuilder::start`](super::ConsumerBuilder::start).
+/// A running consumer. Created by [`ConsumerBuilder::start`](super::ConsumerBuilder::start).
 ///
-/// Dropping it stops it at once: running handlers are dropped at their next await, and what was
-/// not settled goes back to the broker. [`close`](Self::close) lets them finish.
+/// Dropping it cancels running handlers at their next await and requeues unacknowledged messages.
+/// Use [`close`](Self::close) for a graceful shutdown.
 #[must_use = "dropping a consumer stops it"]
 pub struct Consumer {
     core: Arc<Core>,
@@ -66,39 +66,38 @@ impl Consumer {
         &self.core
     }
 
-    /// The queue it consumes.
+    /// The name of the consumed queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.core.queue
     }
 
-    /// What it is doing now.
+    /// The current state.
     #[must_use]
     pub fn state(&self) -> ConsumerState {
         self.core.state.borrow().clone()
     }
 
-    /// Follows what it is doing.
+    /// Subscribes to state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<ConsumerState> {
         self.core.state.subscribe()
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> ConsumerCounters {
         self.core.counters.read()
     }
 
-    /// The keys of an ordered consumer of which nothing is handled any more, because a message failed
-    /// and [`OnFailure`](crate::OnFailure) says to stop.
+    /// The ordering keys that have halted after a failure. See [`OnFailure`](crate::OnFailure).
     #[must_use]
     pub fn halted(&self) -> Vec<HaltedKey> {
         self.core.work.halted()
     }
 
-    /// Handles the messages of a key again that has halted, beginning with the one that failed;
-    /// `false` if it has not.
+    /// Resumes a halted key, starting with the failed message. Returns `false` if the key is not
+    /// halted.
     pub fn resume_key(&self, key: &str) -> bool {
         let resumed = self.core.work.resume(key);
         if let Some(another) = resumed {
@@ -112,36 +111,36 @@ impl Consumer {
         self.core.stop(deadline).await
     }
 
-    /// Stops taking messages until [`resume`](Self::resume), and hands back what no handler has
-    /// begun. Awaiting it means that no handler begins any more; those that run go on, and
-    /// [`counters`](Self::counters) tells how many there are. A consumer that is paused is no
-    /// consumer to the broker: an auto-delete queue goes with its last one, another takes over where
-    /// only one may be active, and to a quorum queue what is handed back was delivered once.
+    /// Unsubscribes until [`resume`](Self::resume) and requeues prefetched messages. Once this
+    /// resolves no new handler starts; running ones continue and appear in
+    /// [`counters`](Self::counters).
     ///
-    /// Where order matters it waits for the handlers that run before it hands anything back: do not
-    /// await it in one of them. A key that had halted is tried again when it is resumed.
+    /// The broker sees the consumer leave: it may delete an auto-delete queue or activate another
+    /// single active consumer. A quorum queue counts each requeue as a delivery.
+    ///
+    /// An ordered consumer first waits for its handlers, so do not await this in one. Halted keys
+    /// are retried on resume.
     ///
     /// # Errors
-    /// [`ErrorKind::Closed`] once the consumer is closed or closes. That it lost its channel
-    /// meanwhile is no error: it is paused.
+    /// [`ErrorKind::Closed`] if the consumer is closing or closed. Losing the channel meanwhile is
+    /// not an error.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the pausing.
+    /// The operation continues if the future is dropped.
     pub async fn pause(&self) -> Result<()> {
         self.core.control.want(|wish| wish.paused = true).await;
         self.unless_closed("pause")
     }
 
-    /// Takes messages again, after a pause or a halt. Awaiting it means that the broker has accepted
-    /// the subscription. On any other consumer it does nothing.
+    /// Resumes a paused or halted consumer; otherwise does nothing. Resolves once the broker
+    /// accepts the subscription.
     ///
     /// # Errors
-    /// [`ErrorKind::Closed`] once the consumer is closed or closes. [`ErrorKind::Lost`] where it
-    /// could not consume again at once, for want of a connection or of its queue: it goes on
-    /// trying.
+    /// [`ErrorKind::Closed`] if the consumer is closing or closed. [`ErrorKind::Lost`] if the
+    /// connection or queue is unavailable; the consumer keeps retrying.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the resuming.
+    /// The operation continues if the future is dropped.
     pub async fn resume(&self) -> Result<()> {
         self.core.control.want(|wish| (wish.paused, wish.halted) = (false, None)).await;
         if self.core.is_one_lane() {
@@ -157,25 +156,24 @@ impl Consumer {
         }
     }
 
-    /// Changes how many messages the broker hands over before the first of them is settled, for as
-    /// long as the consumer lives; at least 1. Nothing that is in flight notices. On RabbitMQ a
-    /// prefetch is a subscription's, so the broker gets a new one and then ends the old one, on the
-    /// same channel: what was out at that moment comes on top until it is settled.
+    /// Changes the prefetch (minimum 1) without affecting messages in flight. RabbitMQ fixes the
+    /// prefetch per subscription, so this replaces the subscription on the same channel. Earlier
+    /// unacknowledged messages do not count against the new limit.
     ///
-    /// Where order matters that would not do. Such a consumer waits for the handlers that run, gives
-    /// everything back, and begins anew, which is the end of an auto-delete queue. Its prefetch can
-    /// grow only: a quorum queue puts what comes back behind what came back before, and with a smaller
-    /// one some of that would still be there. That of a partition stays as it is.
+    /// An ordered consumer instead waits for its handlers, requeues everything and resubscribes,
+    /// which deletes an auto-delete queue. Its prefetch can only grow, because a smaller one could
+    /// reorder requeued messages in a quorum queue.
     ///
-    /// A consumer that is paused or recovering consumes by it from the next time on.
+    /// A paused or recovering consumer applies the value when it next subscribes.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for 0. [`ErrorKind::Unsupported`] for an exclusive consumer, whose
-    /// second subscription the broker would refuse, unless it is paused; where order matters, for less
-    /// than it is; and for a partition's. [`ErrorKind::Closed`] once it is closed or closes.
+    /// * [`ErrorKind::Config`] for 0.
+    /// * [`ErrorKind::Unsupported`] for an exclusive consumer that is not paused, a partition
+    ///   consumer, or a decrease on an ordered consumer.
+    /// * [`ErrorKind::Closed`] if the consumer is closing or closed.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the change.
+    /// The operation continues if the future is dropped.
     pub async fn set_prefetch(&self, count: u16) -> Result<()> {
         const WHAT: &str = "change the prefetch of";
         if count == 0 {
@@ -211,16 +209,17 @@ impl Consumer {
             .with_queue(&*self.core.queue)
     }
 
-    /// Stops taking messages, hands back what no handler has begun, and waits for running handlers
-    /// within the client's drain timeout. Messages that wait here for their next attempt go to the
-    /// back of the queue at once, as that attempt. A second call waits for the first and has its answer.
+    /// Shuts down gracefully: unsubscribes, requeues prefetched messages and waits for running
+    /// handlers, up to the client's drain timeout. Retries waiting in the consumer move to the tail
+    /// of the queue immediately. Repeated calls return the first call's result.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers were still running at the bound: they were stopped, and
-    /// their messages go back. The consumer is closed all the same.
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. The consumer is closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.close_by(Instant::now() + self.core.client.options().drain_timeout).await
     }

@@ -1,4 +1,4 @@
-//! What whoever holds a consumer wants of it while it runs.
+//! The desired state of a running consumer.
 
 use std::sync::Arc;
 

@@ -1,9 +1,8 @@
-//! The copies that replace a message which is not done with.
+//! The copies published to retry, dead-letter or park a message.
 //!
-//! A copy goes through the default exchange straight to one queue, never back through the
-//! original exchange, where every bound queue would get it. It keeps all basic properties but
-//! those that would misroute it or close the channel: the expiration, the user id, CC and BCC, and
-//! the broker's own dead-letter history and delivery count, on which no retry may depend.
+//! A copy uses the default exchange, because the original one would route it to every bound queue.
+//! It keeps all properties except those that could misroute it or close the channel: expiration,
+//! user id, CC, BCC, and the broker's dead-letter history and delivery count.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What a consumer has done so far.
+//! Consumer counters.
 
 use std::{
     iter::Sum,
@@ -7,8 +7,8 @@ use std::{
 
 use super::Settlement;
 
-/// A consumer's counters at one moment, from [`Consumer::counters`](super::Consumer::counters), or
-/// those of a group, from [`ConsumerGroup::counters`](super::ConsumerGroup::counters).
+/// A snapshot from [`Consumer::counters`](super::Consumer::counters) or
+/// [`ConsumerGroup::counters`](super::ConsumerGroup::counters).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerCounters {
@@ -16,31 +16,28 @@ pub struct ConsumerCounters {
     pub acknowledged: u64,
     /// Duplicates acknowledged without running the handler.
     pub duplicates: u64,
-    /// Messages sent on to their next attempt, or tried again in their place.
+    /// Retries, including in-place retries.
     pub retried: u64,
-    /// Messages in the dead-letter queue because the handler said so, or because they could not be put
-    /// in the order that was asked for: no attempt decided it.
+    /// Messages dead-lettered because the handler rejected them or their ordering key was invalid.
     pub rejected: u64,
-    /// Messages in the dead-letter queue because their attempts or their age ran out.
+    /// Messages dead-lettered after reaching the attempt or age limit.
     pub dead_lettered: u64,
-    /// Messages in the parking queue.
+    /// Messages parked.
     pub parked: u64,
-    /// Rounds of messages that somebody else was handling.
+    /// Times a message was deferred because it was in progress elsewhere.
     pub in_progress: u64,
-    /// Deliveries given back to the broker, or lost with their channel; and, where order matters, rounds
-    /// of messages that stay in their place because what was made of them did not arrive.
+    /// Deliveries requeued or lost with their channel. For an ordered consumer, also the times a
+    /// message was held because publishing its result failed.
     pub returned: u64,
-    /// Messages that failed where order matters, and that nothing may overtake: how often a key or a
-    /// partition has halted.
+    /// Times a key or partition halted after a failure.
     pub halted: u64,
-    /// Copies that did not reach a dead-letter, parking or waiting queue: their originals were
-    /// given back.
+    /// Failed publishes to a dead-letter, parking or delay queue. The originals were requeued.
     pub copies_failed: u64,
-    /// How often it lost its channel, with a connection or alone, and had to consume again.
+    /// Times the consumer lost its channel or connection and had to resubscribe.
     pub losses: u64,
-    /// Deliveries taken and not yet settled.
+    /// Deliveries received and not yet settled.
     pub in_flight: u64,
-    /// Of those, the ones that wait for an idempotency store that is down.
+    /// In-flight deliveries waiting for an unavailable idempotency store.
     pub waiting_for_store: u64,
 }
 

@@ -20,14 +20,14 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// A running group of consumers of one queue, from [`StartConsumer::group`](super::StartConsumer).
+/// Manages several consumers of one queue as a unit. Created by
+/// [`StartConsumer::group`](super::StartConsumer).
 ///
-/// Each member has a channel, a prefetch and a concurrency of its own; they share the handler and
-/// all other settings, and count together. More members than handlers make sense where one channel
-/// of the broker's is what slows a queue down, and where the number changes with the load.
+/// Each member has its own channel, prefetch and concurrency. Members share the handler, other
+/// settings and counters. Use a group when one channel limits throughput, or to scale with load.
 ///
-/// Changes are made one after the other. Dropping the group stops its members at once, as dropping
-/// a [`Consumer`] does; [`close`](Self::close) lets their handlers finish.
+/// Changes are serialized. As with a [`Consumer`], dropping the group stops it immediately;
+/// [`close`](Self::close) shuts it down gracefully.
 #[must_use = "dropping a group of consumers stops it"]
 pub struct ConsumerGroup {
     recipe: Recipe,
@@ -47,7 +47,7 @@ struct Members {
     closed: bool,
 }
 
-/// A group that starts when it is awaited, from [`StartConsumer::group`](super::StartConsumer::group).
+/// Starts a group when awaited. Created by [`StartConsumer::group`](super::StartConsumer::group).
 #[must_use = "a group of consumers starts by awaiting it"]
 pub struct StartConsumerGroup {
     recipe: Recipe,
@@ -82,45 +82,42 @@ impl StartConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// The queue it consumes.
+    /// The name of the consumed queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.recipe.settings.queue
     }
 
-    /// How many members it has, without those that are leaving. Once it is closed, how many it had:
-    /// [`member_states`](Self::member_states) has each of them as [`ConsumerState::Closed`].
+    /// The number of members, excluding those being removed. A closed group keeps its last size,
+    /// and [`member_states`](Self::member_states) reports [`ConsumerState::Closed`] for each.
     #[must_use]
     pub fn members(&self) -> usize {
         self.lock().active.len()
     }
 
-    /// What each member is doing now, the oldest first.
+    /// The state of each member, oldest first.
     #[must_use]
     pub fn member_states(&self) -> Vec<ConsumerState> {
         self.lock().active.iter().map(|member| member.state()).collect()
     }
 
-    /// What all members have done so far, with those that have left.
+    /// The combined counters of current and former members.
     #[must_use]
     pub fn counters(&self) -> ConsumerCounters {
         self.counters.read()
     }
 
-    /// Gives the group that many members, at least 1. New ones are started together; awaiting it
-    /// means that the broker has accepted them all. The newest are the first to leave: they take no
-    /// more messages, hand back what no handler has begun, and close when their handlers have
-    /// finished, all of them within the client's drain timeout.
+    /// Resizes the group (minimum 1). New members start concurrently, and this resolves once all
+    /// are subscribed. Scaling down closes the newest members gracefully, within one drain timeout.
     ///
     /// # Errors
-    /// What a member's start meets; then the ones started by this call are closed again, and the
-    /// group is as it was. [`ErrorKind::Timeout`] when handlers of members that leave were still
-    /// running at the bound: they were stopped, and their messages go back.
-    /// [`ErrorKind::Config`] for 0, and for more than one member of an exclusive consumer or of an
-    /// ordered one. [`ErrorKind::Closed`] once the group or its client is closed.
+    /// * A new member's start error. The group returns to its previous size.
+    /// * [`ErrorKind::Timeout`] if a removed member times out, as in [`close`](Self::close).
+    /// * [`ErrorKind::Config`] for 0, or for several exclusive or ordered consumers.
+    /// * [`ErrorKind::Closed`] if the group or client is closed.
     ///
     /// # Cancellation
-    /// Dropping the future while the group grows starts nobody; members that are leaving leave.
+    /// Dropping the future cancels a scale-up. A scale-down continues.
     pub async fn scale_to(&self, members: usize) -> Result<()> {
         self.check_size(members)?;
         let _changing = self.changing.lock().await;
@@ -128,14 +125,13 @@ impl ConsumerGroup {
         if members >= now { self.grow(members - now).await } else { self.shrink(members).await }
     }
 
-    /// Changes the prefetch of every member, those to come included; see
-    /// [`Consumer::set_prefetch`], of which its errors are.
+    /// Changes the prefetch of current and future members.
     ///
     /// # Errors
-    /// [`ErrorKind::Closed`] once the group is closed.
+    /// See [`Consumer::set_prefetch`]. [`ErrorKind::Closed`] if the group is closed.
     ///
     /// # Cancellation
-    /// Members that have not been told by then keep the prefetch they have.
+    /// Some members may keep their old prefetch.
     pub async fn set_prefetch(&self, count: u16) -> Result<()> {
         if count == 0 {
             return Err(self.error(ErrorKind::Config, "change the prefetch of", NO_PREFETCH));
@@ -145,39 +141,40 @@ impl ConsumerGroup {
             .await
     }
 
-    /// Has every member stop taking messages, those to come included; see [`Consumer::pause`].
+    /// Pauses current and future members. See [`Consumer::pause`].
     ///
     /// # Errors
-    /// [`ErrorKind::Closed`] once the group is closed.
+    /// [`ErrorKind::Closed`] if the group is closed.
     ///
     /// # Cancellation
-    /// Members that have not been told by then go on.
+    /// Some members may keep running.
     pub async fn pause(&self) -> Result<()> {
         let change = |members: &mut Members| members.paused = true;
         self.change("pause", change, |member| Box::pin(member.pause())).await
     }
 
-    /// Has every member take messages again; see [`Consumer::resume`], of which its errors are.
+    /// Resumes all members.
     ///
     /// # Errors
-    /// [`ErrorKind::Closed`] once the group is closed.
+    /// See [`Consumer::resume`]. [`ErrorKind::Closed`] if the group is closed.
     ///
     /// # Cancellation
-    /// Members that have not been told by then stay paused.
+    /// Some members may stay paused.
     pub async fn resume(&self) -> Result<()> {
         let change = |members: &mut Members| members.paused = false;
         self.change("resume", change, |member| Box::pin(member.resume())).await
     }
 
-    /// Closes all members as [`Consumer::close`] does, within one drain timeout for all of them. A
-    /// second call waits for the first and has its answer; every other call is refused from now on.
+    /// Closes all members like [`Consumer::close`], within one drain timeout. Repeated calls return
+    /// the first call's result; other operations fail from now on.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers were still running at the bound: they were stopped, and
-    /// their messages go back. The group is closed all the same.
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. The group is closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let deadline = self.deadline();
         let all: Vec<_> = {

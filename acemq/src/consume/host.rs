@@ -1,4 +1,4 @@
-//! What runs handlers: an ordinary consumer, or a stream's.
+//! The handler host: a queue consumer or a stream consumer.
 
 use std::time::Duration;
 

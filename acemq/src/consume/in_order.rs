@@ -1,5 +1,4 @@
-//! Handling a message in its turn: it is tried again there, waited for there, or stops what comes
-//! behind it, and nothing overtakes it.
+//! Ordered handling: retrying in place, waiting and halting.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Code of the application's that sees every message on its way in.
+//! Consume interceptors.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -8,19 +8,19 @@ use std::{
 use super::HandlerError;
 use crate::envelope::Envelope;
 
-/// A message as an interceptor sees it: decoded and claimed, not handled yet.
+/// The message passed to an interceptor, after decoding and claiming.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConsumeContext {
-    /// The queue it came out of.
+    /// The source queue.
     pub queue: Arc<str>,
-    /// Its envelope; may be replaced, and a dead letter keeps the replaced one.
+    /// The envelope. Changes carry over to a dead letter.
     pub envelope: Envelope,
     /// Whether the broker has delivered it before.
     pub redelivered: bool,
-    /// What its sender says the body is.
+    /// The content type set by the publisher.
     pub content_type: Option<String>,
-    /// The body as it arrived.
+    /// The raw body.
     pub body: bytes::Bytes,
 }
 
@@ -28,48 +28,47 @@ pub struct ConsumeContext {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Settlement {
-    /// Handled, or a duplicate: acknowledged.
+    /// Acknowledged after handling, or as a duplicate.
     Acknowledged,
-    /// Sent on to its next attempt, or about to have it in its place.
+    /// Scheduled for a retry, possibly in place.
     Retried,
-    /// Set aside in the dead-letter queue because the handler said so.
+    /// Dead-lettered at the handler's request.
     Rejected,
-    /// Set aside in the dead-letter queue because its attempts or its age ran out.
+    /// Dead-lettered after reaching the attempt or age limit.
     DeadLettered,
-    /// Set aside in the parking queue.
+    /// Moved to the parking queue.
     Parked,
-    /// Somebody else is handling it: sent round once more, or waited for in its place.
+    /// In progress elsewhere, so requeued or held in place.
     InProgress,
-    /// Given back to the broker, or lost with its channel: it comes again. Where order matters it may
-    /// also stay in its place, because what was made of it did not arrive.
+    /// Requeued or lost with its channel, and will be redelivered. An ordered consumer may instead
+    /// hold it, if publishing its result failed.
     Returned,
-    /// It failed where order matters: nothing behind it is handled until somebody resumes its key or
-    /// partition, and then it comes again.
+    /// Failed and halted its key or partition. It is retried on resume.
     Halted,
 }
 
-/// Sees every message before and after its handler, at each attempt, also at those that an ordered
-/// consumer makes in place; each method does nothing by default.
+/// Hooks that run around every handler attempt, including in-place retries. All do nothing by
+/// default.
 pub trait ConsumeInterceptor: Send + Sync + 'static {
-    /// Its place among the interceptors: lower runs first on the way in and last on the way out.
-    /// Equal ones run in the order they were added.
+    /// The position in the chain. Lower values run first before the handler and last after it. Ties
+    /// run in registration order.
     fn order(&self) -> i32 {
         0
     }
 
-    /// May change the envelope. An error is treated as the handler's: a transient one is retried,
-    /// a fatal one (and a panic) goes to the dead-letter queue.
+    /// Runs before the handler and may change the envelope.
     ///
     /// # Errors
-    /// Whatever speaks against handling the message.
+    /// An error is treated like a handler's: a transient one is retried, and a fatal one or a panic
+    /// dead-letters the message.
     fn before_handle(&self, _message: &mut ConsumeContext) -> Result<(), HandlerError> {
         Ok(())
     }
 
-    /// After the message was settled, however that went.
+    /// Runs after settlement, whatever the outcome.
     fn after_handle(&self, _message: &ConsumeContext, _settlement: Settlement) {}
 
-    /// After the handler failed, before the message is settled.
+    /// Runs after the handler fails, before settlement.
     fn on_error(&self, _message: &ConsumeContext, _error: &str) {}
 }
 

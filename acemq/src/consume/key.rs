@@ -1,4 +1,4 @@
-//! What a message is recognised by when it comes again.
+//! Idempotency keys.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

@@ -1,4 +1,4 @@
-//! A message as its handler sees it.
+//! The message passed to a handler.
 
 use std::{
     fmt,
@@ -114,19 +114,19 @@ impl<T> Message<T> {
         Arc::clone(&self.received)
     }
 
-    /// What the message carries.
+    /// The decoded payload.
     #[must_use]
     pub fn payload(&self) -> &T {
         &self.payload
     }
 
-    /// What the message carries, without the rest.
+    /// Consumes the message and returns its payload.
     #[must_use]
     pub fn into_payload(self) -> T {
         self.payload
     }
 
-    /// What the message says about itself.
+    /// The message's metadata.
     #[must_use]
     pub fn envelope(&self) -> &Envelope {
         &self.received.envelope
@@ -138,7 +138,7 @@ impl<T> Message<T> {
         self.received.envelope.id()
     }
 
-    /// Which attempt at handling it this is, counted from 1.
+    /// The attempt number, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.received.envelope.attempt()
@@ -156,19 +156,19 @@ impl<T> Message<T> {
         self.headers().get(name)
     }
 
-    /// How old the message is; zero where its sender did not say.
+    /// The time since the message was first published; zero if unknown.
     #[must_use]
     pub fn age(&self) -> Duration {
         self.received.envelope.age(self.now())
     }
 
-    /// The time now, on the client's clock.
+    /// The current time on the client's clock.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.received.clock.now()
     }
 
-    /// The queue it came out of.
+    /// The source queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.received.queue
@@ -193,20 +193,20 @@ impl<T> Message<T> {
         self.received.redelivered
     }
 
-    /// Where it stands in the stream that it was read from; `None` for a message of a queue.
+    /// The offset in the stream; `None` for a message from a queue.
     #[must_use]
     pub fn stream_offset(&self) -> Option<u64> {
         stream_offset(&self.received.properties.headers)
     }
 
-    /// The body as it arrived. One of up to 1 KiB shares 4 KiB with its neighbours, which stay
-    /// allocated with it: copy it to keep it for long.
+    /// The raw body. A body of up to 1 KiB keeps a shared 4 KiB buffer alive, so copy it for
+    /// long-term storage.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.received.body
     }
 
-    /// What its sender says the body is.
+    /// The content type set by the publisher.
     #[must_use]
     pub fn content_type(&self) -> Option<&str> {
         self.received.properties.content_type.as_deref()

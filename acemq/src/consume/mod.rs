@@ -1,9 +1,32 @@
-//! The way in: from a delivery to its settlement.
+//! Consuming messages, with retries, dead-lettering and ordering.
 //!
-//! delivery → envelope → decode → idempotency claim → interceptors → handler → outcome → settle.
-//! A transactional handler's claim, work and confirmation are one transaction of its database.
-//! Settling is one function (`settle`), the only place that acknowledges: first the copy is
-//! confirmed elsewhere, then the original is acknowledged.
+//! [`Client::consumer`](crate::Client::consumer) returns a [`ConsumerBuilder`]. The consumer
+//! decodes each delivery, runs your handler and acknowledges on success. A failed message follows
+//! the [`RetryPolicy`](crate::RetryPolicy) and then moves to `{queue}.dlq`; an undecodable one
+//! moves to `{queue}.parked`. The original is acknowledged only after the broker confirms the copy.
+//!
+//! Delivery is at least once. Use [`ConsumerBuilder::idempotent`] or
+//! [`ConsumerBuilder::start_in_transaction`] to deduplicate.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{Message, Queue};
+//!
+//! let mq = acemq::connect("memory://consume-intro").await?;
+//! mq.declare_queue(&Queue::new("orders").dead_letters()).await?;
+//! let consumer = mq
+//!     .consumer::<String>("orders")
+//!     .start(async |order: Message<String>| {
+//!         println!("received {}", order.payload());
+//!         Ok(())
+//!     })
+//!     .await?;
+//! mq.send_to_queue("orders", "o-1").await?;
+//! consumer.close().await?;
+//! # mq.close().await
+//! # }
+//! ```
 
 mod ack;
 mod answer;

@@ -1,4 +1,4 @@
-//! Messages that are moved on: each is published again, to where it is due, and then acknowledged.
+//! Consumers that republish each message and then acknowledge it.
 
 use std::sync::Arc;
 

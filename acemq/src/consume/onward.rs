@@ -1,4 +1,4 @@
-//! A message that goes on to its next stop before it is acknowledged.
+//! A message to forward before its input is acknowledged.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Order where it matters: what belongs together is handled one after the other.
+//! Ordering keys and the failure policy of ordered consumers.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -10,12 +10,11 @@ use super::Destination;
 use super::handle::panic_text;
 use crate::{envelope::HeaderValue, retry::RetryPolicy, transport::Delivery};
 
-/// What becomes of a message that fails where order matters.
+/// The failure policy of an ordered consumer: retry in place, skip or stop.
 ///
-/// The retries of a [`RetryPolicy`](crate::RetryPolicy) go to the back of the queue, and what was
-/// behind the message would overtake it. So an ordered consumer has none; it tries in place, or
-/// does without the message, or stops. What that means for a stream, which has neither a back nor
-/// dead letters, is with [`StreamConsumerBuilder::on_failure`](crate::StreamConsumerBuilder::on_failure).
+/// Ordered consumers cannot use a [`RetryPolicy`](crate::RetryPolicy), whose retries go to the tail
+/// of the queue. For streams, see
+/// [`StreamConsumerBuilder::on_failure`](crate::StreamConsumerBuilder::on_failure).
 ///
 /// ```
 /// use std::time::Duration;
@@ -41,21 +40,18 @@ pub(crate) enum Then {
 }
 
 impl OnFailure {
-    /// One attempt. Then nothing of that key (for a partition: nothing of that partition) is handled
-    /// any more until somebody resumes it.
+    /// Halts the key or partition after one failed attempt, until it is resumed.
     pub const fn stop() -> Self {
         Self { attempts: 1, delay: Duration::ZERO, then: Then::Stop }
     }
 
-    /// One attempt. Then the message goes to the dead-letter queue, with the reason, and the next one
-    /// has its turn.
+    /// Dead-letters the message after one failed attempt and continues with the next.
     pub const fn skip() -> Self {
         Self { attempts: 1, delay: Duration::ZERO, then: Then::Skip }
     }
 
-    /// So many attempts, the first among them, with this delay between one and the next. What comes
-    /// behind the message waits, and so does the handler's place: other keys have the others. Then it
-    /// stops.
+    /// Makes up to `attempts` attempts in total, `delay` apart, then halts. Meanwhile the message
+    /// blocks its key and occupies one concurrency slot.
     pub const fn retry_in_place(attempts: u32, delay: Duration) -> Self {
         Self { attempts, delay, then: Then::Stop }
     }
@@ -74,20 +70,20 @@ impl Default for OnFailure {
     }
 }
 
-/// A key of an ordered consumer of which nothing is handled any more, from
+/// An ordering key that halted after a failure. Returned by
 /// [`Consumer::halted`](super::Consumer::halted).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HaltedKey {
     /// The key.
     pub key: String,
-    /// The message that failed.
+    /// The id of the failed message.
     pub message_id: String,
-    /// How many attempts it has had.
+    /// The number of attempts made.
     pub attempts: u32,
-    /// Why the last of them failed.
+    /// The error of the last attempt.
     pub reason: String,
-    /// How many messages of the key are held here, that one among them.
+    /// The number of messages held for the key, including the failed one.
     pub held: usize,
 }
 

@@ -1,4 +1,4 @@
-//! While the store does not answer: the deliveries in hand wait, and the consumer's state says so.
+//! Holding deliveries during a store outage, and reporting it in the consumer's state.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -1,7 +1,7 @@
-//! How long a message whose copy failed is held before it goes back to the broker.
+//! Backoff before requeueing a message whose copy failed.
 //!
-//! Every return costs a delivery of a quorum queue's limit, and an unpaced one burns twenty of
-//! them in a quarter of a second.
+//! Each requeue counts against a quorum queue's delivery limit. Without backoff, 20 are used in a
+//! quarter of a second.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! A consumer as a part of its client: how it fares, and its end.
+//! Health reporting and shutdown of a consumer.
 
 use std::sync::{Arc, atomic::Ordering};
 

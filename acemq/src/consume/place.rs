@@ -1,4 +1,4 @@
-//! A worker's place among the handlers, and when it is given to another one.
+//! A worker's concurrency slot and its handover.
 
 use std::sync::{
     Arc,

@@ -7,41 +7,36 @@ use super::{Consumer, answer::Counters, start::Recipe};
 use crate::{ConsumerBuilder, ErrorKind, HandlerError, RetryPolicy};
 use crate::{error::Result, transport::BoxFuture};
 
-/// A consumer that answers requests, from [`ConsumerBuilder::respond`].
+/// A consumer that replies to requests. Created by [`ConsumerBuilder::respond`].
 ///
-/// **A reply** is confirmed by the broker and in the reply queue before its request is acknowledged.
-/// While the broker cannot be reached it is sent again and again, with the request held and its
-/// handler not run again; a responder that closes meanwhile gives the request back. A reply whose queue does not exist has nobody who waits for it: its
-/// request goes to the dead-letter queue with that reason, where it can be replayed, and the
-/// handler is not run a second time for it.
+/// A request is acknowledged after its reply is confirmed and routed. While the broker is
+/// unavailable, the reply is retried without rerunning the handler; closing meanwhile requeues the
+/// request. If the reply queue does not exist, the request is dead-lettered without a retry and can
+/// be replayed.
 ///
-/// **A request that fails** for good is told to whoever asked at once, with the reason, and goes
-/// where every such message goes: the dead-letter queue, or the parking queue if it could not be
-/// read. It fails for good by a [`HandlerError::fatal`], and by any other error or panic where the
-/// [`retry`](ConsumerBuilder::retry) policy has no attempt left, which without one is at the first.
-/// With one, whoever asks waits for the attempts.
+/// A request fails permanently on [`HandlerError::fatal`], or on any error or panic once the
+/// [`retry`](ConsumerBuilder::retry) policy is exhausted (one attempt by default). Only then does
+/// the requester receive the error. The request is dead-lettered, or parked if it is undecodable.
 ///
-/// **A request without a reply address** is not handled: it goes to the dead-letter queue.
+/// A request without a reply address is dead-lettered unhandled. An
+/// [`idempotent`](ConsumerBuilder::idempotent) responder acknowledges duplicates without replying.
 ///
-/// A responder that is [`idempotent`](ConsumerBuilder::idempotent) answers a request once: another
-/// with its id is acknowledged, and gets no reply.
-///
-/// Dropping it stops it at once, as dropping a [`Consumer`] does; [`close`](Self::close) lets
-/// handlers finish and answer.
+/// As with a [`Consumer`], dropping it stops it immediately; [`close`](Self::close) lets handlers
+/// finish and reply.
 #[must_use = "dropping a responder stops it"]
 pub struct Responder {
     consumer: Consumer,
     counters: Arc<Counters>,
 }
 
-/// A responder's counters at one moment, from [`Responder::counters`]. What became of the requests as
-/// messages is among those of its [`consumer`](Responder::consumer).
+/// A snapshot from [`Responder::counters`]. The [`consumer`](Responder::consumer) counts how the
+/// requests were settled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ResponderCounters {
     /// Replies that reached their queue.
     pub answered: u64,
-    /// Requests that failed for good.
+    /// Requests that failed permanently.
     pub failed: u64,
     /// Requests without a reply address.
     pub unanswerable: u64,
@@ -49,7 +44,7 @@ pub struct ResponderCounters {
     pub undelivered: u64,
 }
 
-/// A responder that starts when it is awaited, from [`ConsumerBuilder::respond`].
+/// Starts a responder when awaited. Created by [`ConsumerBuilder::respond`].
 #[must_use = "a responder starts by awaiting it"]
 pub struct StartResponder {
     recipe: Recipe,
@@ -68,33 +63,34 @@ impl StartResponder {
 }
 
 impl Responder {
-    /// The queue that requests come from.
+    /// The name of the request queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         self.consumer.queue()
     }
 
-    /// The consumer of the requests, which can be looked at, paused and changed as any other.
+    /// The underlying consumer, to inspect, pause or reconfigure.
     #[must_use = "nothing is changed by this alone"]
     pub fn consumer(&self) -> &Consumer {
         &self.consumer
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> ResponderCounters {
         self.counters.read()
     }
 
-    /// Stops taking requests, hands back what no handler has begun, and waits for handlers that run
-    /// and for their replies, within the client's drain timeout.
+    /// Unsubscribes, requeues prefetched requests and waits for running handlers and their replies,
+    /// up to the client's drain timeout.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers were still running at the bound: they were stopped, and
-    /// their requests go back. The responder is closed all the same.
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. The responder is closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.consumer.close().await
     }

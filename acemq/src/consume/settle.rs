@@ -1,7 +1,7 @@
-//! Settling: the one place that acknowledges.
+//! Settlement, the only place that acknowledges.
 //!
-//! First the copy is confirmed elsewhere, then the original is acknowledged. Where the copy cannot
-//! be made, the original goes back to the broker, paced.
+//! The original is acknowledged after its copy is confirmed. If the copy fails, the original is
+//! requeued with backoff.
 
 use std::{sync::Arc, time::Duration};
 

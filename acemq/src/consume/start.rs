@@ -1,4 +1,4 @@
-//! What a consumer is set to do, and the start of it.
+//! Consumer settings and startup.
 
 use std::{
     fmt,
@@ -179,7 +179,7 @@ impl Recipe {
     }
 }
 
-/// A consumer that starts when it is awaited, from
+/// Starts a consumer when awaited. Created by
 /// [`ConsumerBuilder::start`](super::ConsumerBuilder::start).
 #[must_use = "a consumer starts by awaiting it"]
 pub struct StartConsumer(Recipe);
@@ -189,8 +189,8 @@ impl StartConsumer {
         Self(recipe)
     }
 
-    /// Starts that many such consumers of the queue instead of one, each with a channel, a prefetch
-    /// and a concurrency of its own, as a group whose size can be changed while it runs.
+    /// Starts a resizable group of `members` consumers, each with its own channel, prefetch and
+    /// concurrency.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

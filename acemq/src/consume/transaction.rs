@@ -1,94 +1,92 @@
-//! The seam between a consumer and a database that its handler writes to.
+//! The database interface of transactional consumers.
 
 use std::{future::Future, time::Duration};
 
 use crate::error::{Error, Result};
 
-/// A database in which a handler's writes, the claim on its message and the confirmation commit
-/// together, so that each message takes effect exactly once.
+/// A database that commits a handler's writes together with the idempotency record, so that each
+/// message takes effect exactly once.
 ///
-/// `acemq_sql::SqlIdempotency` is one, for PostgreSQL, MariaDB and SQLite. Write one of your own
-/// for another client of a database, and hand it to
-/// [`ConsumerBuilder::start_in_transaction`](super::ConsumerBuilder::start_in_transaction).
-/// Implementors may write its functions as `async fn`. Each may be dropped at any await; what it
-/// has begun must then be rolled back.
+/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MariaDB and SQLite. Implement it to
+/// use another database client with
+/// [`ConsumerBuilder::start_in_transaction`](super::ConsumerBuilder::start_in_transaction). Methods
+/// can be `async fn`. They must roll back if cancelled at any await.
 pub trait TransactionalStore: Send + Sync + 'static {
-    /// An open transaction as a handler is given it. It should offer no way to commit or roll
-    /// back: a handler gives it back to have it committed, and drops it to have it undone.
+    /// The transaction passed to the handler. It should not expose commit or rollback: the handler
+    /// returns it to commit and drops it to roll back.
     type Transaction: Send + 'static;
 
-    /// What the consumer keeps of a transaction while its handler has it. Dropping it rolls the
-    /// transaction back, wherever that is, as soon as that can be done.
+    /// The guard that the consumer keeps while the handler runs. Dropping it must roll back the
+    /// transaction as soon as possible, whoever owns it.
     type Hold: Send + Sync + 'static;
 
-    /// Begins a transaction and writes the confirmation of a key into it. Where another open
-    /// transaction has the key, it is waited for, for about `wait` and no longer.
+    /// Begins a transaction and records the key as confirmed in it. Waits up to about `wait` for
+    /// another transaction that holds the key.
     ///
     /// # Errors
-    /// A database that is away or refuses. The consumer keeps the message and asks again.
+    /// If the database is unavailable or refuses. The consumer holds the message and retries.
     fn begin(
         &self,
         key: &str,
         wait: Duration,
     ) -> impl Future<Output = Result<TransactionClaim<Self::Transaction, Self::Hold>>> + Send;
 
-    /// Commits what a handler gave back, the confirmation with it.
+    /// Commits the handler's writes and the confirmation.
     ///
     /// # Errors
-    /// [`CommitError`] says whether it is known that nothing was committed.
+    /// [`CommitError`] distinguishes a rollback from an unknown outcome.
     fn commit(
         &self,
         hold: Self::Hold,
         transaction: Self::Transaction,
     ) -> impl Future<Output = Result<(), CommitError>> + Send;
 
-    /// Rolls back what a handler did not give back, and returns when that is done, so that the
-    /// next attempt does not meet this one.
+    /// Rolls back and waits for completion, so that the next attempt does not conflict with this
+    /// one.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
-    /// Whether an error of a handler, or of a commit, is the database's having undone the
-    /// transaction for the sake of another (a deadlock, a serialization failure) or having lost
-    /// it: then the handler may run again at once, and it costs no attempt.
+    /// Whether a handler or commit error is a deadlock, serialization failure or lost transaction.
+    /// If so, the handler may rerun immediately without using an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 
-    /// Whether the store can be used, asked once when a consumer starts. The default says yes.
+    /// Checks the store once when a consumer starts. Succeeds by default.
     ///
     /// # Errors
-    /// What is wrong with it. The start fails where the error is not transient.
+    /// A non-transient error fails the start.
     fn check(&self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
 
-    /// How long a confirmation is remembered; `None` where the store does not say.
+    /// How long confirmations are retained; `None` if unknown.
     fn retention(&self) -> Option<Duration> {
         None
     }
 }
 
-/// The answer to [`TransactionalStore::begin`].
+/// The result of [`TransactionalStore::begin`].
 #[derive(Debug)]
 #[expect(clippy::exhaustive_enums, reason = "these three are all there is to a claim")]
 pub enum TransactionClaim<T, H> {
-    /// The key is the caller's for as long as the transaction lasts, and confirmed if it commits.
+    /// The transaction holds the key and confirms it on commit.
     Owned {
-        /// For the handler.
+        /// Passed to the handler.
         transaction: T,
-        /// For the consumer.
+        /// Kept by the consumer.
         hold: H,
     },
-    /// The work was done before: this is a duplicate.
+    /// The message is a duplicate.
     AlreadyConfirmed,
-    /// Somebody else is at it, in a transaction or under a lease.
+    /// Another transaction or lease holds the key.
     InProgress,
 }
 
-/// Why a transaction was not committed, or may not have been.
+/// A commit that failed or whose outcome is unknown.
 #[derive(Debug)]
 #[expect(clippy::exhaustive_enums, reason = "either it is known or it is not")]
 pub enum CommitError {
-    /// Nothing was committed. The message has failed: for good where the error is not transient.
+    /// Nothing was committed. The attempt fails, permanently unless the error is transient.
     RolledBack(Error),
-    /// The answer was lost. The message goes back to the broker, or stays in hand where it is a
-    /// stream's, and the row decides when it is taken up again.
+    /// The outcome is unknown. The message is requeued (a stream consumer holds it), and the next
+    /// attempt checks the idempotency record.
     Unknown(Error),
 }

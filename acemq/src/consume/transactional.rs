@@ -1,4 +1,4 @@
-//! The way in for a handler whose writes commit with the claim on its message.
+//! Running a handler inside a database transaction.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,11 +1,10 @@
-//! What waits for a handler, and how many handlers there may be.
+//! Dispatching deliveries to a bounded number of workers.
 //!
-//! A worker takes one delivery after the other, so that a flood costs no task and no wake-up for
-//! each. Workers are started one after the other while more waits than is being taken: the one
-//! that begins looks whether another is needed.
+//! Workers loop over deliveries, which avoids a task and a wake-up per message. Each new worker
+//! starts another if a backlog remains.
 //!
-//! Where order matters, what belongs together is in one lane, of which one delivery at a time may be
-//! taken. A lane is there only while something of it is here.
+//! Deliveries with the same ordering key share a lane, which releases one at a time. Empty lanes
+//! are removed.
 
 use std::{
     collections::{HashMap, VecDeque},

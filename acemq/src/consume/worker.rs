@@ -1,4 +1,4 @@
-//! The workers: each handles one delivery after the other.
+//! The worker loop.
 
 use std::{future::poll_fn, panic::AssertUnwindSafe, sync::Arc, task::Poll, time::Duration};
 

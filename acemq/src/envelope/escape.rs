@@ -1,4 +1,4 @@
-//! Bytes where text is expected.
+//! Escaping bytes where text is expected.
 
 use std::{borrow::Cow, fmt::Write as _};
 

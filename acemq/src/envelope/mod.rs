@@ -1,8 +1,14 @@
-//! What a message says about itself: ids, type, attempt, where it came from.
+//! Message metadata: ids, type, attempt, origin and headers.
 //!
-//! An [`Envelope`] travels in headers that all libraries of the family read and write the same
-//! way (`x-acemq-…` for the engine, `acemq-…` where the application may look). It is immutable:
-//! [`Envelope::causing`] and [`Envelope::next_attempt`] return new ones.
+//! An [`Envelope`] is stored in headers shared with the AceMQ libraries for Java, Go, .NET, Python
+//! and Ruby. `x-acemq-…` headers are reserved; `acemq-…` headers are visible to the application.
+//! Envelopes are immutable: [`Envelope::causing`] and [`Envelope::next_attempt`] return new ones.
+//!
+//! ```
+//! let first = acemq::Envelope::new("order.placed").with_id("o-1");
+//! let retry = first.next_attempt();
+//! assert_eq!((retry.id(), retry.attempt()), ("o-1", 2));
+//! ```
 
 mod escape;
 mod names;
@@ -62,33 +68,33 @@ pub struct Envelope {
     pub(crate) unknown: Headers,
 }
 
-/// The declared route of a pipeline's message, and where on it the message is.
+/// A pipeline message's declared route and its position on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Route {
     /// The names of all steps, in order.
     pub steps: Vec<String>,
-    /// The index of the step the message is for, counted from 0.
+    /// The zero-based index of the current step.
     pub position: usize,
-    /// The id of the run; empty where the sender gave none.
+    /// The run id; empty if the publisher set none.
     pub run_id: String,
 }
 
-/// The stamps that a replay leaves on a message.
+/// A message's replay history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replayed {
-    /// The queue the message was replayed out of.
+    /// The source queue of the last replay.
     pub from: Option<String>,
-    /// When.
+    /// The time of the last replay.
     pub at: Option<SystemTime>,
     /// How many times it has been replayed.
     pub count: u64,
 }
 
 impl Envelope {
-    /// An envelope for a new message: a random id, which is the correlation id as well, version
-    /// and attempt 1. Whoever publishes it sets the origin and the time it was first seen.
+    /// Creates an envelope with a random id, which is also the correlation id. Version and attempt
+    /// are 1. Publishing sets the origin and first-seen time.
     #[must_use]
     pub fn new(message_type: impl Into<String>) -> Self {
         Self::of_type(SmallString::from(message_type.into()))
@@ -115,8 +121,8 @@ impl Envelope {
         }
     }
 
-    /// The envelope of a message that this one causes: a new id and attempt, the same correlation
-    /// and origin, this id as its causation.
+    /// Creates the envelope of a follow-up message. It has a new id, attempt 1, the same
+    /// correlation id and origin, and this id as its causation id.
     #[must_use]
     pub fn causing(&self, message_type: impl Into<String>) -> Self {
         Self {
@@ -127,19 +133,19 @@ impl Envelope {
         }
     }
 
-    /// The same envelope for the next attempt. The time it was first seen does not change.
+    /// Returns a copy with the attempt incremented. The first-seen time is unchanged.
     #[must_use]
     pub fn next_attempt(&self) -> Self {
         Self { attempt: self.attempt.saturating_add(1), ..self.clone() }
     }
 
-    /// The message id: a UUID unless the sender chose another.
+    /// The message id; a UUID by default.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The message type; the routing key unless the sender named one.
+    /// The message type; the routing key by default.
     #[must_use]
     pub fn message_type(&self) -> &str {
         &self.message_type
@@ -151,7 +157,7 @@ impl Envelope {
         self.version
     }
 
-    /// What the message belongs to; its own id unless the sender said otherwise.
+    /// The correlation id; the message id by default.
     #[must_use]
     pub fn correlation_id(&self) -> &str {
         &self.correlation_id
@@ -163,38 +169,37 @@ impl Envelope {
         self.causation_id.as_deref()
     }
 
-    /// Who published it, as `client@host`.
+    /// The publisher, as `client@host`.
     #[must_use]
     pub fn origin(&self) -> Option<&str> {
         self.origin.as_deref()
     }
 
-    /// Which attempt at handling it this is, counted from 1.
+    /// The attempt number, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// When it was first published; `None` where the sender did not say.
+    /// When the message was first published; `None` if unknown.
     #[must_use]
     pub fn first_seen(&self) -> Option<SystemTime> {
         self.first_seen
     }
 
-    /// How old the message is at `now`. A message of unknown age is young: zero.
+    /// The age of the message at `now`; zero if unknown.
     #[must_use]
     pub fn age(&self, now: SystemTime) -> Duration {
         self.first_seen.and_then(|seen| now.duration_since(seen).ok()).unwrap_or_default()
     }
 
-    /// On a copy in a dead-letter or parking queue: why it was set aside.
+    /// Why the message was dead-lettered or parked.
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
-    /// The application's own claim header, by convention the URI of something the message
-    /// refers to. The library carries it and does not read it.
+    /// The application's claim header, by convention a URI. The library does not interpret it.
     #[must_use]
     pub fn claim(&self) -> Option<&str> {
         self.claim.as_deref()
@@ -212,13 +217,13 @@ impl Envelope {
         self.unknown.get(ROUTE).is_some_and(|route| !is_empty(route))
     }
 
-    /// Where an answer is expected.
+    /// The reply address.
     #[must_use]
     pub fn reply_to(&self) -> Option<&str> {
         self.reply_to.as_deref()
     }
 
-    /// What earlier replays left on the message.
+    /// The replay history.
     #[must_use]
     pub fn replayed(&self) -> &Replayed {
         &self.replayed

@@ -1,4 +1,4 @@
-//! From headers to an envelope, whoever wrote them.
+//! Parsing an envelope from any client's headers.
 
 use std::time::SystemTime;
 

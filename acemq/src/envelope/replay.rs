@@ -1,4 +1,4 @@
-//! The headers of a message that goes back to where it failed.
+//! The headers of a replayed message.
 
 use std::time::SystemTime;
 

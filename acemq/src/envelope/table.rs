@@ -1,7 +1,7 @@
-//! The headers of a message on its way.
+//! The header table.
 //!
-//! Nearly every message has the same few headers, and a map takes a dozen allocations for them. Here
-//! they have fixed places, and only the others are in a map.
+//! Common headers have fixed slots, which saves a dozen allocations per message. The rest are in a
+//! map.
 
 use std::{
     fmt, mem,

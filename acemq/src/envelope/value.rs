@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-/// A message's headers by name, in the order of their names.
+/// Message headers, sorted by name.
 pub type Headers = BTreeMap<String, HeaderValue>;
 
 /// One header's value.
@@ -24,7 +24,7 @@ pub type Headers = BTreeMap<String, HeaderValue>;
 pub enum HeaderValue {
     /// No value.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A signed 8-bit integer.
     I8(i8),

@@ -1,4 +1,4 @@
-//! Envelopes with a field of the caller's choice.
+//! Envelope setters.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use crate::{error::Result, small_string::SmallString};
 
 /// Each of these returns a new envelope with one field changed.
 impl Envelope {
-    /// With that id. The correlation follows it if it was the id before.
+    /// Sets the id, and the correlation id if it equalled the old id.
     #[must_use]
     pub fn with_id(mut self, id: impl Into<String>) -> Self {
         let id = SmallString::from(id.into());
@@ -18,52 +18,52 @@ impl Envelope {
         self
     }
 
-    /// With that schema version; 0 counts as 1, the lowest there is.
+    /// Sets the schema version; 0 is treated as 1.
     #[must_use]
     pub fn with_version(mut self, version: u32) -> Self {
         self.version = version.max(1);
         self
     }
 
-    /// With that correlation id.
+    /// Sets the correlation id.
     #[must_use]
     pub fn with_correlation_id(mut self, id: impl Into<String>) -> Self {
         self.correlation_id = SmallString::from(id.into());
         self
     }
 
-    /// Caused by the message of that id.
+    /// Sets the causation id.
     #[must_use]
     pub fn with_causation_id(mut self, id: impl Into<String>) -> Self {
         self.causation_id = Some(SmallString::from(id.into()));
         self
     }
 
-    /// Published by that `client@host`.
+    /// Sets the origin, as `client@host`.
     #[must_use]
     pub fn with_origin(mut self, origin: impl Into<String>) -> Self {
         self.origin = Some(SmallString::from(origin.into()));
         self
     }
 
-    /// First published at that time.
+    /// Sets the time of first publication.
     #[must_use]
     pub fn with_first_seen(mut self, at: SystemTime) -> Self {
         self.first_seen = Some(at);
         self
     }
 
-    /// With that claim header, which the library carries and does not read.
+    /// Sets the claim header, which the library does not interpret.
     #[must_use]
     pub fn with_claim(mut self, claim: impl Into<String>) -> Self {
         self.claim = Some(claim.into());
         self
     }
 
-    /// With a header of the application's.
+    /// Sets an application header.
     ///
     /// # Errors
-    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) for a name that begins with `x-acemq-`.
+    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) if the name starts with `x-acemq-`.
     pub fn with_header(
         mut self,
         name: impl Into<String>,

@@ -1,4 +1,4 @@
-//! From an envelope to headers.
+//! Writing an envelope to headers.
 
 use std::time::SystemTime;
 

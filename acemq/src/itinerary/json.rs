@@ -1,4 +1,4 @@
-//! The itinerary's JSON: the family's fields in the family's order, and nothing that is empty.
+//! The JSON format shared by the AceMQ libraries: fixed field order, empty fields omitted.
 
 use serde::Serialize;
 use serde_json::{Map, Value};

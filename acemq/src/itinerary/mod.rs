@@ -1,8 +1,14 @@
-//! A route that a message carries with it: where it still goes, and where it has been.
+//! Routing slips: routes that travel with a message.
 //!
-//! On the wire it is JSON in one header, which every library of the family writes the same way.
-//! Each stop names its own exchange and routing key, so that whoever reads the header can send the
-//! message on, whatever is declared where.
+//! An [`Itinerary`] lists a message's remaining and completed stops. Each [`Stop`] names an
+//! exchange and routing key, so a service can forward the message without knowing the topology. The
+//! slip is one JSON header, shared with the AceMQ libraries for other languages. Send one with
+//! [`SendRun::along`](crate::SendRun::along).
+//!
+//! ```
+//! let slip = acemq::Itinerary::empty().then("orders", "order.charge", "charge");
+//! assert!(slip.advance(std::time::SystemTime::now()).is_finished());
+//! ```
 
 mod json;
 #[cfg(test)]
@@ -18,9 +24,9 @@ use crate::{
     error::{Error, ErrorKind, Result},
 };
 
-/// The stops of one message's route: those still to come, and those it has made.
+/// A routing slip with a message's remaining and completed stops.
 ///
-/// An itinerary does not change. [`then`](Self::then) and [`advance`](Self::advance) make new ones.
+/// Itineraries are immutable: [`then`](Self::then) and [`advance`](Self::advance) return new ones.
 ///
 /// ```
 /// use acemq::Itinerary;
@@ -48,18 +54,17 @@ pub struct Stop {
 }
 
 impl Itinerary {
-    /// The header it travels in. It is one of the application's, which a handler sees.
+    /// The name of the header, which is visible to handlers.
     pub const HEADER: &'static str = "acemq-routing-slip";
 
-    /// An itinerary without stops. One cannot be sent before it has a stop.
+    /// Creates an empty itinerary. Add a stop before sending it.
     #[must_use]
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// With one more stop at the end: the message goes to that exchange under that routing key.
-    /// The empty exchange is the default one, and then the key is a queue's name. The name is for
-    /// people, and may be empty.
+    /// Appends a stop. An empty exchange is the default exchange, where the routing key is a queue
+    /// name. `name` is a label and may be empty.
     #[must_use]
     pub fn then(
         mut self,
@@ -76,9 +81,8 @@ impl Itinerary {
         self
     }
 
-    /// The itinerary after the stop that is [`next`](Self::next), which was made at `completed_at`:
-    /// it is the last of those that are [`done`](Self::done) then. One that is finished stays as it
-    /// is.
+    /// Returns a copy with the [`next`](Self::next) stop moved to the end of [`done`](Self::done),
+    /// stamped with `completed_at`. A finished itinerary is unchanged.
     #[must_use]
     pub fn advance(&self, completed_at: SystemTime) -> Self {
         let Some((made, rest)) = self.steps.split_first() else { return self.clone() };
@@ -88,34 +92,34 @@ impl Itinerary {
         Self { steps: rest.to_vec(), done }
     }
 
-    /// The stop that the message is on its way to, or at; `None` where there is none left.
+    /// The first remaining stop; `None` if finished.
     #[must_use]
     pub fn next(&self) -> Option<&Stop> {
         self.steps.first()
     }
 
-    /// Whether every stop was made.
+    /// Whether all stops are completed.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// The stops that are still to be made, in order.
+    /// The remaining stops, in order.
     #[must_use]
     pub fn steps(&self) -> &[Stop] {
         &self.steps
     }
 
-    /// The stops that were made, oldest first.
+    /// The completed stops, oldest first.
     #[must_use]
     pub fn done(&self) -> &[Stop] {
         &self.done
     }
 
-    /// The itinerary that a message carries; `None` where it carries none.
+    /// Reads a message's itinerary, if it has one.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`] for one that cannot be read, as [`parse`](Self::parse) says.
+    /// [`ErrorKind::Decode`] if it is malformed; see [`parse`](Self::parse).
     pub fn of(envelope: &Envelope) -> Result<Option<Self>> {
         let Some(header) = envelope.headers().get(Self::HEADER) else { return Ok(None) };
         let text = match header {
@@ -128,17 +132,17 @@ impl Itinerary {
         Self::parse(text).map(Some)
     }
 
-    /// Reads an itinerary as it stands in the header, whichever library wrote it. Fields that are
-    /// not known are passed over; a name or time that is absent or `null` is empty.
+    /// Parses a header value from any AceMQ library. Unknown fields are ignored. A missing or
+    /// `null` name or time is treated as empty.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`] for what is not JSON, is not an object, has no list of `steps`, or has
-    /// a stop that is not an object of texts.
+    /// [`ErrorKind::Decode`] unless the text is a JSON object with a `steps` array, and every stop
+    /// is an object of strings.
     pub fn parse(text: &str) -> Result<Self> {
         json::read(text)
     }
 
-    /// The itinerary as it stands in the header.
+    /// Serializes the itinerary as a header value.
     #[must_use]
     pub fn to_header(&self) -> String {
         json::write(self)
@@ -152,25 +156,25 @@ impl Itinerary {
 }
 
 impl Stop {
-    /// Where the message goes; empty for the default exchange.
+    /// The target exchange; empty for the default exchange.
     #[must_use]
     pub fn exchange(&self) -> &str {
         &self.exchange
     }
 
-    /// Under which routing key.
+    /// The routing key.
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.routing_key
     }
 
-    /// What people call it; empty where it has no name.
+    /// The label, which may be empty.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// When it was made; `None` where that is still to come, or is not said in RFC 3339.
+    /// The completion time; `None` if the stop is pending or the time is not RFC 3339.
     #[must_use]
     pub fn completed_at(&self) -> Option<SystemTime> {
         OffsetDateTime::parse(self.completed_at.trim(), &Rfc3339).ok().map(SystemTime::from)

@@ -1,4 +1,4 @@
-//! Handling partitions: each one message after the other.
+//! Consuming partitions, each sequentially.
 
 use std::{fmt, future::IntoFuture, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
 /// How many partitions are subscribed to at once.
 const AT_ONCE: usize = 16;
 
-/// A consumer of all partitions about to be started, from [`Partitions::consumer`].
+/// Configures a consumer of all partitions. Created by [`Partitions::consumer`].
 #[must_use = "a consumer does nothing until it is started"]
 pub struct PartitionedConsumerBuilder<T, C = AnyFormat> {
     partitions: Partitions,
@@ -41,34 +41,32 @@ impl<T> PartitionedConsumerBuilder<T> {
 }
 
 impl<T, C> PartitionedConsumerBuilder<T, C> {
-    /// How many messages the broker hands over of each partition before the first of these is
-    /// settled. Default 20, at least 1. One of them is handled at a time.
+    /// Sets the maximum number of unacknowledged messages per partition. Default 20, minimum 1.
+    /// They are still handled one at a time.
     ///
-    /// Every process has to have the same. What one process gives back another one is given first, but
-    /// a quorum queue puts what comes back behind what came back before: a process that is given only
-    /// a part of it, because its prefetch is smaller, and gives that back in turn, breaks the order.
+    /// Use the same value in every process. A quorum queue redelivers in requeue order, so a
+    /// process with a smaller prefetch can reorder messages by requeueing only some of them.
     pub fn prefetch(mut self, count: u16) -> Self {
         self.each = self.each.prefetch(count);
         self
     }
 
-    /// What becomes of a message that fails. Default [`OnFailure::stop`]: the partition halts, the
-    /// message and what is behind it go back, and nothing of the partition is handled here until
-    /// [`PartitionedConsumer::resume`]. Where another process asks for the partition as well, it becomes
-    /// the active one and tries the message in its turn. On a quorum queue each halt costs a delivery
-    /// of those that a message has (20 by default from RabbitMQ 4.0).
+    /// Sets the failure policy. The default, [`OnFailure::stop`], requeues the partition's messages
+    /// and halts it in this process until [`PartitionedConsumer::resume`]. A standby process, if
+    /// any, takes over and retries the message. Each halt counts against a quorum queue's delivery
+    /// limit (20 by default from RabbitMQ 4.0).
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.each = self.each.on_failure(on_failure);
         self
     }
 
-    /// As [`ConsumerBuilder::idempotent`].
+    /// See [`ConsumerBuilder::idempotent`].
     pub fn idempotent(mut self, store: impl IdempotencyStore) -> Self {
         self.each = self.each.idempotent(store);
         self
     }
 
-    /// As [`ConsumerBuilder::idempotency_key`].
+    /// See [`ConsumerBuilder::idempotency_key`].
     pub fn idempotency_key<K: Into<String>>(
         mut self,
         key: impl Fn(&Message<T>) -> K + Send + Sync + 'static,
@@ -77,39 +75,40 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
         self
     }
 
-    /// As [`ConsumerBuilder::in_progress_wait`]; the message waits in its place.
+    /// See [`ConsumerBuilder::in_progress_wait`]. The message keeps its position.
     pub fn in_progress_wait(mut self, wait: Duration) -> Self {
         self.each = self.each.in_progress_wait(wait);
         self
     }
 
-    /// As [`ConsumerBuilder::handler_timeout`].
+    /// See [`ConsumerBuilder::handler_timeout`].
     pub fn handler_timeout(mut self, limit: Duration) -> Self {
         self.each = self.each.handler_timeout(limit);
         self
     }
 
-    /// As [`ConsumerBuilder::declare`].
+    /// See [`ConsumerBuilder::declare`].
     pub fn declare(mut self, declare: bool) -> Self {
         self.each = self.each.declare(declare);
         self
     }
 
-    /// The same consumer with another codec.
+    /// Sets the codec.
     pub fn codec<D>(self, codec: D) -> PartitionedConsumerBuilder<T, D> {
         PartitionedConsumerBuilder { partitions: self.partitions, each: self.each.codec(codec) }
     }
 
-    /// Starts to consume all partitions, with one handler at a time for each. Awaiting it means that
-    /// the broker has accepted the subscriptions. They are asked for in random order, so that
-    /// processes that start together have a share each; the first process has all of them, and
-    /// another one takes over when it closes.
+    /// Starts one sequential consumer per partition. Resolves once all are subscribed.
+    ///
+    /// Subscriptions are made in random order, so processes that start together share the
+    /// partitions. Otherwise the first process gets them all, and another takes over when it
+    /// closes.
     ///
     /// # Errors
-    /// As [`ConsumerBuilder::start`]; then those that were started stop again.
+    /// See [`ConsumerBuilder::start`]. Consumers already started are stopped.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done stops those that were started.
+    /// Dropping the future stops the consumers already started.
     pub fn start<F, Fut, R>(self, handler: F) -> StartPartitionedConsumer
     where
         T: Send + 'static,
@@ -123,14 +122,13 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
         StartPartitionedConsumer { starts: each.handled_by(handler).for_each(queues), partitions }
     }
 
-    /// Starts to consume all partitions with a handler whose writes commit with the claim on its
-    /// message, as [`ConsumerBuilder::start_in_transaction`].
+    /// Like [`start`](Self::start), with a transactional handler.
     ///
     /// # Errors
-    /// As [`ConsumerBuilder::start_in_transaction`]; then those that were started stop again.
+    /// See [`ConsumerBuilder::start_in_transaction`]. Consumers already started are stopped.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done stops those that were started.
+    /// Dropping the future stops the consumers already started.
     pub fn start_in_transaction<S, F, Fut>(self, store: S, handler: F) -> StartPartitionedConsumer
     where
         T: Send + 'static,
@@ -150,7 +148,7 @@ fn queues(partitions: &Partitions) -> Vec<String> {
     (0..partitions.count).map(|partition| partitions.queue(partition)).collect()
 }
 
-/// Consumers that start when this is awaited, from [`PartitionedConsumerBuilder::start`].
+/// Starts the consumers when awaited. Created by [`PartitionedConsumerBuilder::start`].
 #[must_use = "consumers start by awaiting it"]
 pub struct StartPartitionedConsumer {
     partitions: Partitions,
@@ -174,10 +172,10 @@ impl StartPartitionedConsumer {
     }
 }
 
-/// The running consumers of all partitions, from [`PartitionedConsumerBuilder::start`].
+/// The running consumers of all partitions. Created by [`PartitionedConsumerBuilder::start`].
 ///
-/// Dropping it stops them at once, as dropping a [`Consumer`] does; [`close`](Self::close) lets
-/// handlers finish.
+/// As with a [`Consumer`], dropping it stops them immediately; [`close`](Self::close) shuts them
+/// down gracefully.
 #[must_use = "dropping it stops the consumers"]
 pub struct PartitionedConsumer {
     partitions: Partitions,
@@ -185,38 +183,37 @@ pub struct PartitionedConsumer {
     consumers: Vec<Consumer>,
 }
 
-/// A partition of which nothing is handled any more, from [`PartitionedConsumer::halted`].
+/// A partition that halted after a failure. Returned by [`PartitionedConsumer::halted`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HaltedPartition {
-    /// The partition, from 0.
+    /// The zero-based partition index.
     pub partition: u32,
-    /// Its queue, in which the message is.
+    /// The queue that holds the failed message.
     pub queue: String,
-    /// The message that failed.
+    /// The id of the failed message.
     pub message_id: String,
-    /// How many attempts it has had.
+    /// The number of attempts made.
     pub attempts: u32,
-    /// Why the last of them failed.
+    /// The error of the last attempt.
     pub reason: String,
 }
 
 impl PartitionedConsumer {
-    /// The consumer of a partition, for its state and its counters; `None` where there is no such
-    /// partition.
+    /// The consumer of one partition; `None` if the index is out of range.
     #[must_use]
     pub fn partition(&self, partition: u32) -> Option<&Consumer> {
         self.consumers.get(partition as usize)
     }
 
-    /// What all partitions have done so far, together. What was skipped is among the
+    /// The combined counters of all partitions. Skipped messages count as
     /// [`dead_lettered`](ConsumerCounters::dead_lettered).
     #[must_use]
     pub fn counters(&self) -> ConsumerCounters {
         self.consumers.iter().map(Consumer::counters).sum()
     }
 
-    /// The partitions that have halted here, because a message failed and [`OnFailure`] says to stop.
+    /// The partitions that have halted in this process. See [`OnFailure`].
     #[must_use]
     pub fn halted(&self) -> Vec<HaltedPartition> {
         let halted = (0..).zip(&self.consumers).filter_map(|(partition, consumer)| {
@@ -229,14 +226,14 @@ impl PartitionedConsumer {
         halted.collect()
     }
 
-    /// Lets a partition go on that has halted, beginning with the message that failed; `false` if it
-    /// has not. Awaiting it means that the broker has accepted the subscription.
+    /// Resumes a halted partition, starting with the failed message. Resolves once it is
+    /// subscribed. Returns `false` if it is not halted.
     ///
     /// # Errors
-    /// As [`Consumer::resume`].
+    /// See [`Consumer::resume`].
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the resuming.
+    /// The operation continues if the future is dropped.
     pub async fn resume(&self, partition: u32) -> Result<bool> {
         match self.partition(partition) {
             Some(consumer) if matches!(consumer.state(), ConsumerState::Halted { .. }) => {
@@ -246,15 +243,16 @@ impl PartitionedConsumer {
         }
     }
 
-    /// Stops taking messages and waits for running handlers, all within the client's drain timeout.
-    /// Everything else goes back, each message to its place. A second call waits for the first.
+    /// Waits for running handlers, up to the client's drain timeout, and requeues all other
+    /// messages in order. Repeated calls wait for the first.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when a handler was still running at the bound: it was stopped, and its
-    /// message goes back. Everything is closed all the same.
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. All partitions are closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let deadline = Instant::now() + self.partitions.client.options().drain_timeout;
         let closed = join_all(self.consumers.iter().map(|consumer| consumer.close_by(deadline)));

@@ -1,4 +1,4 @@
-//! The partitions of a stream of messages: their exchange, their queues, and how many there are.
+//! Declaring the exchange and queues of a partition set.
 
 use std::{
     fmt,
@@ -22,7 +22,7 @@ const MOST: u32 = 1_024;
 /// How many queues are declared at once.
 const AT_ONCE: usize = 16;
 
-/// Partitions about to be declared, from [`Client::partitions`]. Awaiting it declares them.
+/// Declares partitions when awaited. Created by [`Client::partitions`].
 #[must_use = "partitions are declared by awaiting it"]
 pub struct DeclarePartitions {
     client: Client,
@@ -33,7 +33,7 @@ pub struct DeclarePartitions {
     declares: bool,
 }
 
-/// Messages that are kept in order by their keys, over as many processes as there are: from
+/// A set of queues that preserves per-key order across processes. Created by
 /// [`Client::partitions`].
 ///
 /// ```
@@ -61,15 +61,12 @@ pub struct DeclarePartitions {
 /// # }
 /// ```
 ///
-/// A key's messages are all in one partition, `{name}.p{i}`, and each partition is handled one message
-/// after the other, by one consumer at a time: of all that ask for it the broker has one active, and the
-/// next takes over when that one goes (single active consumer).
+/// All messages with the same key go to one partition, `{name}.p{i}`. A single active consumer
+/// handles each partition sequentially, and the broker fails over when it leaves.
 ///
-/// **The number of partitions is for good.** With another one a key's messages would go to another
-/// queue while earlier ones are still in the first, and the order would be lost without anybody
-/// noticing; so asking for another number than there are is refused. To change it, stop the
-/// publishers, let the consumers empty the queues, delete the queues, `{name}.partitions` among them,
-/// which says the number, and begin with the new one; or begin under a new name.
+/// **The partition count is fixed.** Another count would remap keys and silently break ordering, so
+/// it is refused. To change it, use a new name. Alternatively stop the publishers, drain the
+/// queues, delete them and `{name}.partitions`, and declare again.
 #[derive(Clone)]
 pub struct Partitions {
     pub(super) client: Client,
@@ -80,24 +77,24 @@ pub struct Partitions {
 }
 
 impl Client {
-    /// Declares that many partitions of that name, unless they are there: a direct exchange `{name}`,
-    /// and quorum queues `{name}.p0`, `{name}.p1` and so on, each bound by `p0`, `p1` and so on, with
-    /// their dead-letter wiring. Before those comes a queue `{name}.partitions`, in which there is never
-    /// anything: the broker takes it with one number only. More partitions are more that can be handled
-    /// at the same time.
+    /// Declares `count` partitions if they do not exist. The count limits parallelism.
     ///
-    /// Names and hash are those of the family's other libraries, so that any of them can stand at
-    /// either end, as long as the number is a power of two.
+    /// This creates a direct exchange `{name}` and quorum queues `{name}.p{i}`, bound with `p{i}`,
+    /// with their dead-letter queues. An empty queue, `{name}.partitions`, is declared first to
+    /// record the count.
+    ///
+    /// If the count is a power of two, names and hashing match the AceMQ libraries for other
+    /// languages.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a number that is not from 1 to 1,024, or no power of two, unless
-    /// [`rust_only`](DeclarePartitions::rust_only), and for an empty name; [`ErrorKind::Conflict`]
-    /// where there is another number of them, and for an exchange or queue that exists in another form;
-    /// [`ErrorKind::NotFound`] where they are not to be declared and are not there;
-    /// [`ErrorKind::Refused`] without the permission.
+    /// * [`ErrorKind::Config`] for an empty name, a count outside 1 to 1,024, or one that is not a
+    ///   power of two without [`rust_only`](DeclarePartitions::rust_only).
+    /// * [`ErrorKind::Conflict`] if the existing count, exchange or queues differ.
+    /// * [`ErrorKind::NotFound`] if they are missing and declaring is disabled.
+    /// * [`ErrorKind::Refused`] without permission.
     ///
     /// # Cancellation
-    /// Dropping the future leaves what was declared so far; declaring again completes it.
+    /// Objects already declared remain; declaring again adds the rest.
     pub fn partitions(&self, name: impl Into<String>, count: u32) -> DeclarePartitions {
         DeclarePartitions {
             client: self.clone(),
@@ -111,23 +108,23 @@ impl Client {
 }
 
 impl DeclarePartitions {
-    /// Accepts a number that is no power of two. Other languages find other partitions for the same
-    /// keys then, so none of them may publish.
+    /// Allows a count that is not a power of two. Other languages then map keys differently, so
+    /// only Rust may publish.
     pub fn rust_only(mut self) -> Self {
         self.rust_only = true;
         self
     }
 
-    /// Declares the queues just as Java does, plain quorum queues, so that either may come first. They
-    /// then have no single active consumer: no more than one process may consume. And what the broker
-    /// itself gives up on, after too many deliveries, is dropped.
+    /// Declares plain quorum queues as the Java library does, so either can declare first. They
+    /// have no single active consumer, so only one process may consume. The broker drops messages
+    /// that exceed the delivery limit.
     pub fn shared_with_family(mut self) -> Self {
         self.shared = true;
         self
     }
 
-    /// Whether what is missing is declared. Default `true`; `false` for a service without the
-    /// permission, which then finds out only whether the number is right.
+    /// Whether to declare missing objects. Default `true`. With `false`, for a service without
+    /// configure permission, only the count is checked.
     pub fn declare(mut self, declare: bool) -> Self {
         self.declares = declare;
         self
@@ -211,13 +208,13 @@ impl DeclarePartitions {
 }
 
 impl Partitions {
-    /// What they are called together.
+    /// The name of the partition set.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// How many there are.
+    /// The number of partitions.
     #[must_use]
     pub fn count(&self) -> u32 {
         self.count
@@ -229,18 +226,18 @@ impl Partitions {
         format!("{}.p{partition}", self.name)
     }
 
-    /// The partition of a key. An empty key is a key as any other.
+    /// The partition of a key, which may be empty.
     #[must_use]
     pub fn of(&self, key: &str) -> u32 {
         hash::partition_of(key, self.count)
     }
 
-    /// A publisher of `T` in JSON, each message under its key.
+    /// Creates a publisher that sends `T` as JSON, partitioned by key.
     pub fn publisher<T>(&self) -> PartitionedPublisher<T> {
         PartitionedPublisher::new(self)
     }
 
-    /// Sets up a consumer of all partitions.
+    /// Creates a builder for a consumer of all partitions.
     pub fn consumer<T>(&self) -> PartitionedConsumerBuilder<T> {
         PartitionedConsumerBuilder::new(self)
     }

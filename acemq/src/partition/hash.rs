@@ -1,4 +1,4 @@
-//! Which partition a key belongs to, as all libraries of the family find it.
+//! The key hash shared by the AceMQ libraries.
 
 /// The partition of a key among that many. Where their number is no power of two, Java finds the same
 /// one, and other languages do not.

@@ -1,5 +1,22 @@
-//! Order over several processes: one queue for each part of the keys, one consumer at a time for
-//! each queue.
+//! Per-key ordering across processes.
+//!
+//! [`Client::partitions`](crate::Client::partitions) declares a fixed number of queues. A
+//! [`PartitionedPublisher`] hashes each key to one of them, and a [`PartitionedConsumer`] handles
+//! each queue sequentially. Within a single process,
+//! [`ordered_by_header`](crate::ConsumerBuilder::ordered_by_header) needs no extra queues.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! let mq = acemq::connect("memory://partition-intro").await?;
+//! let orders = mq.partitions("orders", 4).await?;
+//! let publisher = orders.publisher::<String>();
+//! // The same key selects the same queue.
+//! publisher.send("customer-42", &"placed".to_owned()).await?;
+//! publisher.send("customer-42", &"paid".to_owned()).await?;
+//! # mq.close().await
+//! # }
+//! ```
 
 mod consumer;
 mod declare;

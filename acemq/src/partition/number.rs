@@ -1,5 +1,5 @@
-//! How many partitions there are: a queue of its own says it, which the broker takes with one number
-//! only, so that of two processes that begin at the same moment with different ones, one fails.
+//! Records the partition count in a marker queue, so that the broker rejects a concurrent
+//! declaration with another count.
 
 use super::Partitions;
 use crate::{

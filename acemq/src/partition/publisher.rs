@@ -1,4 +1,4 @@
-//! Sending under a key.
+//! Publishing by partition key.
 
 use std::fmt;
 
@@ -8,11 +8,10 @@ use crate::{
     publish::{MakeRecord, Publisher, SendBatch, SendMessage},
 };
 
-/// Sends messages of type `T`, each to the partition of its key. From [`Partitions::publisher`].
+/// Publishes each `T` to the partition of its key. Created by [`Partitions::publisher`].
 ///
-/// The order is that in which the messages are sent: await one before the next of the same key is
-/// sent, or send them in one batch. A send that failed and is tried again comes after what was sent
-/// meanwhile.
+/// To preserve a key's order, await each send before the next, or use one batch. A failed send that
+/// you repeat arrives after messages sent in between.
 #[must_use = "a publisher sends nothing by itself"]
 pub struct PartitionedPublisher<T, C = Json> {
     partitions: Partitions,
@@ -31,32 +30,32 @@ impl<T> PartitionedPublisher<T> {
 }
 
 impl<T, C> PartitionedPublisher<T, C> {
-    /// The same publisher with another codec, of which each partition has a clone.
+    /// Sets the codec, which is cloned for each partition.
     pub fn codec<D: Clone>(self, codec: D) -> PartitionedPublisher<T, D> {
         let publishers =
             self.publishers.into_iter().map(|publisher| publisher.codec(codec.clone())).collect();
         PartitionedPublisher { partitions: self.partitions, publishers }
     }
 
-    /// The type of its messages. Default: the partitions' name.
+    /// Sets the message type. Defaults to the name of the partition set.
     pub fn message_type(self, message_type: impl Into<String>) -> Self {
         let message_type = message_type.into();
         self.change(|publisher| publisher.message_type(&*message_type))
     }
 
-    /// The schema version of its messages, from 1. Default 1.
+    /// Sets the schema version. Default and minimum 1.
     pub fn version(self, version: u32) -> Self {
         self.change(|publisher| publisher.version(version))
     }
 
-    /// Sends a payload under a key. Awaiting it means that the broker has confirmed the message and
-    /// that it is in its partition; options come before the await. An empty key is a key as any other.
+    /// Publishes a payload to the partition of `key`, which may be empty. Resolves once the message
+    /// is confirmed and routed. Set options before awaiting.
     ///
     /// # Errors
-    /// As [`Publisher::send`].
+    /// See [`Publisher::send`].
     ///
     /// # Cancellation
-    /// As [`Publisher::send`].
+    /// See [`Publisher::send`].
     pub fn send<'a>(&'a self, key: &str, payload: &'a T) -> SendMessage<'a>
     where
         T: Sync,
@@ -65,15 +64,15 @@ impl<T, C> PartitionedPublisher<T, C> {
         self.of(key).send(payload)
     }
 
-    /// Sends payloads under their keys with many confirms in flight, in their order as long as the
-    /// connection lasts. Not atomic: it waits for all of them, and its error says which ones are
-    /// confirmed.
+    /// Publishes keyed payloads with pipelined confirms and waits for all of them. Order is
+    /// preserved unless the connection is lost. The batch is not atomic.
     ///
     /// # Errors
-    /// [`BatchError`](crate::BatchError) when at least one was not confirmed.
+    /// [`BatchError`](crate::BatchError) if any message is unconfirmed. It tells which were
+    /// confirmed.
     ///
     /// # Cancellation
-    /// What was handed over by then goes out, the rest does not.
+    /// Only messages already passed to the connection are sent.
     pub fn send_all<'a, I>(&'a self, payloads: I) -> SendBatch<'a, I::IntoIter>
     where
         T: Sync + 'a,
@@ -84,8 +83,8 @@ impl<T, C> PartitionedPublisher<T, C> {
         SendBatch::new(payloads.into_iter(), Box::new(send))
     }
 
-    /// Makes an outbox record of a payload under a key; a relay in an ordered mode keeps the order of
-    /// each partition.
+    /// Creates an outbox record for a keyed payload. An ordered relay preserves each partition's
+    /// order.
     pub fn record<'a>(&'a self, key: &str, payload: &'a T) -> MakeRecord<'a>
     where
         T: Sync,

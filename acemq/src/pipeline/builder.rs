@@ -1,4 +1,4 @@
-//! How a pipeline is declared.
+//! The pipeline builder.
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -22,12 +22,11 @@ use crate::{
     retry::RetryPolicy,
 };
 
-/// What is between two steps unless another codec is chosen: JSON is written, and every format that
-/// is known here is read.
+/// The default codec between steps: encodes JSON and decodes any enabled format.
 pub type StepCodec = (Json, AnyFormat);
 
-/// A pipeline about to be started, from [`Client::pipeline`]. It is sent an `In`, and the next step
-/// receives a `Cur`.
+/// Configures a pipeline. Created by [`Client::pipeline`]. `In` is the pipeline's input type and
+/// `Cur` is the next step's.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -83,7 +82,7 @@ pub type StepCodec = (Json, AnyFormat);
 /// # }
 /// ```
 ///
-/// A step receives what the one before it has made. Another type does not compile:
+/// A step's input type must match the previous step's output:
 ///
 /// ```compile_fail,E0631
 /// # use acemq::{Client, HandlerError, Message};
@@ -99,7 +98,7 @@ pub type StepCodec = (Json, AnyFormat);
 /// }
 /// ```
 ///
-/// What a step can be told comes after the step, and after the last one comes no other:
+/// Step options must follow a step, and no step can follow the last:
 ///
 /// ```compile_fail,E0599
 /// # use acemq::Client;
@@ -127,7 +126,7 @@ pub struct PipelineBuilder<In, Cur = In, State = Entry, C = StepCodec> {
     types: PhantomData<fn() -> Cur>,
 }
 
-/// What there is so far of a pipeline.
+/// The steps added so far.
 pub struct Steps<In> {
     pub(super) client: Client,
     pub(super) name: String,
@@ -139,8 +138,7 @@ pub struct Steps<In> {
 }
 
 impl Client {
-    /// Declares a pipeline of that name, which is also its exchange. Messages that carry an `In`
-    /// are sent into it.
+    /// Creates a builder for a pipeline with input type `In`. Its exchange has the same name.
     pub fn pipeline<In>(&self, name: impl Into<String>) -> PipelineBuilder<In> {
         PipelineBuilder {
             steps: Steps {
@@ -159,32 +157,30 @@ impl Client {
 }
 
 impl<In, C> PipelineBuilder<In, In, Entry, C> {
-    /// Whether the pipeline's exchange and queues are declared at the start, and its steps'
-    /// dead-letter and waiting queues. Default `true`; `false` for a service without the
-    /// permission, which then needs them declared elsewhere.
+    /// Whether to declare the exchange and the step, dead-letter and delay queues at start. Default
+    /// `true`. With `false`, for a service without configure permission, starting [checks that the
+    /// delay queues exist](crate::ConsumerBuilder::declare).
     pub fn declare(mut self, declare: bool) -> Self {
         self.steps.declares = declare;
         self
     }
 
-    /// Declares the steps' queues as the family's other libraries do, for a pipeline that services
-    /// in several languages declare.
+    /// Declares the step queues like the AceMQ libraries for other languages, which otherwise fail
+    /// to start on them.
     ///
-    /// Such a queue has no dead-letter target: from RabbitMQ 4.0 on, a message that comes back from
-    /// its consumers more often than the queue's delivery limit, 20 unless set, is dropped. Give the
-    /// queues one by a policy. Without this they have one, and the other libraries, which ask for
-    /// queues without, do not start on them. Queues that were declared without are used as they are.
+    /// These queues have no dead-letter target, so set one with a policy. Otherwise RabbitMQ 4.0
+    /// and later drop messages that exceed the delivery limit (20 by default). Existing queues
+    /// without a target are accepted even without this option.
     pub fn queues_shared_with_family(mut self) -> Self {
         self.steps.like_family = true;
         self
     }
 
-    /// Runs one step of a route that was declared elsewhere, perhaps in another language: it
-    /// consumes the queue `pipeline.step` and sends what it makes to where the message's routing
-    /// slip says. `None` ends the run.
+    /// Runs one step of a pipeline declared elsewhere, possibly in another language. It consumes
+    /// `pipeline.step` and forwards the handler's output along the routing slip. `None` ends the
+    /// run.
     ///
-    /// Neither the pipeline's exchange nor the queue is declared. A message without a slip goes to
-    /// the dead-letter queue, since nothing says where it goes next.
+    /// The exchange and queue must exist. A message without a slip is dead-lettered.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -221,7 +217,7 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
         PipelineBuilder { steps: self.steps, state, codec: self.codec, types: PhantomData }
     }
 
-    /// As [`join`](Self::join), for the last step of a route, which hands nothing on.
+    /// Like [`join`](Self::join), for a [`last`](PipelineBuilder::last) step, which has no output.
     pub fn join_last<F, Fut>(
         self,
         name: impl Into<String>,
@@ -242,18 +238,17 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
 }
 
 impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
-    /// Adds a step: an `async fn(Message<Cur>) -> Result<Option<N>, HandlerError>`, or a closure.
-    /// The next step receives the `N`; `None` ends the run here, which is a decision and no failure.
-    /// On a message whose route ends here, either is the end of it.
+    /// Adds a step: an `async fn(Message<Cur>) -> Result<Option<N>, HandlerError>` or a closure.
+    /// The next step receives the `N`. Returning `None`, or reaching the end of the route, ends the
+    /// run without an error.
     ///
-    /// The name is what goes over the wire: the routing key, the end of the queue's name, an entry
-    /// in the routing slip. It takes letters, digits, dashes and dots, a letter or digit first, and
-    /// a message that is on its way to a step which is renamed does not find it.
+    /// The name is the routing key, the queue suffix and the routing slip entry, so renaming a step
+    /// strands messages routed to it. It may contain letters, digits, dashes and dots, and must
+    /// start with a letter or digit.
     ///
-    /// A failing step is like any handler that fails: see [`retry`](Self::retry). So is one whose
-    /// message finds nobody serving the next step: the input is kept, and the reason names the step.
-    /// While the broker cannot take what a step hands on, its input waits, and goes back to the
-    /// step's queue; that costs no attempt.
+    /// Handler failures and unroutable output follow the [`retry`](Self::retry) policy; for the
+    /// latter, the reason names the next step. If the broker cannot accept the output, the input is
+    /// requeued after a delay without using an attempt.
     pub fn step<N, F, Fut>(
         self,
         name: impl Into<String>,
@@ -272,8 +267,8 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         PipelineBuilder { steps, state, codec, types: PhantomData }
     }
 
-    /// Adds a step that says whether a message goes on: `true` sends it on as it came, byte for
-    /// byte, `false` ends the run here. The name is as for a [`step`](Self::step).
+    /// Adds a filter: `true` forwards the body unchanged and `false` ends the run. See
+    /// [`step`](Self::step) for naming rules.
     pub fn filter<F, Fut>(
         self,
         name: impl Into<String>,
@@ -291,7 +286,7 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         PipelineBuilder { steps, state, codec, types: PhantomData }
     }
 
-    /// Adds the last step, which hands nothing on. The name is as for a [`step`](Self::step).
+    /// Adds the last step, which has no output. See [`step`](Self::step) for naming rules.
     ///
     /// If a message's own routing slip continues past this step, the message is forwarded unchanged
     /// after the handler succeeds.
@@ -322,12 +317,11 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
     }
 }
 
-/// About what comes out here.
+/// Output format.
 impl<In, Cur, State: HasFormat, C> PipelineBuilder<In, Cur, State, C> {
-    /// From here on what is handed on is written with this codec and read with it, until another is
-    /// chosen. Before the first step that is what is sent into the pipeline. Default: JSON is
-    /// written, and every format that is known here is read. Steps in another language, too, have
-    /// to read what is written, and write what is read.
+    /// Sets the codec for messages from this point on. Before the first step, it also applies to
+    /// the pipeline's input. The default encodes JSON and decodes any enabled format. Adjacent
+    /// steps in other languages must use a matching format.
     pub fn codec<D>(self, codec: D) -> PipelineBuilder<In, Cur, State, D> {
         PipelineBuilder {
             steps: self.steps,
@@ -338,65 +332,60 @@ impl<In, Cur, State: HasFormat, C> PipelineBuilder<In, Cur, State, C> {
     }
 }
 
-/// About the step before.
+/// Options for the most recently added step.
 impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
-    /// Says what the step is for, to people: it stands in the log and wherever the step is shown,
-    /// and never changes where a message goes.
+    /// Sets a description for logs and display. It does not affect routing.
     pub fn described_as(self, description: impl Into<String>) -> Self {
         self.change(|options| options.description = Some(description.into()))
     }
 
-    /// What becomes of a message on which the step failed. Each step counts attempts of its own.
-    /// Default [`RetryPolicy::none`]: one attempt, then the dead-letter queue `pipeline.step.dlq`.
-    /// A message that is put back from there goes on at this step.
+    /// Sets the step's retry policy. Attempts are counted per step. The default,
+    /// [`RetryPolicy::none`], dead-letters to `pipeline.step.dlq` after one attempt. A replayed
+    /// message resumes at this step.
     pub fn retry(self, policy: RetryPolicy) -> Self {
         self.change(|options| options.retry = policy)
     }
 
-    /// How many consumers the step has at first; [`PipelineStep::scale_to`](super::PipelineStep)
-    /// changes that while it runs. Default 1. More than one make sense where one channel of the
-    /// broker's is what slows the step down.
+    /// Sets the initial number of consumers. Default 1. Use more if one channel limits throughput.
+    /// [`PipelineStep::scale_to`](super::PipelineStep) changes it at run time.
     pub fn consumers(self, count: usize) -> Self {
         self.change(|options| options.consumers = count)
     }
 
-    /// How many of the step's handlers run at once in each of its consumers. Default 1, which keeps
-    /// the order of the messages of one consumer as long as none fails.
+    /// Sets the number of concurrent handlers per consumer. The default of 1 preserves each
+    /// consumer's order unless a message fails.
     pub fn concurrency(self, handlers: usize) -> Self {
         self.change(|options| options.concurrency = handlers)
     }
 
-    /// How many messages each consumer of the step holds at most: those that it handles, those that wait for it here,
-    /// and those of which what was made is on its way to the broker. Default twice the concurrency,
-    /// and at least 20.
+    /// Sets the maximum number of unacknowledged messages per consumer, including those whose
+    /// output awaits a confirm. Defaults to twice the concurrency, but at least 20.
     pub fn prefetch(self, count: u16) -> Self {
         self.change(|options| options.prefetch = Some(count))
     }
 
-    /// Has the step handle each message once in effect. A message keeps its id on its way, so what
-    /// the step before has sent twice, because of a crash, is recognised. The key is
-    /// `pipeline.step/id`, so that all steps may share a store; when a route leads to the step a
-    /// second time, it ends in `#2`.
+    /// Deduplicates the step's input. Messages keep their id across steps, so this catches output
+    /// that was forwarded twice after a crash. The key is `pipeline.step/id`, so steps can share a
+    /// store. A second visit to the step appends `#2`.
     pub fn idempotent(self, store: impl IdempotencyStore) -> Self {
         let store = SharedIdempotencyStore::new(store);
         self.change(|options| options.store = Some(store))
     }
 
-    /// Uses the bare message id as the key, as the family's other libraries do: for a step that is
-    /// served by several languages on one table. Each step then needs a table of its own, since
-    /// a message keeps its id.
+    /// Uses the bare message id as the idempotency key, to share the step with AceMQ consumers in
+    /// other languages. Each step then needs its own table, because messages keep their id.
     pub fn key_shared_with_family(self) -> Self {
         self.change(|options| options.key_shared_with_family = true)
     }
 
-    /// How long a message that somebody else is handling waits before it goes round again.
-    /// Default 1 second.
+    /// Sets how long a message that is in progress elsewhere waits before it is requeued. Default 1
+    /// second.
     pub fn in_progress_wait(self, wait: Duration) -> Self {
         self.change(|options| options.in_progress_wait = Some(wait))
     }
 
-    /// How long the step may take for a message, with the writing of what it makes. Past it the
-    /// handler is dropped at its next await, and the step has failed. Default: no limit of ours.
+    /// Limits the time to handle a message and encode the output. On timeout the handler is
+    /// cancelled at its next await and the attempt fails. No limit by default.
     pub fn handler_timeout(self, limit: Duration) -> Self {
         self.change(|options| options.handler_timeout = Some(limit))
     }
@@ -408,17 +397,17 @@ impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
 }
 
 impl<In, C> PipelineBuilder<In, (), AfterLast, C> {
-    /// Declares the exchange, and the queue of each step bound to it, and starts the steps'
-    /// consumers. Awaiting it means that all of them run.
+    /// Declares the exchange and step queues, and starts the consumers. Resolves once all are
+    /// running. If one step fails to start, the others are closed.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a pipeline without a name, for two steps of one name, for a name
-    /// that cannot be a step's, and for settings that cannot work; [`ErrorKind::Conflict`] for an
-    /// exchange or queue that exists in another form; [`ErrorKind::Refused`], and what the connection
-    /// meets. Where one step does not start, those that have are closed.
+    /// * [`ErrorKind::Config`] for an empty pipeline name, a duplicate or invalid step name, or
+    ///   invalid settings.
+    /// * [`ErrorKind::Conflict`] if an exchange or queue exists with different settings.
+    /// * [`ErrorKind::Refused`] or a connection error.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done stops what has started. What was declared stays.
+    /// Dropping the future stops the steps already started. Declared objects remain.
     pub fn start(self) -> StartPipeline<In> {
         let Self { mut steps, state, .. } = self;
         steps.declared.push((state.options, state.make));
@@ -430,12 +419,12 @@ impl<In, N, C> PipelineBuilder<In, N, AfterJoin<N>, C> {
     /// Starts the step's consumers.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] where the step's queue was not declared yet; [`ErrorKind::Config`] for
-    /// a name that cannot be a step's and for settings that cannot work; [`ErrorKind::Refused`], and
-    /// what the connection meets.
+    /// * [`ErrorKind::NotFound`] if the step's queue does not exist.
+    /// * [`ErrorKind::Config`] for an invalid step name or settings.
+    /// * [`ErrorKind::Refused`] or a connection error.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn start(self) -> StartStep
     where
         N: Sync + 'static,
@@ -456,10 +445,10 @@ impl<In, C> PipelineBuilder<In, (), AfterJoinLast, C> {
     /// Starts the step's consumers.
     ///
     /// # Errors
-    /// As for a step that is [joined](PipelineBuilder::join).
+    /// The same as for a [joined](PipelineBuilder::join) step.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing.
+    /// Dropping the future cancels the start.
     pub fn start(self) -> StartStep {
         let Steps { client, name, declares, .. } = self.steps;
         StartStep::new(client, name, declares, self.state.options, self.state.make)

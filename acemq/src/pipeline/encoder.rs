@@ -1,4 +1,4 @@
-//! A codec that writes one type, whatever codec it is.
+//! A type-erased encoder.
 
 use std::{borrow::Cow, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! From a step's function to its consumer: read the slip, run the step, hand on what it made.
+//! A step's handler: reads the slip, runs the step and forwards its output.
 
 use std::sync::Arc;
 

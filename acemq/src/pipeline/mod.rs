@@ -1,13 +1,34 @@
-//! Pipelines: work that passes through named steps, each with a queue and consumers of its own.
+//! Pipelines of named steps, each with its own queue and consumers.
 //!
-//! Between two steps there is a queue, so a crash leaves a message where it was, a slow step shows
-//! as a queue that is deep, and each step has its own retries and its own number of handlers. Where
-//! a message goes travels with it, as one of two routing slips: the declared route, which names
-//! steps, or an [`Itinerary`](crate::Itinerary), which names exchanges and routing keys. Either is
-//! read, and a slip stays in the form that it came in.
+//! Build one with [`Client::pipeline`](crate::Client::pipeline). Each step has its own retries and
+//! concurrency, and its queue shows its backlog. Every message carries a routing slip: either a
+//! declared route of step names, or an [`Itinerary`](crate::Itinerary) of exchanges and routing
+//! keys. Steps accept both and preserve the format.
 //!
-//! A step hands its message on and has that confirmed before it acknowledges. A crash between the
-//! two sends it on twice, under one and the same id.
+//! A step acknowledges its input after the broker confirms its output. A crash in between forwards
+//! the message twice, with the same id.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{HandlerError, Message};
+//!
+//! async fn count(text: Message<String>) -> Result<Option<usize>, HandlerError> {
+//!     Ok(Some(text.payload().len()))
+//! }
+//!
+//! async fn print(length: Message<usize>) -> Result<(), HandlerError> {
+//!     println!("{} bytes", length.payload());
+//!     Ok(())
+//! }
+//!
+//! let mq = acemq::connect("memory://pipeline-intro").await?;
+//! let lengths = mq.pipeline("lengths").step("count", count).last("print", print).start().await?;
+//! lengths.send(&"hello".to_owned()).await?;
+//! lengths.close().await?;
+//! # mq.close().await
+//! # }
+//! ```
 
 mod builder;
 mod encoder;

@@ -1,4 +1,4 @@
-//! What a step may be called.
+//! Step name validation.
 
 use crate::error::{Error, ErrorKind, Result};
 

@@ -1,4 +1,4 @@
-//! What can be set about a step, whatever its types are.
+//! Type-independent step options.
 
 use std::time::Duration;
 

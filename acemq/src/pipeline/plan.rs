@@ -1,4 +1,4 @@
-//! What everything of one pipeline knows: its name, its steps, and how to send to each.
+//! A pipeline's shared state: its name, steps and their destinations.
 
 use crate::{connection::Client, publish::Publisher};
 

@@ -1,4 +1,4 @@
-//! A pipeline that runs.
+//! The handle of a running pipeline.
 
 use std::{
     fmt,
@@ -11,25 +11,25 @@ use std::{
 use super::{encoder::Encoder, plan::Plan, send::SendRun, step::PipelineStep};
 use crate::error::{Error, ErrorKind, Result};
 
-/// A pipeline's counters at one moment, from [`Pipeline::counters`]: what happened in this process.
+/// A snapshot of this process's counters, from [`Pipeline::counters`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PipelineCounters {
     /// Runs that were sent into the pipeline.
     pub entered: u64,
-    /// Runs that came to the end of their route.
+    /// Runs that completed their route.
     pub completed: u64,
-    /// Runs that a step ended before that.
+    /// Runs that a step ended early.
     pub ended_early: u64,
-    /// Messages that steps have in hand.
+    /// Unacknowledged messages across all steps.
     pub in_flight: u64,
 }
 
-/// A running pipeline, from [`PipelineBuilder::start`](super::PipelineBuilder::start). Messages that
-/// carry an `In` are sent into it.
+/// A running pipeline with input type `In`. Created by
+/// [`PipelineBuilder::start`](super::PipelineBuilder::start).
 ///
-/// Dropping it stops its steps at once; what was not settled goes back to the steps' queues.
-/// [`close`](Self::close) lets them finish.
+/// Dropping it stops all steps immediately and requeues unacknowledged messages. Use
+/// [`close`](Self::close) for a graceful shutdown.
 #[must_use = "dropping a pipeline stops its steps"]
 pub struct Pipeline<In> {
     plan: Arc<Plan>,
@@ -47,36 +47,34 @@ impl<In> Pipeline<In> {
         Self { plan, entry, entered: AtomicU64::new(0), steps }
     }
 
-    /// Its name, which is also its exchange's.
+    /// The name of the pipeline and its exchange.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.plan.name
     }
 
-    /// Sends a payload in, at the first step, and gives the id of the run. Awaiting it means that the
-    /// broker has confirmed the message and that it is in the step's queue; options, such as
-    /// [another way](SendRun::through), come before the await.
+    /// Starts a run and returns its id once the message is confirmed and routed to the first step.
+    /// Set options, such as a [custom route](SendRun::through), before awaiting.
     ///
     /// # Errors
-    /// As [`Publisher::send`](crate::Publisher::send), and what is wrong with the way.
+    /// See [`Publisher::send`](crate::Publisher::send). Also fails if the route is invalid.
     ///
     /// # Cancellation
-    /// Dropped before the message is handed over, nothing is sent; afterwards it goes out and its
-    /// confirm is not seen.
+    /// A message already passed to the connection is still sent, but its confirm is not reported.
     pub fn send<'a>(&'a self, payload: &'a In) -> SendRun<'a> {
         let content_type = self.entry.content_type().to_owned();
         SendRun::new(&self.plan, &self.entered, content_type, self.entry.encode(payload))
     }
 
-    /// Its steps, in the order in which they were declared.
+    /// The steps, in declaration order.
     pub fn steps(&self) -> &[PipelineStep] {
         &self.steps
     }
 
-    /// One of its steps.
+    /// Looks up a step by name.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] where none is called that.
+    /// [`ErrorKind::NotFound`] if there is no such step.
     pub fn step(&self, name: &str) -> Result<&PipelineStep> {
         self.steps.iter().find(|step| step.name() == name).ok_or_else(|| {
             let text = format!(
@@ -88,7 +86,7 @@ impl<In> Pipeline<In> {
         })
     }
 
-    /// What has happened so far, in this process.
+    /// A snapshot of this process's counters.
     #[must_use]
     pub fn counters(&self) -> PipelineCounters {
         let entered = self.entered.load(Ordering::Relaxed);
@@ -104,15 +102,13 @@ impl<In> Pipeline<In> {
         })
     }
 
-    /// Closes all steps at the same time, within the client's drain timeout, as
-    /// [`PipelineStep::close`] does. Closing twice is no error.
+    /// Closes all steps concurrently, within the client's drain timeout. It is safe to call twice.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers of a step were still running at the bound. All steps are
-    /// closed all the same.
+    /// [`ErrorKind::Timeout`] as for [`PipelineStep::close`]. All steps are closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing of steps that it had begun with.
+    /// Steps that have begun closing continue to close.
     pub async fn close(&self) -> Result<()> {
         let closing = self.steps.iter().map(PipelineStep::close);
         futures_util::future::join_all(closing).await.into_iter().collect()

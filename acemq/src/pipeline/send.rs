@@ -1,4 +1,4 @@
-//! A message on its way into a pipeline.
+//! Starting a pipeline run.
 
 use std::{
     fmt,
@@ -25,19 +25,18 @@ use crate::{
 /// What a frame holds beside the application's headers: the library's own and the properties.
 const OTHER_HEADERS: usize = 2_048;
 
-/// What is known about a run that was sent into a pipeline.
+/// The ids of a started run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RunReceipt {
-    /// The id of the run, which every hop carries and which survives dead-lettering and replay. For
-    /// an itinerary, which has no place for one, it is the correlation id.
+    /// The run id, preserved across steps, dead-lettering and replay. For an itinerary this is the
+    /// correlation id.
     pub run_id: String,
-    /// The message id. Our steps keep it on the way; those of other libraries may not.
+    /// The message id. Rust steps preserve it; steps in other languages may not.
     pub message_id: String,
 }
 
-/// A message about to be sent into a pipeline, from [`Pipeline::send`](super::Pipeline::send).
-/// Awaiting it sends it.
+/// Starts a run when awaited. Created by [`Pipeline::send`](super::Pipeline::send).
 #[must_use = "a message is sent by awaiting it"]
 pub struct SendRun<'a> {
     plan: &'a Plan,
@@ -70,17 +69,17 @@ impl<'a> SendRun<'a> {
 
     draft_options!(draft);
 
-    /// Sends it through these steps of the pipeline, in this order, instead of through all. The slip
-    /// is the declared route, which names steps. A step may also be one that others run.
+    /// Routes the message through only these steps, in this order, as a declared route. The steps
+    /// may run in other services.
     ///
-    /// A step has to read what the one before it on the way has made.
+    /// Each step must be able to decode the previous step's output.
     pub fn through<S: Into<String>>(mut self, steps: impl IntoIterator<Item = S>) -> Self {
         self.way = Way::Through(steps.into_iter().map(Into::into).collect());
         self
     }
 
-    /// Sends it along an itinerary, which it carries with it: to any exchange, whatever was declared
-    /// here. The first stop has to read what is sent.
+    /// Routes the message along an itinerary, which may name any exchange. The first stop must be
+    /// able to decode the payload.
     pub fn along(mut self, itinerary: Itinerary) -> Self {
         self.way = Way::Along(itinerary);
         self

@@ -1,4 +1,4 @@
-//! The routing slip of a message at a step: which way it goes on.
+//! Finding the next destination in a routing slip.
 
 use std::{fmt, time::SystemTime};
 

@@ -20,7 +20,7 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// A pipeline that starts when it is awaited, from
+/// Starts a pipeline when awaited. Created by
 /// [`PipelineBuilder::start`](super::PipelineBuilder::start).
 #[must_use = "a pipeline starts by awaiting it"]
 pub struct StartPipeline<In>(Steps<In>);
@@ -61,8 +61,7 @@ impl<In> StartPipeline<In> {
     }
 }
 
-/// A step that starts when it is awaited, from
-/// [`PipelineBuilder::join`](super::PipelineBuilder::join).
+/// Starts a step when awaited. See [`PipelineBuilder::join`](super::PipelineBuilder::join).
 #[must_use = "a step starts by awaiting it"]
 pub struct StartStep {
     client: Client,

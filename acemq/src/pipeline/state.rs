@@ -1,4 +1,4 @@
-//! How far a pipeline's builder has come, as a type: what can be said next depends on it.
+//! Type states that determine which builder methods are available.
 
 use std::{fmt, sync::Arc};
 
@@ -9,47 +9,47 @@ use super::{
 };
 use crate::codec::Encode;
 
-/// There is no step yet.
+/// Builder state before the first step.
 #[derive(Debug)]
 pub struct Entry(pub(super) ());
 
-/// There is a step that makes an `N`.
+/// Builder state after a step with output `N`.
 pub struct AfterStep<N> {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumerOf<N>,
 }
 
-/// There is a step that lets its messages through as they came.
+/// Builder state after a filter.
 pub struct AfterFilter {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumer,
 }
 
-/// There is the last step.
+/// Builder state after the last step.
 pub struct AfterLast {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumer,
 }
 
-/// There is the one step, which joins a route that was declared elsewhere and makes an `N`.
+/// Builder state after joining an existing pipeline with output `N`.
 pub struct AfterJoin<N> {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumerOf<N>,
 }
 
-/// There is the one step, which joins a route that was declared elsewhere and is its end.
+/// Builder state after joining an existing pipeline as its last step.
 pub struct AfterJoinLast {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumer,
 }
 
-/// The step before can be described and set up.
+/// Builder states that accept step options.
 pub trait HasStep: sealed::Options {}
 
-/// Another step can follow.
+/// Builder states that accept another step.
 pub trait TakesStep<In, Cur>: sealed::Settle<In, Cur> {}
 
-/// The format of what comes out here can be chosen.
+/// Builder states that accept a codec.
 pub trait HasFormat: sealed::Format {}
 
 pub(super) mod sealed {

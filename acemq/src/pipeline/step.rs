@@ -1,4 +1,4 @@
-//! A step that runs.
+//! The handle of a running step.
 
 use std::{
     fmt,
@@ -15,27 +15,27 @@ use crate::{
     telemetry::{Outcome as _, PipelineMeter, RunOutcome, SpanEvent},
 };
 
-/// What is known about a step at one moment, from [`PipelineStep::stats`].
+/// A snapshot from [`PipelineStep::stats`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StepStats {
-    /// Messages that wait in the step's queue, at the broker. Those that are in hand do not count.
+    /// Ready messages in the step's queue, excluding those in flight.
     pub waiting: u64,
-    /// Messages that this process has in hand.
+    /// Unacknowledged messages in this process.
     pub in_flight: u64,
-    /// Messages that the step was done with in this process: they went on, or had arrived.
+    /// Messages that this process forwarded, or whose route it completed.
     pub completed: u64,
-    /// Runs that the step ended before the end of their route, in this process.
+    /// Runs that the step ended early in this process.
     pub ended_early: u64,
-    /// Attempts that failed in this process: they are tried again, or were set aside. A message that
-    /// failed four times counts four times.
+    /// Failed attempts in this process, whether retried, dead-lettered or parked. One message can
+    /// count several times.
     pub failed: u64,
 }
 
-/// One step that runs, from [`Pipeline::step`](super::Pipeline::step) or
+/// A running step, from [`Pipeline::step`](super::Pipeline::step) or
 /// [`PipelineBuilder::join`](super::PipelineBuilder::join).
 ///
-/// Dropping it stops the step at once; what was not settled goes back to its queue.
+/// Dropping it stops the step immediately and requeues unacknowledged messages.
 #[must_use = "dropping a step stops it"]
 pub struct PipelineStep {
     pub(super) core: Arc<StepCore>,
@@ -102,45 +102,45 @@ impl PipelineStep {
         Self { core, consumers }
     }
 
-    /// Its name: the routing key, and the end of its queue's name.
+    /// The step's name, which is its routing key and queue suffix.
     #[must_use]
     pub fn name(&self) -> &str {
         self.core.name()
     }
 
-    /// What it is for, in the words of [`described_as`](super::PipelineBuilder::described_as).
+    /// The description set with [`described_as`](super::PipelineBuilder::described_as).
     #[must_use]
     pub fn description(&self) -> Option<&str> {
         self.core.options.description.as_deref()
     }
 
-    /// Its queue: the pipeline's name and its own, with a dot between them.
+    /// The queue name, `{pipeline}.{step}`.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.core.queue
     }
 
-    /// Its consumers, which can be paused, say, while it runs.
+    /// The step's consumer group, for example to pause it.
     pub fn consumers(&self) -> &ConsumerGroup {
         &self.consumers
     }
 
-    /// Gives it that many consumers, at least 1, each with the step's prefetch and concurrency. The
-    /// other steps do not notice. See [`ConsumerGroup::scale_to`].
+    /// Sets the number of consumers (minimum 1) of this step only. Each has the step's prefetch and
+    /// concurrency.
     ///
     /// # Errors
-    /// As [`ConsumerGroup::scale_to`].
+    /// See [`ConsumerGroup::scale_to`].
     ///
     /// # Cancellation
-    /// Dropping the future while their number grows starts nobody; consumers that are leaving leave.
+    /// Dropping the future cancels a scale-up. A scale-down continues.
     pub async fn scale_to(&self, consumers: usize) -> Result<()> {
         self.consumers.scale_to(consumers).await
     }
 
-    /// What it has done so far and what waits for it.
+    /// Returns the step's counters and queue depth.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] where its queue is gone, and what the connection meets.
+    /// [`ErrorKind::NotFound`] if the queue was deleted, or a connection error.
     pub async fn stats(&self) -> Result<StepStats> {
         let info =
             self.core.plan.client.inspect_queue(&self.core.queue).await?.ok_or_else(|| {
@@ -163,15 +163,16 @@ impl PipelineStep {
         self.consumers.counters().in_flight
     }
 
-    /// Stops taking messages and waits for running handlers and for what they hand on, within the
-    /// client's drain timeout. What was not begun goes back to the step's queue.
+    /// Unsubscribes, requeues prefetched messages and waits for running handlers and their output,
+    /// up to the client's drain timeout.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when handlers were still running at the bound: they were stopped, and
-    /// their messages go back. The step is closed all the same.
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. The step is closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.consumers.close().await
     }

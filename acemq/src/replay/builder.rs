@@ -1,4 +1,4 @@
-//! How a replay is set up.
+//! The replay builder.
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// A replay about to be run, from [`Client::replay`].
+/// Configures a replay. Created by [`Client::replay`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -36,11 +36,10 @@ use crate::{
 /// # }
 /// ```
 ///
-/// It looks at as many messages as there are when it begins, so that one that fails again meanwhile
-/// is not moved twice. Each is published to the queue it failed in, and to no other that might be
-/// bound to an exchange; once that is confirmed and routed, the original is acknowledged. The copy
-/// is the message as it stands, with the attempt back at 1, the reason taken off, and the headers
-/// `acemq-replayed-from`, `acemq-replayed-at` and `acemq-replay-count` put on. The order is kept.
+/// A replay reads only as many messages as were ready at its start, so a message that fails again
+/// is not moved twice. It publishes them in order, directly to the target queue, and acknowledges
+/// each original once its copy is confirmed and routed. The copy has attempt 1, no failure reason,
+/// and the headers `acemq-replayed-from`, `acemq-replayed-at` and `acemq-replay-count`.
 ///
 /// Messages that the filter skips stay in the queue, as with a [`Peek`](super::Peek). They are held
 /// on about one channel per 1,024 messages, and on at most half of the connection's free channels.
@@ -48,8 +47,8 @@ use crate::{
 ///
 /// The outcome is [`Failed`](super::ReplayReason::Failed) unless the broker took every ack.
 ///
-/// It is at least once: a crash between the confirm and the acknowledgement leaves a message in both
-/// queues, under one id, which an idempotent consumer handles once.
+/// Replay is at least once. A crash between confirm and ack leaves a message in both queues with
+/// the same id, which an idempotent consumer deduplicates.
 #[must_use = "a replay runs by awaiting it, or by `start`"]
 pub struct ReplayBuilder {
     client: Client,
@@ -66,7 +65,7 @@ pub struct ReplayBuilder {
 }
 
 impl Client {
-    /// Sets up the return of a queue's dead letters, those in `{queue}.dlq`, to the queue itself.
+    /// Creates a builder that replays `{queue}.dlq` into `queue`.
     pub fn replay(&self, queue: impl Into<String>) -> ReplayBuilder {
         let queue = queue.into();
         ReplayBuilder {
@@ -85,27 +84,26 @@ impl Client {
 }
 
 impl ReplayBuilder {
-    /// Takes the messages out of `{queue}.parked`: those that could not be read.
+    /// Reads from `{queue}.parked`, which holds undecodable messages.
     pub fn parked(mut self) -> Self {
         self.from = Some(parking_queue(&self.queue));
         self
     }
 
-    /// Takes the messages out of that queue.
+    /// Sets the source queue.
     pub fn out_of(mut self, queue: impl Into<String>) -> Self {
         self.from = Some(queue.into());
         self
     }
 
-    /// Sends the messages to that queue instead of the one they failed in.
+    /// Sets the target queue. Defaults to the queue in which the messages failed.
     pub fn into_queue(mut self, queue: impl Into<String>) -> Self {
         self.into = Some(queue.into());
         self
     }
 
-    /// Removes the messages for good instead of sending them anywhere; the outcome counts them as
-    /// moved. Filter, limit, deadline and dry run apply as ever, and however the pass ends, what the
-    /// filter declines stays.
+    /// Permanently deletes the messages, which the outcome counts as moved. The filter, limit,
+    /// deadline and dry run still apply. Skipped messages always stay in the queue.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -123,23 +121,22 @@ impl ReplayBuilder {
         self
     }
 
-    /// How many messages are moved at most. Default: all that are there; at least 1.
+    /// Sets the maximum number of messages to move (minimum 1). Defaults to all.
     pub fn limit(mut self, messages: u64) -> Self {
         self.limit = Some(messages);
         self
     }
 
-    /// How long it may take. What was published by then has its answer waited for. Default: no limit.
+    /// Sets a time limit, after which only pending confirms are awaited. No limit by default.
     pub fn deadline(mut self, after: Duration) -> Self {
         self.deadline = Some(after);
         self
     }
 
-    /// Moves only the messages for which this is true. It should be quick: it runs where the
-    /// messages come in. If it panics the replay fails, and nothing is lost by it.
+    /// Moves only messages that match the predicate. It runs on the reading task, so keep it fast.
+    /// A panic fails the replay without losing messages.
     ///
-    /// With a filter up to 256 messages beyond the last one that is moved may come to be held and
-    /// given back, and are then marked as redelivered.
+    /// Up to 256 messages after the last moved one may be requeued and marked as redelivered.
     pub fn filter(
         mut self,
         wanted: impl Fn(&QueuedMessage) -> bool + Send + Sync + 'static,
@@ -148,15 +145,15 @@ impl ReplayBuilder {
         self
     }
 
-    /// Leaves the attempt and the reason as they are: a message whose attempts were used up then has
+    /// Preserves the attempt number and failure reason. A message that exhausted its attempts gets
     /// one more.
     pub fn keep_attempts(mut self) -> Self {
         self.keep_attempts = true;
         self
     }
 
-    /// Moves nothing and counts what would be moved. With a filter the messages are looked at, and so
-    /// marked as redelivered; without one the queue is not touched.
+    /// Counts the messages that would be moved. With a filter this reads them like a
+    /// [`Peek`](super::Peek); without one the queue is untouched.
     pub fn dry_run(mut self) -> Self {
         self.dry_run = true;
         self
@@ -169,12 +166,12 @@ impl ReplayBuilder {
         self
     }
 
-    /// Starts it in the background. Has to be called inside a tokio runtime.
+    /// Starts the replay in the background. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a replay onto the queue it reads from, for a queue without a name and
-    /// a limit of 0; [`ErrorKind::Closed`] for a client that is closed. Everything that happens
-    /// later, a queue that does not exist among it, is in the [`ReplayOutcome`].
+    /// [`ErrorKind::Config`] if source and target are the same, a queue name is empty or the limit
+    /// is 0. [`ErrorKind::Closed`] if the client is closed. Later failures, including a missing
+    /// queue, are reported in the [`ReplayOutcome`].
     pub fn start(self) -> Result<Replay> {
         let from = self.from.unwrap_or_else(|| dead_letter_queue(&self.queue));
         let into = self.into;
@@ -214,7 +211,7 @@ impl ReplayBuilder {
     }
 }
 
-/// Runs it to its end. Dropping the future stops it, as dropping a [`Replay`] does.
+/// Runs the replay to completion. Dropping the future is like dropping a [`Replay`].
 impl IntoFuture for ReplayBuilder {
     type Output = Result<ReplayOutcome>;
     type IntoFuture = BoxFuture<'static, Result<ReplayOutcome>>;

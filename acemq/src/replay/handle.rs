@@ -1,4 +1,4 @@
-//! A replay that runs.
+//! The handle of a running replay.
 
 use std::{
     fmt,
@@ -22,11 +22,10 @@ use crate::{
 
 pub(super) type Filter = Box<dyn Fn(&QueuedMessage) -> bool + Send + Sync>;
 
-/// A replay that runs in the background, from [`ReplayBuilder::start`](super::ReplayBuilder::start).
+/// A background replay. Created by [`ReplayBuilder::start`](super::ReplayBuilder::start).
 ///
-/// Dropping it stops it at once: nothing is lost, and of the messages in hand (at most 256, and what
-/// the filter let through of them) some may be in both queues. [`close`](Self::close) ends it
-/// between messages.
+/// Dropping it aborts the replay. Nothing is lost, but up to 256 in-flight messages may be
+/// duplicated. Use [`close`](Self::close) to stop gracefully.
 #[must_use = "dropping a replay stops it"]
 pub struct Replay {
     core: Arc<Core>,
@@ -66,22 +65,22 @@ impl Replay {
         Self { core, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// How far it is.
+    /// The current progress.
     #[must_use]
     pub fn progress(&self) -> ReplayProgress {
         *self.core.progress.borrow()
     }
 
-    /// Follows how far it is.
+    /// Subscribes to progress updates.
     #[must_use]
     pub fn progresses(&self) -> watch::Receiver<ReplayProgress> {
         self.core.progress.subscribe()
     }
 
-    /// Waits until it has ended and says how it went.
+    /// Waits for the replay to finish.
     ///
     /// # Cancellation
-    /// Dropping the future stops only the waiting.
+    /// Dropping the future does not stop the replay.
     pub async fn outcome(&self) -> ReplayOutcome {
         let mut outcomes = self.core.outcome.subscribe();
         let ended = outcomes.wait_for(Option::is_some).await;
@@ -92,11 +91,11 @@ impl Replay {
         }
     }
 
-    /// Ends it: nothing more is read, what was published has its answer and is acknowledged, and
-    /// everything else goes back. A replay that has ended is not changed by it.
+    /// Stops reading, settles the messages already published and requeues the rest. Has no effect
+    /// on a finished replay.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> ReplayOutcome {
         self.core.closing.cancel();
         self.outcome().await

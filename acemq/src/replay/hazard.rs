@@ -1,4 +1,4 @@
-//! What taking messages and giving them back would cost a queue.
+//! Detecting queues on which a peek has side effects.
 
 use std::fmt;
 
@@ -8,18 +8,18 @@ use crate::{
     transport::{Link, QueueType},
 };
 
-/// Why a queue cannot be looked at safely, from [`Peek::hazard`](super::Peek::hazard).
+/// A risk of peeking at a queue. Returned by [`Peek::hazard`](super::Peek::hazard).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeekHazard {
-    /// It is deleted, with its messages, when its last consumer leaves; and a look is a consumer.
+    /// An auto-delete queue. If the peek is its last consumer, it is deleted with its messages.
     AutoDelete,
     /// A quorum queue, which counts every requeue against its delivery limit (20 by default from
     /// RabbitMQ 4.0). [`Peek`](super::Peek) describes how it stays clear of that limit.
     Quorum,
-    /// It is a stream, which only a stream consumer reads.
+    /// A stream, which requires a stream consumer.
     Stream,
-    /// The broker did not tell its type, as happens with names of more than some 150 bytes.
+    /// The broker did not report the type, as happens for names over about 150 bytes.
     UnknownType,
 }
 

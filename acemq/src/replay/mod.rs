@@ -1,5 +1,24 @@
-//! The way back: out of dead-letter and parking queues to where a message failed, and a look at
-//! what is there.
+//! Inspecting, replaying and discarding dead letters.
+//!
+//! [`Client::peek`](crate::Client::peek) reads messages and leaves them in their queue; [`Peek`]
+//! describes the side effects. [`Client::replay`](crate::Client::replay) moves dead-lettered or
+//! parked messages back to the queue in which they failed, at least once. Check the
+//! [`ReplayOutcome`], which reports failures after the start.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! let mq = acemq::connect("memory://replay-intro").await?;
+//! mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
+//! # mq.send_to_queue("orders.dlq", "o-1").await?;
+//! for message in mq.peek("orders.dlq").messages().await? {
+//!     println!("{}: {:?}", message.id(), message.reason());
+//! }
+//! let outcome = mq.replay("orders").await?;
+//! assert!(outcome.error().is_none());
+//! # mq.close().await
+//! # }
+//! ```
 
 mod builder;
 mod handle;

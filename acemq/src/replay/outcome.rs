@@ -1,18 +1,18 @@
-//! How a replay goes, and how it went.
+//! Replay progress and outcomes.
 
 use std::{fmt, sync::Arc};
 
 use crate::error::{Error, Result};
 
-/// How far a replay is, from [`Replay::progress`](super::Replay::progress).
+/// A snapshot from [`Replay::progress`](super::Replay::progress).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplayProgress {
-    /// How many messages were ready when it began: no more are looked at.
+    /// Messages ready at the start, which is the most that the replay reads.
     pub total: u64,
-    /// How many are in the queue they failed in, or discarded.
+    /// Messages replayed or discarded.
     pub moved: u64,
-    /// How many the filter has declined.
+    /// Messages skipped by the filter.
     pub skipped: u64,
 }
 
@@ -22,19 +22,19 @@ pub struct ReplayProgress {
 pub enum ReplayReason {
     /// It was cancelled, or its client closed.
     Cancelled,
-    /// Its time was up.
+    /// The deadline passed.
     Deadline,
-    /// Every message that was there when it began has been looked at, or somebody else took it.
+    /// All messages that were ready at the start were read, or taken by another consumer.
     Drained,
-    /// It could not go on: see [`ReplayOutcome::error`].
+    /// An error occurred; see [`ReplayOutcome::error`].
     Failed,
-    /// It has moved as many as it was to.
+    /// The message limit was reached.
     Limit,
 }
 
 impl ReplayReason {
-    /// `cancelled`, `deadline`, `drained`, `failed` or `limit`, as all libraries of the family call
-    /// them.
+    /// The name shared by the AceMQ libraries: `cancelled`, `deadline`, `drained`, `failed` or
+    /// `limit`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -53,14 +53,14 @@ impl fmt::Display for ReplayReason {
     }
 }
 
-/// How a replay went: `moved 500, skipped 31 (limit)`.
+/// The result of a replay. Displays as `moved 500, skipped 31 (limit)`.
 #[derive(Clone, Debug)]
 #[must_use = "a replay that failed says so here"]
 #[non_exhaustive]
 pub struct ReplayOutcome {
-    /// How many messages are in the queue they failed in, or discarded; for a dry run, would be.
+    /// Messages replayed or discarded, or that a dry run selected.
     pub moved: u64,
-    /// How many the filter has declined.
+    /// Messages skipped by the filter.
     pub skipped: u64,
     /// Why it ended.
     pub reason: ReplayReason,
@@ -68,16 +68,16 @@ pub struct ReplayOutcome {
 }
 
 impl ReplayOutcome {
-    /// What it failed with, where the reason is [`ReplayReason::Failed`].
+    /// The error, if the reason is [`ReplayReason::Failed`].
     #[must_use]
     pub fn error(&self) -> Option<&Error> {
         self.error.as_deref()
     }
 
-    /// The same outcome, with a failure as an error.
+    /// Converts a failed outcome into `Err`.
     ///
     /// # Errors
-    /// [`error`](Self::error).
+    /// The outcome's [`error`](Self::error).
     pub fn into_result(self) -> Result<Self, Arc<Error>> {
         match self.error {
             Some(error) => Err(error),

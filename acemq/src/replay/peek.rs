@@ -1,4 +1,4 @@
-//! A look at a queue.
+//! Reading a queue without removing its messages.
 
 use std::{collections::HashMap, fmt, sync::Arc};
 
@@ -22,7 +22,7 @@ const REASONS: usize = 1_000;
 /// How many messages the reading task may be ahead of the caller.
 const READ_AHEAD: usize = 32;
 
-/// A look at a queue, from [`Client::peek`].
+/// Reads a queue without removing its messages. Created by [`Client::peek`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -65,32 +65,32 @@ pub struct Peek {
     allow_requeue: bool,
 }
 
-/// How many messages of a queue have which reason, from [`Peek::reasons`].
+/// Message counts by failure reason. Returned by [`Peek::reasons`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReasonCounts {
     /// How many messages were ready in the queue.
     pub total: u64,
-    /// How many of them were looked at.
+    /// How many messages were read.
     pub looked_at: u64,
     /// The reasons, the most frequent one first.
     pub reasons: Vec<ReasonCount>,
-    /// How many messages have other reasons than these: 1,000 are told apart.
+    /// Messages whose reason is not among the first 1,000 distinct reasons.
     pub others: u64,
 }
 
-/// How many messages have one reason.
+/// The message count for one failure reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReasonCount {
-    /// The reason, see [`QueuedMessage::reason`]; `None` where a message has none.
+    /// The [`QueuedMessage::reason`], if any.
     pub reason: Option<String>,
     /// How many messages have it.
     pub count: u64,
 }
 
 impl Client {
-    /// Looks at the messages of a queue, such as `orders.new.dlq`, and leaves them there.
+    /// Reads a queue, such as `orders.new.dlq`, without removing its messages.
     pub fn peek(&self, queue: impl Into<String>) -> Peek {
         Peek {
             client: self.clone(),
@@ -102,8 +102,8 @@ impl Client {
 }
 
 impl Peek {
-    /// How many messages are looked at, from the head of the queue. Default 100 for
-    /// [`messages`](Self::messages); otherwise all that are there when it begins.
+    /// Sets how many messages to read from the head. Defaults to 100 for
+    /// [`messages`](Self::messages), and otherwise to all that are ready at the start.
     pub fn limit(mut self, messages: u64) -> Self {
         self.limit = Some(messages);
         self
@@ -117,12 +117,11 @@ impl Peek {
         self
     }
 
-    /// The first messages, with their bodies, in the order of the queue.
+    /// Returns the first messages with their bodies, in queue order.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] for a queue that does not exist;
-    /// [`ErrorKind::Refused`] for one in somebody's exclusive use, and
-    /// what the connection meets.
+    /// [`ErrorKind::NotFound`] if the queue does not exist, [`ErrorKind::Refused`] if it is in
+    /// exclusive use, or a connection error.
     pub async fn messages(mut self) -> Result<Vec<QueuedMessage>> {
         self.limit.get_or_insert(LISTED);
         let mut messages = Vec::new();
@@ -134,10 +133,10 @@ impl Peek {
         Ok(messages)
     }
 
-    /// How many messages have which reason. The bodies are not kept.
+    /// Counts messages by failure reason, without keeping their bodies.
     ///
     /// # Errors
-    /// As [`messages`](Self::messages).
+    /// See [`messages`](Self::messages).
     pub async fn reasons(self) -> Result<ReasonCounts> {
         let mut counts: HashMap<String, u64> = HashMap::new();
         let (mut looked_at, mut without, mut others) = (0, 0, 0);
@@ -169,10 +168,10 @@ impl Peek {
         Ok(ReasonCounts { total, looked_at, reasons, others })
     }
 
-    /// The message of that id, if it is among those looked at.
+    /// Finds a message by id, within the limit.
     ///
     /// # Errors
-    /// As [`messages`](Self::messages).
+    /// See [`messages`](Self::messages).
     pub async fn find(self, id: &str) -> Result<Option<QueuedMessage>> {
         let mut found = None;
         self.scan(|message| {
@@ -185,11 +184,10 @@ impl Peek {
         Ok(found)
     }
 
-    /// What speaks against looking at this queue; `None` where a look loses nothing. No message is
-    /// touched to find that out.
+    /// Checks whether peeking is risky, without touching a message. `None` means that it is safe.
     ///
-    /// The broker is asked by requests that it refuses, and it logs each as a channel error. An
-    /// auto-delete queue is recognised only by a user who may configure it.
+    /// The broker rejects the probes and logs each as a channel error. Detecting an auto-delete
+    /// queue requires configure permission.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -205,7 +203,7 @@ impl Peek {
     /// ```
     ///
     /// # Errors
-    /// As [`messages`](Self::messages).
+    /// See [`messages`](Self::messages).
     pub async fn hazard(&self) -> Result<Option<PeekHazard>> {
         let link = self.client.consuming_link().await?;
         ready(&*link, &self.queue, "inspect").await?;
@@ -223,12 +221,12 @@ impl Peek {
         hazard::delivery_limit(&*link, &self.queue).await
     }
 
-    /// Hands the messages to `see` in the order of the queue, for as long as it returns `true`, and
-    /// says how many were ready at the beginning. Nothing is kept, so the queue may be of any length.
-    /// `see` should be quick: what it has seen is held until the look is over.
+    /// Calls `see` for each message in queue order until it returns `false`. Returns the number of
+    /// messages ready at the start. Messages are not accumulated, so the queue can be any length.
+    /// Keep `see` fast, because messages may stay unacknowledged until the scan ends.
     ///
     /// # Errors
-    /// As [`messages`](Self::messages).
+    /// See [`messages`](Self::messages).
     pub async fn scan(self, mut see: impl FnMut(QueuedMessage) -> bool) -> Result<u64> {
         let settings = Settings {
             from: Arc::clone(&self.queue),

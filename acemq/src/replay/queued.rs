@@ -1,4 +1,4 @@
-//! A message as it stands in a queue.
+//! A message read by a peek or replay.
 
 use std::{
     fmt,
@@ -16,8 +16,8 @@ use crate::{
     transport::Delivery,
 };
 
-/// A message that stands in a queue, from a [`Peek`](super::Peek), and as the
-/// [filter](super::ReplayBuilder::filter) of a replay sees it.
+/// A message returned by a [`Peek`](super::Peek) or passed to a replay
+/// [filter](super::ReplayBuilder::filter).
 #[derive(Clone)]
 pub struct QueuedMessage {
     queue: Arc<str>,
@@ -26,16 +26,15 @@ pub struct QueuedMessage {
     delivery: Delivery,
 }
 
-/// A body for people to read, from [`QueuedMessage::view`].
+/// A body classified for display. Returned by [`QueuedMessage::view`].
 ///
-/// Text is as it came, control characters too: escape it for a terminal or a page.
+/// Text may contain control characters, so escape it for a terminal or web page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BodyView<'a> {
-    /// Valid JSON, where the content type says JSON or nothing.
+    /// Valid JSON, with a JSON content type or none.
     Json(&'a str),
-    /// Text, where the content type says text of some kind, such as XML or YAML, or JSON that is
-    /// not valid.
+    /// Text with a textual content type, such as XML or YAML, or malformed JSON.
     Text(&'a str),
     /// Anything else.
     Bytes(&'a [u8]),
@@ -53,31 +52,31 @@ impl QueuedMessage {
         Self { queue, position, envelope, delivery }
     }
 
-    /// The queue it stands in.
+    /// The source queue.
     #[must_use]
     pub fn queue(&self) -> &str {
         &self.queue
     }
 
-    /// Its place among the messages that were looked at, counted from 1.
+    /// The position among the messages read, starting at 1.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// What it says about itself.
+    /// The message's metadata.
     #[must_use]
     pub fn envelope(&self) -> &Envelope {
         &self.envelope
     }
 
-    /// Its message id. A message that carries none is given another at each look.
+    /// The message id. If there is none, each read generates a new one.
     #[must_use]
     pub fn id(&self) -> &str {
         self.envelope.id()
     }
 
-    /// Whether it carries an id, so that it can be found by it again.
+    /// Whether the message has its own, stable id.
     #[must_use]
     pub fn has_id(&self) -> bool {
         let properties = &self.delivery.properties;
@@ -85,8 +84,8 @@ impl QueuedMessage {
             || envelope::text(&properties.headers, envelope::ID).is_some()
     }
 
-    /// The time that its age is counted from: when it was first published, by its envelope or its
-    /// `timestamp` property, or else when the broker dead-lettered it. `None` where it tells none.
+    /// The first publish time, from the envelope or `timestamp` property, or else the time the
+    /// broker dead-lettered the message. `None` if unknown.
     #[must_use]
     pub fn timestamp(&self) -> Option<SystemTime> {
         let properties = &self.delivery.properties;
@@ -99,14 +98,14 @@ impl QueuedMessage {
         })
     }
 
-    /// The queue out of which the broker last dead-lettered it; `None` for what a consumer set aside.
+    /// The queue from which the broker last dead-lettered the message; `None` if a consumer did.
     #[must_use]
     pub fn dead_lettered_from(&self) -> Option<&str> {
         last_death(&self.delivery.properties.headers)?.get("queue")?.as_str()
     }
 
-    /// Why it is here: what was written on it when it was set aside, or else the broker's own word
-    /// for why it dead-lettered it (`rejected`, `expired`, `maxlen`, `delivery_limit`).
+    /// The failure reason recorded by the consumer, or else the broker's: `rejected`, `expired`,
+    /// `maxlen` or `delivery_limit`.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         self.envelope
@@ -120,7 +119,7 @@ impl QueuedMessage {
         &self.delivery.exchange
     }
 
-    /// The key it was last published under; for what was set aside, the queue's own name.
+    /// The most recent routing key. For a dead-lettered or parked message, this queue's name.
     #[must_use]
     pub fn routing_key(&self) -> &str {
         &self.delivery.routing_key
@@ -142,13 +141,13 @@ impl QueuedMessage {
         original.map_or(&self.delivery.routing_key, |original| original.routing_key)
     }
 
-    /// Whether the broker has delivered it before, to a consumer or for another look.
+    /// Whether the broker has delivered it before, to a consumer or a peek.
     #[must_use]
     pub fn redelivered(&self) -> bool {
         self.delivery.redelivered
     }
 
-    /// What its sender says the body is.
+    /// The content type set by the publisher.
     #[must_use]
     pub fn content_type(&self) -> Option<&str> {
         // Some clients write an empty one for none.
@@ -159,14 +158,14 @@ impl QueuedMessage {
             .filter(|content_type| !content_type.is_empty())
     }
 
-    /// The body as it is.
+    /// The raw body.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.delivery.body
     }
 
-    /// The body as what its content type says, where it is that, or else as bytes. What was
-    /// encrypted, compressed or put into a claim-check store is bytes.
+    /// Classifies the body by its content type. Mismatched, encrypted, compressed and claim-checked
+    /// bodies are returned as bytes.
     #[must_use]
     pub fn view(&self) -> BodyView<'_> {
         BodyView::of(self.content_type(), self.body())
@@ -174,7 +173,7 @@ impl QueuedMessage {
 }
 
 impl<'a> BodyView<'a> {
-    /// A body as what that content type says, where it is that, or else as bytes.
+    /// Classifies a body by its content type, falling back to bytes.
     ///
     /// ```
     /// use acemq::BodyView;
@@ -198,7 +197,7 @@ impl<'a> BodyView<'a> {
     }
 }
 
-/// Without the body, which may be large and nobody's business.
+/// Omits the body, which may be large or sensitive.
 impl fmt::Debug for QueuedMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("QueuedMessage")

@@ -1,4 +1,4 @@
-//! When a failed message is tried again, and where it waits meanwhile.
+//! Retry policies and delay queues.
 
 mod policy;
 

@@ -1,4 +1,4 @@
-//! The retry policy and its ladder.
+//! The retry policy and its delay queues.
 
 use std::time::Duration;
 
@@ -11,12 +11,11 @@ const LONGEST_WAIT: Duration = Duration::from_millis(u32::MAX as u64);
 const MULTIPLIER: f64 = 2.0;
 const JITTER: f64 = 0.2;
 
-/// How often a failed message is tried again, and after which waits.
+/// The number of attempts for a message and the delays between them.
 ///
-/// Waits from 30 seconds on are spent in the broker, in queues of one fixed time to live each (a
-/// ladder; `{queue}.retry.quorum.5m` is a rung of it), so that a restart shortens none of them. Shorter
-/// ones are spent in the consumer, holding a prefetch slot but no handler. The attempt travels on
-/// the message.
+/// By default, delays of 30 seconds or more use one broker queue per delay, such as
+/// `{queue}.retry.quorum.5m`, so a restart does not shorten them. Shorter delays run in the
+/// consumer and occupy a prefetch slot, but no handler. The message carries its attempt number.
 ///
 /// ```
 /// use std::time::Duration;
@@ -55,12 +54,12 @@ pub(crate) enum Wait {
 }
 
 impl RetryPolicy {
-    /// One attempt: what fails goes to the dead-letter queue at once.
+    /// No retries: a failed message is dead-lettered immediately.
     pub fn none() -> Self {
         Self::fixed(1, Duration::ZERO)
     }
 
-    /// `attempts` in all, the first delivery included, always `delay` apart. No jitter.
+    /// Makes `attempts` attempts in total, `delay` apart, without jitter.
     pub fn fixed(attempts: u32, delay: Duration) -> Self {
         Self {
             max_attempts: attempts.max(1),
@@ -74,35 +73,35 @@ impl RetryPolicy {
         }
     }
 
-    /// `attempts` in all, the first delivery included; the wait doubles from `initial` up to
-    /// `max`. Waits in the consumer vary by 20 %.
+    /// Makes `attempts` attempts in total, doubling the delay from `initial` up to `max`. Delays in
+    /// the consumer have 20% jitter.
     pub fn exponential(attempts: u32, initial: Duration, max: Duration) -> Self {
         Self { multiplier: MULTIPLIER, jitter: JITTER, max, ..Self::fixed(attempts, initial) }
     }
 
-    /// How much each wait is longer than the one before. Default 2; at least 1.
+    /// Sets the backoff factor. Default 2, minimum 1.
     pub fn multiplier(mut self, multiplier: f64) -> Self {
         self.multiplier = multiplier;
         self
     }
 
-    /// By which part waits in the consumer vary in both directions, from 0 to 1. Default 0.2, and
-    /// 0 for [`fixed`](Self::fixed). A wait in the broker is exact, since it names a queue.
+    /// Sets the fraction, from 0 to 1, by which delays in the consumer vary in either direction.
+    /// Default 0.2, or 0 for [`fixed`](Self::fixed). Delays in the broker have no jitter.
     pub fn jitter(mut self, jitter: f64) -> Self {
         self.jitter = jitter;
         self
     }
 
-    /// Gives up on a message that is this old since it was first published, however many attempts
-    /// are left. Zero is no limit, the default; a message of unknown age is young.
+    /// Stops retrying this long after a message was first published, even if attempts remain. Zero,
+    /// the default, means no limit. An unknown age counts as zero.
     pub fn give_up_after(mut self, age: Duration) -> Self {
         self.give_up_after = age;
         self
     }
 
-    /// From which wait on a message waits in the broker. Default 30 seconds; zero keeps every
-    /// wait in the consumer, where it has to be shorter than the broker's own limit for an
-    /// acknowledgement (30 minutes by default).
+    /// Sets the shortest delay that uses a delay queue. Default 30 seconds. Zero keeps all delays
+    /// in the consumer, where they must be shorter than the broker's consumer timeout (30 minutes
+    /// by default).
     pub fn wait_in_broker_from(mut self, threshold: Duration) -> Self {
         self.broker_wait_from = threshold;
         self
@@ -126,13 +125,13 @@ impl RetryPolicy {
         self
     }
 
-    /// How often a message is tried at most, the first delivery included.
+    /// The maximum number of attempts, including the first delivery.
     #[must_use]
     pub fn max_attempts(&self) -> u32 {
         self.max_attempts
     }
 
-    /// The waits before attempt 2, 3, and so on, without jitter.
+    /// The delay before each retry, without jitter.
     #[must_use]
     pub fn schedule(&self) -> Vec<Duration> {
         (1..self.max_attempts).map(|attempt| self.wait_after(attempt)).collect()

@@ -1,4 +1,4 @@
-//! How a scheduler is set up and started.
+//! The scheduler builder.
 
 use std::{
     fmt,
@@ -23,7 +23,7 @@ use crate::{
 /// on a busy broker, and 50 of them at once are then some 2,000 a second. It is not on the wire.
 const DEFAULT_PREFETCH: u16 = 200;
 
-/// A scheduler that starts when it is awaited, from [`Client::scheduler`].
+/// Configures a scheduler and starts it when awaited. Created by [`Client::scheduler`].
 #[must_use = "a scheduler starts by awaiting it"]
 pub struct SchedulerBuilder {
     client: Client,
@@ -34,19 +34,19 @@ pub struct SchedulerBuilder {
 }
 
 impl Client {
-    /// Sets up a scheduler, which has messages delivered later: see [`Scheduler`].
+    /// Creates a builder for a [`Scheduler`], which delivers delayed messages.
     ///
-    /// Awaiting it means that the waiting queues are there, and that it moves what comes out of
-    /// them.
+    /// Awaiting it declares the delay queues and starts forwarding from them.
     ///
     /// # Errors
-    /// [`ErrorKind::Conflict`] for one of its queues that exists in another form;
-    /// [`ErrorKind::NotFound`] for one that does not exist, where it declares none;
-    /// [`ErrorKind::Config`] for a prefetch of 0; [`ErrorKind::Refused`] without the permission to
-    /// declare or to read; [`ErrorKind::Closed`] on a closed client; and what the connection meets.
+    /// * [`ErrorKind::Conflict`] if a scheduler queue has incompatible settings.
+    /// * [`ErrorKind::NotFound`] if one is missing and declaring is disabled.
+    /// * [`ErrorKind::Config`] for a prefetch of 0.
+    /// * [`ErrorKind::Refused`] without configure or read permission.
+    /// * [`ErrorKind::Closed`] if the client is closed, or a connection error.
     ///
     /// # Cancellation
-    /// Dropping the future before it is done starts nothing; what was declared so far stays.
+    /// Dropping the future cancels the start. Declared objects remain.
     pub fn scheduler(&self) -> SchedulerBuilder {
         let prefetch = DEFAULT_PREFETCH;
         SchedulerBuilder {
@@ -60,21 +60,25 @@ impl Client {
 }
 
 impl SchedulerBuilder {
-    /// How many messages it moves at once. Default 200, at least 1.
+    /// Sets how many messages are forwarded concurrently. Default 200, minimum 1.
     pub fn prefetch(mut self, count: u16) -> Self {
         self.prefetch = count;
         self
     }
 
-    /// Whether the waiting queues are declared at the start, and again where one of them is
-    /// missing. Default `true`; `false` for a service without the permission.
+    /// Whether to declare the delay queues at start and whenever one is missing. Default `true`.
+    /// Pass `false` if the service lacks configure permission.
+    ///
+    /// With `false`, starting checks that the delay queues exist. If a quorum delay queue is
+    /// missing, its classic counterpart is used with a warning. If both are missing, starting fails
+    /// with [`ErrorKind::NotFound`].
     pub fn declare(mut self, declare: bool) -> Self {
         self.declares = declare;
         self
     }
 
-    /// Whether it moves messages: its own and everybody's. Default `true`; one that does not only
-    /// schedules, and leaves the rest to the schedulers of other services.
+    /// Whether this scheduler forwards messages, including those of other services. Default `true`.
+    /// With `false` it only schedules, and another scheduler must forward.
     pub fn moves(mut self, moves: bool) -> Self {
         self.moves = moves;
         self

@@ -1,4 +1,4 @@
-//! What a scheduler has done so far.
+//! Scheduler counters.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -7,22 +7,22 @@ use std::{
 
 use crate::telemetry::{ScheduleMeter, ScheduleOutcome};
 
-/// A scheduler's counters at one moment, from [`Scheduler::counters`](super::Scheduler::counters).
+/// A snapshot from [`Scheduler::counters`](super::Scheduler::counters).
 ///
-/// Any scheduler moves any message, so those of one say nothing about what became of what it has
-/// scheduled itself.
+/// Any scheduler can forward any message, so one scheduler's scheduled and delivered counts need
+/// not match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SchedulerCounters {
-    /// Messages that were scheduled here and are safe on the broker.
+    /// Messages scheduled here and confirmed by the broker.
     pub scheduled: u64,
-    /// Messages that were due and were delivered from here.
+    /// Due messages delivered by this scheduler.
     pub delivered: u64,
-    /// How often a message was sent on to wait in another queue.
+    /// Transfers to another delay queue.
     pub hops: u64,
-    /// How often a message was due and could not be delivered. It is tried again every ten seconds.
+    /// Failed deliveries of due messages, which are retried every ten seconds.
     pub undelivered: u64,
-    /// Messages that cannot be read, and are in the queue `acemq.schedule.due.dlq` with the reason.
+    /// Malformed messages dead-lettered to `acemq.schedule.due.dlq`.
     pub rejected: u64,
 }
 

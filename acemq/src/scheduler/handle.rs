@@ -21,8 +21,8 @@ use crate::{
     error::Result,
 };
 
-/// Delivers messages after a delay or at a time, from [`Client::scheduler`]. Cheap to clone; all
-/// clones are the same scheduler.
+/// Delivers messages after a delay or at a given time. Created by [`Client::scheduler`]. Clones are
+/// cheap and share one scheduler.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -47,26 +47,23 @@ use crate::{
 /// # }
 /// ```
 ///
-/// **Where messages wait.** On the broker, in queues that every scheduler of the family shares: a
-/// restart of the broker or of a service neither loses what waits nor changes its wait, and any
-/// number of waiting ones costs a process nothing. Any scheduler, in any language, moves any
-/// message; there has to be one somewhere. A long delay is hops of an hour and less.
+/// **Storage.** Messages wait in shared delay queues, in hops of up to an hour, and use no process
+/// memory. By default they survive broker and service restarts with their due time. At least one
+/// AceMQ scheduler, in any language, must run to forward them.
 ///
-/// **When it is delivered.** Never early, and up to about a second late; by the clock of the
-/// process that moves it, which ought to agree with that of the one that scheduled it. Of what is
-/// due at about the same time nothing is promised about the order.
+/// **Timing.** Delivery is never early and up to about a second late, by the forwarding process's
+/// clock, so keep clocks synchronized. Messages due at about the same time are unordered.
 ///
-/// **At least once.** A crash between a hop and its acknowledgement doubles a message, under one
-/// and the same id, by which an idempotent consumer recognises it.
+/// **At least once.** A crash between a hop and its ack duplicates the message with the same id,
+/// which an idempotent consumer deduplicates.
 ///
-/// **What nobody is there for.** A message that is due and reaches no queue waits on, and is tried
-/// again every ten seconds until it is delivered, with a warning each time. It is never thrown away.
+/// **Unroutable messages** are retried every ten seconds with a warning, and never dropped.
 ///
-/// **The envelope** (id, correlation, causation, type, version, headers) is the one given at the
-/// scheduling, as long as schedulers of this library move the message. One of another language
-/// makes a new one, as they do for their own.
+/// **The envelope** (ids, type, version and headers) is preserved by this library. Schedulers in
+/// other languages replace it.
 ///
-/// Dropping the last clone, every [`Schedule`] included, stops it; what waits goes on waiting.
+/// Dropping the last clone, including every [`Schedule`], stops the scheduler. Pending messages
+/// stay on the broker.
 #[derive(Clone)]
 #[must_use = "dropping a scheduler stops it"]
 pub struct Scheduler(Arc<Inner>);
@@ -89,24 +86,24 @@ impl Scheduler {
         &self.0
     }
 
-    /// Has a payload delivered in JSON after that delay to an exchange under a routing key; the
-    /// empty exchange is the default one, which routes to the queue named by the key. Awaiting it
-    /// means that the message is safe on the broker; options, such as an
-    /// [id](ScheduleMessage::id), come before the await. For another codec, and for many messages to
-    /// one place, see [`to`](Self::to).
+    /// Schedules a JSON payload for delivery after a delay. An empty exchange is the default
+    /// exchange, where the routing key is a queue name. Resolves once the broker confirms the
+    /// message. Set options, such as an [id](ScheduleMessage::id), before awaiting. Use
+    /// [`to`](Self::to) for another codec or a reusable destination.
     ///
-    /// With less than a second to go it is delivered at once, as [`Publisher::send`] would.
+    /// A message due within 5 ms skips the delay queues and is published when due, like
+    /// [`Publisher::send`].
     ///
     /// # Errors
-    /// [`ErrorKind::Encode`] for a time after the year 9999 and for headers that begin with
-    /// `x-schedule-`; [`ErrorKind::TooLarge`] for headers that would not fit on the way;
-    /// [`ErrorKind::Config`] for neither exchange nor routing key; [`ErrorKind::Closed`] once the
-    /// scheduler is closed; and whatever [`Publisher::send`] meets. Whether anybody is there to get
-    /// the message is found out when it is due.
+    /// * [`ErrorKind::Encode`] for a time after the year 9999, or a header that starts with
+    ///   `x-schedule-`.
+    /// * [`ErrorKind::TooLarge`] if the headers, including those added in transit, exceed a frame.
+    /// * [`ErrorKind::Config`] if both the exchange and routing key are empty.
+    /// * [`ErrorKind::Closed`] if the scheduler is closed.
+    /// * Any error of [`Publisher::send`]. Routability is only checked when the message is due.
     ///
     /// # Cancellation
-    /// Dropped before the message is handed over, nothing is scheduled; afterwards it is, and its
-    /// confirm is not seen.
+    /// A message already passed to the connection is still sent, but its confirm is not reported.
     ///
     /// [`Publisher::send`]: crate::Publisher::send
     pub fn after<'a, T>(
@@ -123,14 +120,14 @@ impl Scheduler {
         self.schedule(Due::after(self.inner(), delay), exchange, routing_key, payload)
     }
 
-    /// As [`after`](Self::after), at that time: a [`SystemTime`], or what becomes one, such as the
-    /// zoned times of `time` and `chrono`. What is past is delivered at once.
+    /// Like [`after`](Self::after), at a [`SystemTime`] or a convertible `time` or `chrono` value.
+    /// A past time delivers immediately.
     ///
     /// # Errors
-    /// As [`after`](Self::after).
+    /// See [`after`](Self::after).
     ///
     /// # Cancellation
-    /// As there.
+    /// See [`after`](Self::after).
     pub fn at<'a, T>(
         &'a self,
         time: impl Into<SystemTime>,
@@ -160,8 +157,8 @@ impl Scheduler {
         ScheduleMessage::new(self, message, due)
     }
 
-    /// Schedules messages that carry a `T` to one exchange under one routing key, in JSON unless
-    /// another codec is chosen.
+    /// Creates a reusable handle that schedules `T` to one exchange and routing key, as JSON by
+    /// default.
     pub fn to<T>(
         &self,
         exchange: impl Into<String>,
@@ -170,30 +167,28 @@ impl Scheduler {
         Schedule::new(self.clone(), self.0.client.publisher(exchange, routing_key))
     }
 
-    /// The consumer of what comes out of the waiting queues, which can be looked at, paused and
-    /// changed as any other. `None` for a scheduler that moves nothing.
+    /// The forwarding consumer, to inspect, pause or reconfigure. `None` if forwarding is disabled.
     #[must_use = "nothing is changed by this alone"]
     pub fn consumer(&self) -> Option<&Consumer> {
         self.0.mover.as_ref()
     }
 
-    /// What it has done so far.
+    /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> SchedulerCounters {
         let rejected = self.consumer().map_or(0, |mover| mover.counters().rejected);
         SchedulerCounters { rejected, ..self.0.counters.read() }
     }
 
-    /// Stops it, all its clones: nothing more is scheduled, what is being moved gets where it goes,
-    /// within the client's drain timeout, and the rest goes back. The queues stay, and what waits in
-    /// them.
+    /// Closes the scheduler and all its clones. Finishes transfers in flight, up to the client's
+    /// drain timeout, and requeues the rest. The delay queues and their messages remain.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] when messages were still being moved at the bound: they go back, and
-    /// some of them may have arrived as well. It is closed all the same.
+    /// [`ErrorKind::Timeout`] if transfers or their acks did not finish in time. Those messages are
+    /// requeued and may be duplicated. The scheduler is closed regardless.
     ///
     /// # Cancellation
-    /// Dropping the future does not stop the closing.
+    /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.0.closed.store(true, Ordering::Relaxed);
         match self.consumer() {

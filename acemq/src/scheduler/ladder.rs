@@ -1,7 +1,7 @@
-//! The ladder: queues in each of which every message waits equally long.
+//! The ladder of fixed-TTL delay queues.
 //!
-//! A queue expires messages at its head only. In one with many delays a short one waits behind a
-//! long one; here the head of a queue is always the message that is due first.
+//! A queue expires messages only at its head. With one TTL per queue, a short delay never waits
+//! behind a long one.
 
 use std::time::Duration;
 

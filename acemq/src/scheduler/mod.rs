@@ -1,9 +1,21 @@
-//! Messages for later: after a delay, or at a time.
+//! Delayed messages, without a broker plugin.
 //!
-//! A scheduled message waits on the broker, in queues that have one time to live each, and hops
-//! through them until it is due (`ladder`). What it is and where it goes stands in its headers
-//! (`scheduled`), so that nobody has to remember it: any scheduler of the family moves any message,
-//! and none of them holds one (`mover`).
+//! [`Client::scheduler`](crate::Client::scheduler) starts a [`Scheduler`]. A scheduled message
+//! passes through fixed-TTL queues until it is due. Its headers hold the destination and due time,
+//! so any running scheduler can forward it. Delivery is at least once and never early.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use std::time::Duration;
+//!
+//! let mq = acemq::connect("memory://scheduler-intro").await?;
+//! mq.declare_queue(&acemq::Queue::new("reminders").dead_letters()).await?;
+//! let scheduler = mq.scheduler().await?;
+//! scheduler.after(Duration::from_secs(60), "", "reminders", "invoice-7").await?;
+//! # mq.close().await
+//! # }
+//! ```
 
 mod builder;
 mod counters;

@@ -1,7 +1,7 @@
-//! Moving what comes out of the ladder: to where it goes if it is due, and else to its next rung.
+//! Forwards expired messages to their destination or the next delay queue.
 //!
-//! Nothing is held here while it waits. A message is acknowledged when its next place has it, so a
-//! crash in between leaves it in both, under one id.
+//! A message is acknowledged after its copy is confirmed, so a crash in between duplicates it with
+//! the same id.
 
 use std::{sync::Arc, time::Duration};
 

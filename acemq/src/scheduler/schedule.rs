@@ -1,4 +1,4 @@
-//! Where scheduled messages of one type go, and in which form.
+//! A reusable destination and codec for scheduled messages.
 
 use std::{
     fmt,
@@ -42,30 +42,30 @@ impl<T> Schedule<T> {
 }
 
 impl<T, C> Schedule<T, C> {
-    /// The same with another codec. Default [`Json`].
+    /// Sets the codec. Default [`Json`].
     pub fn codec<D>(self, codec: D) -> Schedule<T, D> {
         Schedule { scheduler: self.scheduler, publisher: self.publisher.codec(codec) }
     }
 
-    /// The type of its messages. Default: the routing key.
+    /// Sets the message type. Defaults to the routing key.
     pub fn message_type(mut self, message_type: impl Into<String>) -> Self {
         self.publisher = self.publisher.message_type(message_type);
         self
     }
 
-    /// The schema version of its messages, from 1. Default 1.
+    /// Sets the schema version. Default and minimum 1.
     pub fn version(mut self, version: u32) -> Self {
         self.publisher = self.publisher.version(version);
         self
     }
 
-    /// Has a payload delivered after that delay; see [`Scheduler::after`].
+    /// Schedules a payload for delivery after `delay`.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Scheduler::after`].
     ///
     /// # Cancellation
-    /// As there.
+    /// See [`Scheduler::after`].
     pub fn after<'a>(&'a self, delay: Duration, payload: &'a T) -> ScheduleMessage<'a>
     where
         T: Sync,
@@ -75,13 +75,13 @@ impl<T, C> Schedule<T, C> {
         ScheduleMessage::new(&self.scheduler, self.publisher.send(payload), due)
     }
 
-    /// Has a payload delivered at that time; see [`Scheduler::at`].
+    /// Schedules a payload for delivery at `time`.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Scheduler::at`].
     ///
     /// # Cancellation
-    /// As there.
+    /// See [`Scheduler::at`].
     pub fn at<'a>(&'a self, time: impl Into<SystemTime>, payload: &'a T) -> ScheduleMessage<'a>
     where
         T: Sync,

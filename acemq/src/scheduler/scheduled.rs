@@ -1,4 +1,4 @@
-//! What a scheduled message says of itself, and the messages that are made of it.
+//! Parsing scheduling headers, and building hops and deliveries.
 
 use std::time::SystemTime;
 

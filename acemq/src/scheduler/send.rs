@@ -1,4 +1,4 @@
-//! One message on its way to where it waits.
+//! Scheduling one message.
 
 use std::{
     fmt,
@@ -43,8 +43,8 @@ impl Due {
     }
 }
 
-/// A message about to be scheduled, from [`Scheduler::after`], [`Scheduler::at`] and their likes.
-/// Awaiting it schedules it.
+/// Schedules a message when awaited. Created by methods such as [`Scheduler::after`] and
+/// [`Scheduler::at`].
 #[must_use = "a message is scheduled by awaiting it"]
 pub struct ScheduleMessage<'a> {
     scheduler: &'a Scheduler,

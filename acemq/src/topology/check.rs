@@ -1,4 +1,4 @@
-//! What can be known to be wrong with a topology without asking a broker.
+//! Offline topology validation.
 
 use std::collections::HashSet;
 
@@ -10,14 +10,16 @@ use crate::{
 };
 
 impl Topology {
-    /// Looks for what cannot work, without a broker: two exchanges or queues of one name, or a binding
-    /// twice; something without a name; a binding to the default exchange, which has every queue
-    /// already; an exclusive, auto-delete or transient quorum queue; dead letters that go two ways; a name
-    /// with a control character; a binding whose headers cannot match as they are meant to; an alternate
-    /// exchange that takes nothing; a limit, strategy or lifetime that the broker refuses, or that it takes
-    /// and does not keep, at this type of queue.
+    /// Validates the topology without a broker. It rejects:
     ///
-    /// [`Client::plan`](crate::Client::plan) and what is built on it begin with this.
+    /// * duplicate exchanges, queues or bindings;
+    /// * empty names and names with control characters;
+    /// * bindings to the default exchange and ineffective header matches;
+    /// * exclusive, auto-delete or transient quorum queues;
+    /// * conflicting dead-letter targets and unusable alternate exchanges;
+    /// * limits, strategies or expiry that the queue type rejects or ignores.
+    ///
+    /// [`Client::plan`](crate::Client::plan), `apply` and `validate` call this first.
     ///
     /// ```
     /// use acemq::{ErrorKind, Queue, Topology};
@@ -27,8 +29,8 @@ impl Topology {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorKind::Config`], naming the first of them; [`ErrorKind::TooLarge`] for a name over 255 bytes,
-    /// also one that is made of a queue's.
+    /// [`ErrorKind::Config`] for the first problem found. [`ErrorKind::TooLarge`] if a name,
+    /// including a derived one, exceeds 255 bytes.
     pub fn check(&self) -> Result<()> {
         let mut exchanges = HashSet::new();
         for exchange in &self.exchanges {

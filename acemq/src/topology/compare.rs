@@ -1,4 +1,4 @@
-//! Comparing a topology with what a broker has.
+//! Comparing a topology with the broker's.
 
 use super::{
     Topology,
@@ -17,13 +17,12 @@ const UNKNOWN: &str = "AMQP does not tell which bindings there are, nor policies
                        broker does not compare; the management interface does";
 
 impl Client {
-    /// Says what [`apply`](Self::apply) would do, and changes nothing.
+    /// Reports what [`apply`](Self::apply) would do, without changing anything.
     ///
-    /// It needs no management interface. Whether something exists is asked; whether it exists in this
-    /// form is found out by declaring it as it is, which a broker takes or refuses without changing
-    /// anything. (What another client deletes between the two would be made.) Of bindings a broker does
-    /// not tell, so they are always [`Create`](PlannedStatus::Create); a note says so, and
-    /// `Client::plan_with` (feature `management`) knows more.
+    /// This uses AMQP only. It checks that each object exists, then redeclares it to compare
+    /// settings; an object deleted between those steps is recreated. AMQP cannot list bindings, so
+    /// they are always [`Create`](PlannedStatus::Create), with a note. `Client::plan_with` (feature
+    /// `management`) compares them too.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -48,10 +47,10 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for what [`Topology::check`] finds; [`ErrorKind::NotFound`] for a binding
-    /// to a queue or exchange that is neither in the topology nor at the broker; what the connection
-    /// meets. What the broker refuses to answer is [`Unknown`](PlannedStatus::Unknown) in the plan, and
-    /// so is a binding of a queue that is exclusive to another connection.
+    /// [`ErrorKind::Config`] if [`Topology::check`] fails, [`ErrorKind::NotFound`] if a binding
+    /// names an object that is in neither the topology nor the broker, or a connection error.
+    /// Refused queries, and bindings of another connection's exclusive queue, appear as
+    /// [`Unknown`](PlannedStatus::Unknown) in the plan.
     pub async fn plan(&self, topology: &Topology) -> Result<TopologyPlan> {
         topology.check()?;
         let objects = Objects::of(topology)?;
@@ -88,18 +87,18 @@ impl Client {
         Ok(TopologyPlan { items, notes, ..TopologyPlan::default() })
     }
 
-    /// Makes what is not there, unless something is there in another form: then nothing is made. Says
-    /// what the plan was. Of what is [`Unknown`](PlannedStatus::Unknown) it finds out by declaring it,
-    /// and ends there if that is refused.
+    /// Creates missing objects and returns the plan. If the plan has drift, nothing is created.
+    /// [`Unknown`](PlannedStatus::Unknown) objects are declared, and a refusal stops the operation.
     ///
-    /// [`declare`](Self::declare) makes what it can up to the first conflict, without asking before.
+    /// By contrast, [`declare`](Self::declare) does not plan, and creates objects up to the first
+    /// conflict.
     ///
     /// # Errors
-    /// As [`plan`](Self::plan); [`ErrorKind::Conflict`] with the plan for what is there in another form;
-    /// as [`declare`](Self::declare).
+    /// [`ErrorKind::Conflict`], with the plan, on drift. See also [`plan`](Self::plan) and
+    /// [`declare`](Self::declare).
     ///
     /// # Cancellation
-    /// Dropping the future leaves what was declared so far.
+    /// Objects already declared remain.
     pub async fn apply(&self, topology: &Topology) -> Result<TopologyPlan> {
         let plan = self.plan(topology).await?;
         if plan.has_drift() {
@@ -109,15 +108,15 @@ impl Client {
         Ok(plan)
     }
 
-    /// Says whether all exchanges and queues are there in this form, and changes nothing, for a service
-    /// at its start. To one that may not declare them a broker only tells that they are there, which is
-    /// then enough, and is logged. Bindings cannot be asked for. A classic delay queue is
-    /// accepted in place of a missing quorum one, with a warning.
+    /// Checks that all exchanges and queues exist with these settings, without changing anything.
+    /// Use it at service startup. Without configure permission only existence is checked, which is
+    /// logged. Bindings are not checked. A classic delay queue is accepted in place of a missing
+    /// quorum one, with a warning.
     ///
     /// # Errors
-    /// As [`plan`](Self::plan); [`ErrorKind::Conflict`] with the plan for what is there in another form;
-    /// [`ErrorKind::NotFound`] with it for what is missing; [`ErrorKind::Refused`] with it for what
-    /// could not be asked for.
+    /// [`ErrorKind::Conflict`] on drift, [`ErrorKind::NotFound`] for a missing object, or
+    /// [`ErrorKind::Refused`] if one could not be inspected. Each includes the plan. See also
+    /// [`plan`](Self::plan).
     pub async fn validate(&self, topology: &Topology) -> Result<()> {
         let plan = self.plan(topology).await?;
         if plan.has_drift() {

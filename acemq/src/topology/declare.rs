@@ -1,4 +1,4 @@
-//! Declaring, asking and deleting on a client.
+//! Declaring, inspecting and deleting broker objects.
 
 use super::{
     DeadLetterType, Queue, Topology,
@@ -17,18 +17,20 @@ use crate::{
 };
 
 impl Client {
-    /// Declares exchanges, queues and bindings, in this order; what exists in the same form stays
-    /// as it is. Each declaration has a channel of its own, so that a refused one harms nobody.
+    /// Declares exchanges, then queues, then bindings. Matching objects are left unchanged. Each
+    /// declaration uses its own channel, so a refusal does not affect other operations.
     ///
     /// # Errors
-    /// [`ErrorKind::Conflict`] for what exists in another form, naming the argument and both
-    /// values ([`Error::conflict`]); [`ErrorKind::NotFound`] for a binding to what does not
-    /// exist; [`ErrorKind::Refused`] without the permission; [`ErrorKind::TooLarge`] for a name over 255
-    /// bytes, also one that is made of a queue's, with nothing declared; [`ErrorKind::LimitReached`] where
-    /// the virtual host may have no more queues.
+    /// * [`ErrorKind::Conflict`] if an object has different settings. [`Error::conflict`] has the
+    ///   argument and both values.
+    /// * [`ErrorKind::NotFound`] if a binding names a missing object.
+    /// * [`ErrorKind::Refused`] without permission.
+    /// * [`ErrorKind::TooLarge`] if a name, including a derived one, exceeds 255 bytes. Nothing is
+    ///   declared.
+    /// * [`ErrorKind::LimitReached`] at the virtual host's queue limit.
     ///
     /// # Cancellation
-    /// Dropping the future leaves what was declared so far.
+    /// Objects already declared remain.
     pub async fn declare(&self, topology: &Topology) -> Result<()> {
         Objects::of(topology)?.check_lengths()?;
         let link = self.consuming_link().await?;
@@ -46,20 +48,20 @@ impl Client {
         Ok(())
     }
 
-    /// Declares one queue and says its name and what is in it. A queue without a name gets one
-    /// of its own.
+    /// Declares one queue and returns its name and counts. An empty name is replaced by a generated
+    /// one.
     ///
     /// # Errors
-    /// As [`declare`](Self::declare).
+    /// See [`declare`](Self::declare).
     pub async fn declare_queue(&self, queue: &Queue) -> Result<QueueInfo> {
         let link = self.consuming_link().await?;
         declare_queue(self, &*link, queue).await
     }
 
-    /// What the broker says about a queue; `None` where there is none.
+    /// Returns a queue's message and consumer counts; `None` if it does not exist.
     ///
     /// # Errors
-    /// What the connection meets; [`ErrorKind::Lost`] also for a classic queue whose node is down.
+    /// A connection error, or [`ErrorKind::Lost`] for a classic queue whose node is down.
     pub async fn inspect_queue(&self, queue: &str) -> Result<Option<QueueInfo>> {
         self.consuming_link().await?.inspect_queue(queue).await
     }
@@ -67,43 +69,43 @@ impl Client {
     /// Whether an exchange exists.
     ///
     /// # Errors
-    /// What the connection meets.
+    /// A connection error.
     pub async fn exchange_exists(&self, exchange: &str) -> Result<bool> {
         self.consuming_link().await?.exchange_exists(exchange).await
     }
 
-    /// Removes a binding; one that does not exist is no error.
+    /// Removes a binding, if it exists.
     ///
     /// # Errors
-    /// What the connection meets.
+    /// A connection error.
     pub async fn unbind(&self, queue: &str, exchange: &str, routing_key: &str) -> Result<()> {
         let binding = binding(queue, exchange, routing_key);
         self.owned_topology().remove_binding(&binding);
         self.consuming_link().await?.unbind_queue(&binding).await
     }
 
-    /// Deletes a queue with its messages; one that does not exist is no error.
+    /// Deletes a queue and its messages, if it exists.
     ///
     /// # Errors
-    /// What the connection meets.
+    /// A connection error.
     pub async fn delete_queue(&self, queue: &str) -> Result<()> {
         self.owned_topology().remove_queue(queue);
         self.consuming_link().await?.delete_queue(queue).await
     }
 
-    /// Deletes an exchange; one that does not exist is no error.
+    /// Deletes an exchange, if it exists.
     ///
     /// # Errors
-    /// What the connection meets.
+    /// A connection error.
     pub async fn delete_exchange(&self, exchange: &str) -> Result<()> {
         self.owned_topology().remove_exchange(exchange);
         self.consuming_link().await?.delete_exchange(exchange).await
     }
 
-    /// Removes the messages that are ready in a queue and says how many there were.
+    /// Deletes a queue's ready messages and returns their number.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] for a queue that does not exist.
+    /// [`ErrorKind::NotFound`] if the queue does not exist.
     pub async fn purge_queue(&self, queue: &str) -> Result<u64> {
         self.consuming_link().await?.purge_queue(queue).await
     }

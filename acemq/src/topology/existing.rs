@@ -1,4 +1,4 @@
-//! Working with queues that already exist in another form.
+//! Using existing queues whose settings differ.
 
 use super::{QUEUE_TYPE, classic_fallback};
 use crate::{

@@ -12,9 +12,10 @@ use crate::{
 
 const MATCH: &str = "x-match";
 
-/// Which headers a message must have to be routed by a headers exchange: [`Topology::bind_headers`].
+/// The match condition for [`Topology::bind_headers`].
 ///
-/// Integers of every width are alike, and so are text and bytes; a number is never a text.
+/// Integers compare equal across widths, and text compares equal to bytes. A number never matches
+/// text.
 ///
 /// ```
 /// use acemq::{Exchange, HeaderMatch, Queue, Topology};
@@ -33,23 +34,23 @@ pub struct HeaderMatch {
 }
 
 impl HeaderMatch {
-    /// The message must have all of the headers. Names that begin with `x-` cannot be among them.
+    /// Requires all headers to match. Names must not start with `x-`.
     pub fn all() -> Self {
         Self::of("all")
     }
 
-    /// One of the headers is enough. Names that begin with `x-` cannot be among them.
+    /// Requires at least one header to match. Names must not start with `x-`.
     pub fn any() -> Self {
         Self::of("any")
     }
 
-    /// As [`all`](Self::all), also with names that begin with `x-`; those of the envelope
-    /// (`x-acemq-…`) are among what a message can be routed by. RabbitMQ has it from 3.10 on.
+    /// Like [`all`](Self::all), but allows `x-` names, including the envelope's `x-acemq-…`
+    /// headers. Requires RabbitMQ 3.10.
     pub fn all_with_x() -> Self {
         Self::of("all-with-x")
     }
 
-    /// As [`any`](Self::any), also with names that begin with `x-`. RabbitMQ has it from 3.10 on.
+    /// Like [`any`](Self::any), but allows `x-` names. Requires RabbitMQ 3.10.
     pub fn any_with_x() -> Self {
         Self::of("any-with-x")
     }
@@ -58,13 +59,13 @@ impl HeaderMatch {
         Self { how, headers: Headers::new() }
     }
 
-    /// Asks for a header with this value.
+    /// Matches a header with this value.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<HeaderValue>) -> Self {
         self.headers.insert(name.into(), value.into());
         self
     }
 
-    /// Asks for a header, whatever its value.
+    /// Matches a header with any value.
     pub fn present(self, name: impl Into<String>) -> Self {
         self.header(name, HeaderValue::Null)
     }
@@ -90,11 +91,10 @@ impl Topology {
 }
 
 impl Client {
-    /// Removes a binding to a headers exchange, which must ask for just these headers; one that does
-    /// not exist is no error.
+    /// Removes the binding with exactly this header match, if it exists.
     ///
     /// # Errors
-    /// What the connection meets.
+    /// A connection error.
     pub async fn unbind_headers(
         &self,
         queue: &str,

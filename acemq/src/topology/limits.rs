@@ -1,28 +1,27 @@
-//! What a queue holds and how long it lives, and where what it gives up goes.
+//! Queue limits, expiry and dead-letter settings.
 
 use std::time::Duration;
 
 use super::Queue;
 
-/// What a queue does once it holds as much as it may: [`Queue::overflow`].
+/// The behaviour of a full queue. See [`Queue::overflow`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Overflow {
-    /// Its oldest messages go, to the dead-letter exchange if there is one. The broker's default.
+    /// Drops or dead-letters the oldest messages. This is the broker's default.
     DropHead,
-    /// What is published is refused: a send fails with
-    /// [`ErrorKind::Rejected`](crate::ErrorKind::Rejected), unless other queues took the message, who
-    /// then have it all the same. A quorum queue takes a few more than its limit, and takes none until
-    /// a fifth of the limit is free.
+    /// Rejects new messages with [`ErrorKind::Rejected`](crate::ErrorKind::Rejected). Other queues
+    /// that a message is routed to still receive it. A quorum queue slightly overshoots its limit,
+    /// then rejects until a fifth of the limit is free.
     RejectPublish,
-    /// As [`RejectPublish`](Self::RejectPublish), and what was refused is a dead letter. Of classic
+    /// Like [`RejectPublish`](Self::RejectPublish), and dead-letters the rejected messages. Classic
     /// queues only.
     RejectPublishDeadLetter,
 }
 
 impl Queue {
-    /// How many messages may be ready; what consumers hold does not count. What happens at the limit
-    /// says [`overflow`](Self::overflow).
+    /// Limits the number of ready messages; unacknowledged ones do not count. See
+    /// [`overflow`](Self::overflow).
     ///
     /// ```
     /// use acemq::{Overflow, Queue};
@@ -34,13 +33,13 @@ impl Queue {
         self.argument("x-max-length", whole(messages))
     }
 
-    /// How many bytes the bodies of the messages may have that are ready. With
-    /// [`max_length`](Self::max_length) beside it, the lower limit counts.
+    /// Limits the total body size of ready messages, in bytes. With
+    /// [`max_length`](Self::max_length), the first limit reached applies.
     pub fn max_length_bytes(self, bytes: u64) -> Self {
         self.argument("x-max-length-bytes", whole(bytes))
     }
 
-    /// What happens to messages beyond the queue's limits. Unless set, the oldest ones go.
+    /// Sets the behaviour at the length limit. By default the oldest messages are dropped.
     pub fn overflow(self, overflow: Overflow) -> Self {
         let overflow = match overflow {
             Overflow::DropHead => "drop-head",
@@ -50,46 +49,46 @@ impl Queue {
         self.argument("x-overflow", overflow)
     }
 
-    /// The queue goes, with its messages, when it was not used for that long: in whole milliseconds,
-    /// at least one. A consumer is use; publishing is none. Declaring it again or asking for it is use
-    /// of a classic queue, and not of a quorum queue, which is looked at every five seconds.
+    /// Deletes the queue and its messages after it is unused for this long, in whole milliseconds
+    /// (minimum 1). Consuming counts as use; publishing does not. Redeclaring and inspecting count
+    /// only for classic queues. Quorum queues check for expiry every five seconds.
     pub fn expires(self, unused: Duration) -> Self {
         let millis = i64::try_from(unused.as_millis()).unwrap_or(i64::MAX);
         self.argument("x-expires", millis)
     }
 
-    /// Only one of the queue's consumers is given messages, the one that has been there longest; when
-    /// it goes, the next takes over. (An exclusive consumer keeps others away instead, and only from a
-    /// classic queue.)
+    /// Delivers only to the oldest consumer, and fails over to the next when it leaves. By
+    /// contrast, an exclusive consumer locks others out, and only on classic queues.
     pub fn single_active_consumer(self) -> Self {
         self.argument("x-single-active-consumer", true)
     }
 
-    /// How often a message may come back to a quorum queue before the queue gives it up. Unless set,
-    /// the broker decides: 20 times from RabbitMQ 4.0 on.
+    /// Sets how often a quorum queue redelivers a message before dropping or dead-lettering it. The
+    /// broker's default is 20 from RabbitMQ 4.0.
     pub fn delivery_limit(self, returns: u32) -> Self {
         self.argument("x-delivery-limit", i64::from(returns))
     }
 
-    /// Where the broker sends what the queue gives up, with the routing key it came with. For the
-    /// wiring that the library's own consumers and tools know, say [`dead_letters`](Self::dead_letters)
-    /// instead.
+    /// Sets a custom dead-letter exchange. Messages keep their routing key. Use
+    /// [`dead_letters`](Self::dead_letters) for the layout that this library's consumers and tools
+    /// expect.
     pub fn dead_letter_exchange(self, exchange: impl Into<String>) -> Self {
         self.argument("x-dead-letter-exchange", exchange.into())
     }
 
-    /// The routing key of what goes to the [`dead_letter_exchange`](Self::dead_letter_exchange),
-    /// instead of the one it came with.
+    /// Overrides the routing key of messages sent to the
+    /// [`dead_letter_exchange`](Self::dead_letter_exchange).
     pub fn dead_letter_routing_key(self, routing_key: impl Into<String>) -> Self {
         self.argument("x-dead-letter-routing-key", routing_key.into())
     }
 
-    /// A quorum queue keeps a dead letter until it has arrived; otherwise one that no queue is there
-    /// for, or that is lost on its way, is gone. It is sent again every three minutes, and counts
-    /// towards the limits of its queue until then. RabbitMQ has it from 3.10 on, and only with
-    /// [`Overflow::RejectPublish`] and a dead-letter exchange beside it, which
-    /// [`Topology::check`](crate::Topology::check) looks for: without them the broker goes on as
-    /// before, and says so only in its log.
+    /// Makes a quorum queue keep each dead letter until its target confirms it. Otherwise
+    /// unroutable dead letters and failed transfers are lost. Pending ones are retried every three
+    /// minutes and count against the queue's limits.
+    ///
+    /// Requires RabbitMQ 3.10, [`Overflow::RejectPublish`] and a dead-letter exchange. Without the
+    /// last two the broker ignores the setting and only logs it, so
+    /// [`Topology::check`](crate::Topology::check) rejects that.
     ///
     /// ```
     /// use acemq::{Overflow, Queue, Topology};

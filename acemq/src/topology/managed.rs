@@ -1,4 +1,4 @@
-//! Comparing a topology with what the management interface shows.
+//! Comparing a topology through the management API.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +17,13 @@ use crate::{
 };
 
 impl Client {
-    /// The plan that [`plan`](Self::plan) makes, with what AMQP does not tell: bindings that are there
-    /// are [`Present`](PlannedStatus::Present); exchanges and queues are compared argument by argument,
-    /// also those arguments that a broker takes no notice of when they are declared again; policies that
-    /// apply are among the [`notes`](TopologyPlan::notes); and
-    /// [`other_bindings`](TopologyPlan::other_bindings) are those that the topology's queues have beside.
-    /// Nothing is changed.
+    /// Like [`plan`](Self::plan), with details from the management API. Existing bindings are
+    /// [`Present`](PlannedStatus::Present), and arguments are compared even if the broker ignores
+    /// them on redeclaration. Policies appear in [`notes`](TopologyPlan::notes) and extra bindings
+    /// in [`other_bindings`](TopologyPlan::other_bindings). Nothing is changed.
     ///
-    /// It asks the interface once for each exchange and twice for each queue. `management` has to be of
-    /// this client's broker and virtual host. Where it cannot be reached this is an error, and `plan` is
-    /// there still.
+    /// This makes one request per exchange and two per queue. It fails if the API is unreachable;
+    /// use `plan` then.
     ///
     /// ```
     /// # async fn example(mq: &acemq::Client, topology: &acemq::Topology) -> acemq::Result<()> {
@@ -38,8 +35,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`plan`](Self::plan), and as every call of [`Management`]; [`ErrorKind::Config`] for one that
-    /// shows another broker or virtual host.
+    /// See [`plan`](Self::plan) and [`Management`]. [`ErrorKind::Config`] if `management` points to
+    /// another broker or virtual host.
     pub async fn plan_with(
         &self,
         management: &Management,

@@ -1,5 +1,11 @@
 //! Declaring exchanges, queues and bindings.
 //!
+//! Describe them in a [`Topology`] and pass it to [`Client::declare`](crate::Client::declare). A
+//! [`Queue`] is a durable quorum queue by default. [`Client::plan`](crate::Client::plan) previews
+//! the changes, [`Client::apply`](crate::Client::apply) makes them unless existing objects
+//! conflict, and [`Client::validate`](crate::Client::validate) checks a topology that is managed
+//! elsewhere.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
@@ -57,13 +63,13 @@ const ALTERNATE: &str = "alternate-exchange";
 
 const QUEUE_TYPE: &str = "x-queue-type";
 
-/// An exchange to declare. Durable unless said otherwise.
+/// An exchange to declare. Durable by default.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "an exchange is declared by `Client::declare`"]
 pub struct Exchange(pub(crate) ExchangeSpec);
 
 impl Exchange {
-    /// An exchange of that kind.
+    /// Creates an exchange of the given kind.
     pub fn new(name: impl Into<String>, kind: ExchangeKind) -> Self {
         Self(ExchangeSpec {
             name: name.into(),
@@ -95,9 +101,8 @@ impl Exchange {
         Self::new(name, ExchangeKind::Headers)
     }
 
-    /// The exchange that takes what this one has no queue for, so that it is neither lost nor returned
-    /// as unroutable. That one may have an alternate exchange in turn. One that is missing is as none,
-    /// and the broker does not say so: declare it as well.
+    /// Sets the alternate exchange, which receives messages that this one cannot route. Alternates
+    /// can be chained. Declare it too, because the broker silently ignores a missing one.
     ///
     /// ```
     /// use acemq::{Exchange, Queue, Topology};
@@ -113,37 +118,36 @@ impl Exchange {
         self.argument(ALTERNATE, exchange.into())
     }
 
-    /// Nobody publishes to it: it takes what the broker sends on, as an alternate or dead-letter
-    /// exchange.
+    /// Forbids publishing by clients, for use as an alternate or dead-letter exchange.
     pub fn internal(mut self) -> Self {
         self.0.internal = true;
         self
     }
 
-    /// Does not survive a restart of the broker.
+    /// Makes the exchange non-durable, so a broker restart deletes it.
     pub fn transient(mut self) -> Self {
         self.0.durable = false;
         self
     }
 
-    /// Goes when its last binding goes.
+    /// Deletes the exchange when its last binding is removed.
     pub fn auto_delete(mut self) -> Self {
         self.0.auto_delete = true;
         self
     }
 
-    /// An argument of the broker's that has no method here.
+    /// Sets a raw exchange argument.
     pub fn argument(mut self, name: impl Into<String>, value: impl Into<HeaderValue>) -> Self {
         self.0.arguments.insert(name.into(), value.into());
         self
     }
 }
 
-/// A queue to declare. Durable and a quorum queue unless said otherwise.
+/// A queue to declare. A durable quorum queue by default.
 ///
-/// A quorum queue drops a message that has come back more often than its delivery limit (20 by
-/// default from RabbitMQ 4.0), unless it has a dead-letter target: say
-/// [`dead_letters`](Self::dead_letters). Declaring one without is logged as a warning.
+/// Without a dead-letter target, a quorum queue drops messages that exceed its delivery limit (20
+/// by default from RabbitMQ 4.0), and declaring it logs a warning. Add one with
+/// [`dead_letters`](Self::dead_letters).
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a queue is declared by `Client::declare`"]
 pub struct Queue {
@@ -210,17 +214,17 @@ impl Queue {
         self
     }
 
-    /// A classic queue of this connection alone; it goes with the connection and comes back by
-    /// itself when the connection does.
+    /// Makes it a classic queue exclusive to this connection. It is deleted on disconnect and
+    /// redeclared on reconnect.
     pub fn exclusive(mut self) -> Self {
         self.spec.exclusive = true;
         self.spec.durable = false;
         self.classic()
     }
 
-    /// A classic queue that goes when its last consumer goes, and comes back by itself with a
-    /// consumer of this client. The client remembers it for that until
-    /// [`delete_queue`](crate::Client::delete_queue): call that where many come and go.
+    /// Makes it a classic queue that is deleted when its last consumer leaves. The client
+    /// redeclares it for its own consumers and remembers it until
+    /// [`delete_queue`](crate::Client::delete_queue), so call that if you create many.
     pub fn auto_delete(mut self) -> Self {
         self.spec.auto_delete = true;
         self.classic()
@@ -233,15 +237,15 @@ impl Queue {
         self.argument("x-message-ttl", millis.max((!ttl.is_zero()).into()))
     }
 
-    /// An argument of the broker's that has no method here, such as `x-max-priority`.
+    /// Sets a raw queue argument, such as `x-max-priority`.
     pub fn argument(mut self, name: impl Into<String>, value: impl Into<HeaderValue>) -> Self {
         self.spec.arguments.insert(name.into(), value.into());
         self
     }
 
-    /// Declares the queue's dead-letter wiring as well: the exchange `acemq.dlx`, the queues
-    /// `{queue}.dlq` and `{queue}.parked`, and what the broker itself gives up on goes to the
-    /// former. Both are classic queues. If they exist, they are used whatever their type.
+    /// Also declares the exchange `acemq.dlx` and the classic queues `{queue}.dlq` and
+    /// `{queue}.parked`. Messages that the broker dead-letters go to the `.dlq`. If these queues
+    /// exist, they are used whatever their type.
     pub fn dead_letters(mut self) -> Self {
         self.dead_letters = true;
         self
@@ -262,16 +266,15 @@ impl Queue {
         Self { dead_letter_type: DeadLetterType::Untyped, ..self.dead_letters() }
     }
 
-    /// Declares the queues as well in which messages wait for their next attempt under this policy,
-    /// those that a consumer of the queue declares for itself: for consumers that may not. A policy
-    /// that contradicts itself is an error when the queue is declared.
+    /// Also declares this policy's delay queues, for consumers that may not declare them. An
+    /// invalid policy fails the declaration.
     pub fn retries(mut self, policy: RetryPolicy) -> Self {
         self.retries = Some(policy);
         self
     }
 }
 
-/// What to declare: exchanges, then queues, then bindings.
+/// A set of exchanges, queues and bindings, declared in that order.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use = "a topology is declared by `Client::declare`"]
 pub struct Topology {
@@ -281,7 +284,7 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Nothing yet.
+    /// Creates an empty topology.
     pub fn new() -> Self {
         Self::default()
     }
@@ -298,7 +301,7 @@ impl Topology {
         self
     }
 
-    /// Binds a queue to an exchange, for a headers exchange by
+    /// Binds a queue to an exchange. For a headers exchange, use
     /// [`bind_headers`](Self::bind_headers).
     pub fn bind(
         mut self,

@@ -1,4 +1,4 @@
-//! The names that all libraries of the family share on one broker.
+//! Names shared by the AceMQ libraries.
 
 use crate::{
     error::{Error, Result},

@@ -1,4 +1,4 @@
-//! What a declaration comes to, object by object.
+//! Expanding a topology into broker objects.
 
 use super::{
     DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, Queue, RETRY_EXCHANGE, Topology,

@@ -10,9 +10,10 @@ use crate::{
     transport::{BindingSpec, ExchangeSpec, QueueSpec},
 };
 
-/// What declaring a topology would do, object by object, from [`Client::plan`](crate::Client::plan).
+/// The changes that declaring a topology would make. Returned by
+/// [`Client::plan`](crate::Client::plan).
 ///
-/// It is printed with a line an object:
+/// It displays one line per object:
 ///
 /// ```text
 /// topology plan:
@@ -23,8 +24,7 @@ use crate::{
 ///   note     …what the plan cannot know
 /// ```
 ///
-/// With the management interface (`Client::plan_with`) there are lines of `other` bindings as well, and
-/// the notes are about policies.
+/// `Client::plan_with` adds `other` lines for extra bindings, and notes on policies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopologyPlan {
     pub(super) items: Vec<PlannedObject>,
@@ -38,7 +38,7 @@ pub struct TopologyPlan {
 pub struct PlannedObject {
     /// What declaring it would do.
     pub status: PlannedStatus,
-    /// Which it is.
+    /// The exchange, queue or binding.
     pub object: TopologyObject,
 }
 
@@ -71,7 +71,7 @@ pub enum TopologyObject {
         exchange: String,
         /// The routing key.
         routing_key: String,
-        /// Which headers a message must have, if it is bound to a headers exchange: `all format=pdf`.
+        /// The match condition of a headers binding, such as `all format=pdf`.
         headers: Option<String>,
     },
 }
@@ -80,25 +80,24 @@ pub enum TopologyObject {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PlannedStatus {
-    /// It is not there, or cannot be asked for: of bindings AMQP does not tell, only the management
-    /// interface does.
+    /// The object is missing, or is a binding planned without the management API.
     Create,
-    /// It is there in this form.
+    /// The object exists with matching settings.
     Present,
-    /// It is there in another form. The broker refuses this one, or, where only the management
-    /// interface shows it, leaves what is there.
+    /// The object exists with different settings. The broker rejects the declaration, or ignores it
+    /// if only the management API shows the difference.
     #[non_exhaustive]
     Drift {
         /// What differs, with both values.
         reason: String,
     },
-    /// The broker did not let it be asked for.
+    /// The broker refused the query.
     #[non_exhaustive]
     Unknown {
-        /// What it said.
+        /// The broker's reply.
         reason: String,
-        /// Whether it is there, if in an unknown form: a broker compares only for those who may
-        /// declare.
+        /// Whether the object is known to exist. Comparing its settings requires configure
+        /// permission.
         exists: bool,
     },
 }
@@ -110,34 +109,32 @@ impl TopologyPlan {
         &self.items
     }
 
-    /// What is not there yet; of bindings AMQP does not tell, so that without the management interface
-    /// all of them are among these.
+    /// The objects to create. Without the management API this includes all bindings.
     pub fn changes(&self) -> impl Iterator<Item = &PlannedObject> {
         self.items.iter().filter(|item| item.status == PlannedStatus::Create)
     }
 
-    /// Whether something is there in another form.
+    /// Whether any object exists with different settings.
     #[must_use]
     pub fn has_drift(&self) -> bool {
         self.items.iter().any(|item| matches!(item.status, PlannedStatus::Drift { .. }))
     }
 
-    /// Bindings that the topology's queues have and the topology does not name. They are information:
-    /// nothing that applies a topology touches them. Without the management interface there are none.
+    /// Existing bindings of the topology's queues that it does not list. Applying never removes
+    /// them. Empty without the management API.
     #[must_use]
     pub fn other_bindings(&self) -> &[TopologyObject] {
         &self.other_bindings
     }
 
-    /// What belongs to the plan and is no object: what it cannot know or, with the management interface,
-    /// the policies that apply.
+    /// Notes on the plan's limitations or, with the management API, on applicable policies.
     #[must_use]
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
-    /// The same for programs: an object with `drift`, `changes` and `objects`, each of which has its
-    /// `status`, its `object` and what names it, and with `other_bindings` and `notes`.
+    /// Serializes the plan as JSON with `drift`, `changes`, `objects`, `other_bindings` and
+    /// `notes`. Each object has `status`, `object` and its identifying fields.
     #[must_use]
     pub fn to_json(&self) -> String {
         let objects: Vec<Value> = self.items.iter().map(PlannedObject::json).collect();

@@ -14,14 +14,13 @@ const MAX_AGE: &str = "x-max-age";
 const MAX_LENGTH_BYTES: &str = "x-max-length-bytes";
 const SEGMENT_BYTES: &str = "x-stream-max-segment-size-bytes";
 
-/// A stream to declare: a log that keeps its messages whoever reads them, and any number of readers
-/// at any place of it. See [`Client::stream_consumer`].
+/// A stream to declare: an append-only log that any number of consumers can read from any offset.
+/// See [`Client::stream_consumer`].
 ///
-/// RabbitMQ has streams from 3.9 on; the memory transport has none. One is bound and published to as
-/// a queue is. It removes its oldest messages once it is larger than
-/// [`max_length_bytes`](Self::max_length_bytes) or they are older than [`max_age`](Self::max_age), a
-/// whole segment of its log at a time. Declaring one with neither is logged as a warning: it grows
-/// until the broker's disk is full.
+/// Streams require RabbitMQ 3.9; the memory transport does not support them. Bind and publish as
+/// with a queue. The oldest segments are deleted past [`max_length_bytes`](Self::max_length_bytes)
+/// or [`max_age`](Self::max_age). With neither, the stream grows until the disk is full, and
+/// declaring it logs a warning.
 ///
 /// ```
 /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
@@ -37,7 +36,7 @@ const SEGMENT_BYTES: &str = "x-stream-max-segment-size-bytes";
 pub struct Stream(QueueSpec);
 
 impl Stream {
-    /// A stream that keeps everything.
+    /// Creates a stream with unlimited retention.
     pub fn new(name: impl Into<String>) -> Self {
         let stream = Self(QueueSpec {
             name: name.into(),
@@ -49,24 +48,22 @@ impl Stream {
         stream.argument(super::QUEUE_TYPE, "stream")
     }
 
-    /// How old a segment of messages becomes before it may be removed, in whole seconds, at least
-    /// one: what is beyond a whole second counts as one more.
+    /// Sets the age at which a segment may be deleted, rounded up to whole seconds (minimum 1).
     pub fn max_age(self, age: Duration) -> Self {
         self.argument(MAX_AGE, age_text(age))
     }
 
-    /// How many bytes the stream may have before its oldest segment is removed.
+    /// Sets the size in bytes above which the oldest segment is deleted.
     pub fn max_length_bytes(self, bytes: u64) -> Self {
         self.argument(MAX_LENGTH_BYTES, whole(bytes))
     }
 
-    /// How many bytes a segment of the log has. Unless set, the broker decides (500 MB), and the
-    /// argument is not sent.
+    /// Sets the segment size in bytes. By default no argument is sent, and the broker uses 500 MB.
     pub fn segment_bytes(self, bytes: u64) -> Self {
         self.argument(SEGMENT_BYTES, whole(bytes))
     }
 
-    /// An argument of the broker's, such as `x-queue-leader-locator`.
+    /// Sets a raw stream argument, such as `x-queue-leader-locator`.
     pub fn argument(mut self, name: impl Into<String>, value: impl Into<HeaderValue>) -> Self {
         self.0.arguments.insert(name.into(), value.into());
         self
@@ -96,8 +93,8 @@ impl Client {
     /// Declares one stream.
     ///
     /// # Errors
-    /// As [`declare`](Self::declare), and [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported)
-    /// for a broker that has no streams: the memory transport, and RabbitMQ before 3.9.
+    /// See [`declare`](Self::declare). [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported) on
+    /// the memory transport and RabbitMQ before 3.9.
     pub async fn declare_stream(&self, stream: &Stream) -> Result<()> {
         self.declare_queue(&stream.clone().into()).await.map(drop)
     }

@@ -1,8 +1,7 @@
-//! Checking a message before anything is written.
+//! Size checks before publishing.
 //!
-//! A header table that does not fit a frame ends the whole connection, a body over the broker's
-//! limit closes the channel, and a short string over 255 bytes cannot be written at all: each is
-//! refused here, where it is still known which message it is.
+//! Oversized headers close the connection, an oversized body closes the channel, and a short string
+//! over 255 bytes cannot be encoded. Checking first fails only the offending message.
 
 mod questions;
 

@@ -6,13 +6,13 @@ use crate::envelope::Headers;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExchangeKind {
-    /// To the queues bound with exactly the message's routing key.
+    /// Routes by exact routing key.
     Direct,
-    /// To every bound queue.
+    /// Routes to every bound queue.
     Fanout,
-    /// To the queues whose bindings ask for headers that the message has.
+    /// Routes by message headers.
     Headers,
-    /// By pattern: `*` is one word, `#` any number of words.
+    /// Routes by pattern: `*` matches one word and `#` any number of words.
     Topic,
 }
 
@@ -63,11 +63,11 @@ pub(crate) enum QueueType {
     Stream,
 }
 
-/// What a broker says about a queue when asked.
+/// A queue's name and counts, as reported by the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueInfo {
-    /// Its name; the one the broker chose where the declaration gave none.
+    /// The queue name, generated if the declaration had none.
     pub name: String,
     /// How many messages are ready for delivery.
     pub messages: u64,

@@ -1,7 +1,7 @@
-//! Checking what is asked about exchanges and queues, and who consumes.
+//! Size checks for topology and consume methods.
 //!
-//! A name over 255 bytes cannot be written, and a method is one frame: a table of arguments that makes
-//! it larger ends the connection.
+//! A name over 255 bytes cannot be encoded, and arguments that exceed one frame close the
+//! connection.
 
 use super::{FRAME_OVERHEAD, check_names, check_short};
 use crate::{

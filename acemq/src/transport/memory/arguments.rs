@@ -1,7 +1,7 @@
 //! The arguments of queues, exchanges, bindings and consumers.
 //!
-//! What is not done here is refused, never ignored. RabbitMQ itself looks at no argument of a queue
-//! or consumer whose name does not begin with `x-`.
+//! Unsupported arguments are rejected. RabbitMQ itself ignores queue and consumer arguments that do
+//! not start with `x-`.
 
 use std::time::Duration;
 

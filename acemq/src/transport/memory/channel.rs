@@ -1,4 +1,4 @@
-//! A subscription as the transport's users hold it.
+//! The handle of a subscription.
 
 use std::{
     sync::{Arc, Weak},

@@ -1,4 +1,4 @@
-//! Subscriptions: what a consumer has been given and has not settled.
+//! Subscriptions and their unacknowledged deliveries.
 
 use std::{collections::BTreeMap, task::Waker};
 

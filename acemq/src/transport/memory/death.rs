@@ -1,4 +1,4 @@
-//! Dead letters: what a message looks like after a queue gave it up.
+//! The changes that dead-lettering makes to a message.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! Declaring, binding, asking for and deleting exchanges and queues.
+//! Declaring, binding, inspecting and deleting exchanges and queues.
 
 use std::sync::Arc;
 

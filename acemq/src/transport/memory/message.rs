@@ -1,4 +1,4 @@
-//! A message as users' tests look at it.
+//! A message exposed to application tests.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{
     transport::{Outgoing, Properties},
 };
 
-/// A message that a [`MemoryBroker`](super::MemoryBroker) was sent or holds.
+/// A message published to or queued in a [`MemoryBroker`](super::MemoryBroker).
 #[derive(Clone, Debug)]
 pub struct MemoryMessage {
     message: Arc<Outgoing>,
@@ -46,7 +46,7 @@ impl MemoryMessage {
         &self.message.body
     }
 
-    /// All headers, the library's own (`x-acemq-…`) among them.
+    /// All headers, including the reserved `x-acemq-…` ones.
     #[must_use]
     pub fn headers(&self) -> &Headers {
         &self.message.properties.headers
@@ -100,13 +100,13 @@ impl MemoryMessage {
         self.message.properties.delivery_mode == Some(Properties::PERSISTENT)
     }
 
-    /// Whether any queue was bound for it.
+    /// Whether it was routed to a queue.
     #[must_use]
     pub fn is_routed(&self) -> bool {
         self.routed
     }
 
-    /// For a message in a queue: whether it was delivered before and came back.
+    /// Whether a queued message was delivered before and requeued.
     #[must_use]
     pub fn is_redelivered(&self) -> bool {
         self.redelivered

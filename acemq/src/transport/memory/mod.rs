@@ -1,14 +1,13 @@
-//! The memory transport: a broker inside the process, for tests and for trying things out.
+//! The memory transport: an in-process broker for tests and experiments.
 //!
-//! It does what RabbitMQ 4 does with classic and quorum queues on one node, and refuses what it does
-//! not do (streams, priorities, …) instead of ignoring it: one conformance suite runs here and on
-//! RabbitMQ. What differs on purpose: nothing is written to disk, so that what
-//! [`MemoryBroker::restart`] keeps lives only as long as the broker; and what a quorum queue there
-//! does in its own time is done at once here (it looks for its end every five seconds only, and takes
-//! what was published meanwhile before a refusal gets to the publisher).
+//! It models classic and quorum queues on one RabbitMQ 4 node, and rejects unsupported features
+//! such as streams and priorities. One conformance suite runs against both. There are two
+//! deliberate differences. Nothing is written to disk, so state that survives
+//! [`MemoryBroker::restart`] lasts only as long as the broker. Quorum queues enforce expiry and
+//! length limits immediately, where RabbitMQ lags.
 //!
-//! One lock guards a broker's [`State`](state::State). Whatever runs code of somebody else's (a
-//! waker, an answer) is collected in [`Effects`](broker::Effects) and done after the lock is free.
+//! One lock guards a broker's [`State`](state::State). Wakers and callbacks are collected in
+//! [`Effects`](broker::Effects) and run after it is released.
 
 mod arguments;
 mod broker;

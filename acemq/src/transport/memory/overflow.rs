@@ -1,4 +1,4 @@
-//! What a queue does when it holds more than it may.
+//! Queue overflow.
 
 use super::{
     queue::{Queue, Rules},

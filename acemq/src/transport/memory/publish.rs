@@ -1,4 +1,4 @@
-//! The way of a message from a publish into queues.
+//! Routing a publish into queues.
 
 use std::sync::Arc;
 

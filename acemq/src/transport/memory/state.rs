@@ -1,4 +1,4 @@
-//! What a broker holds.
+//! Broker state.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},

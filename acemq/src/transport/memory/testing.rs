@@ -1,21 +1,18 @@
-//! The handle on a memory broker that users' tests hold.
+//! The test handle of a memory broker.
 
 use std::sync::Arc;
 
 use super::{broker, broker::Broker, message::MemoryMessage};
 use crate::transport::QueueInfo;
 
-/// A broker inside the process, from the operator's side: what was published, what the queues
-/// hold, and the faults that a test wants to see survived.
+/// An in-process broker for tests, with message inspection and fault injection.
 ///
-/// Connect to it by its [`url`](Self::url). It lives as long as this handle or anybody who
-/// connected to it.
+/// Connect to its [`url`](Self::url). It lives as long as this handle or any of its clients.
 ///
-/// It routes, delivers, expires and dead-letters as RabbitMQ does, on tokio's clock: with
-/// `tokio::time::pause` an hour passes in no time. Where RabbitMQ's versions differ it does as 4.0.
-/// What it does not do (streams, priorities, direct reply-to, arguments that are for disks, clusters
-/// or plugins, and unknown ones) it refuses with
-/// [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported). Its one user is `guest`.
+/// Routing, delivery, expiry and dead-lettering follow RabbitMQ 4.0. It uses tokio's clock, so
+/// `tokio::time::pause` skips delays. Streams, priorities, direct reply-to, and disk, cluster,
+/// plugin or unknown arguments fail with [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
+/// The only user is `guest`.
 ///
 /// ```
 /// use acemq::testing::MemoryBroker;
@@ -30,8 +27,7 @@ pub struct MemoryBroker {
 }
 
 impl MemoryBroker {
-    /// A broker of its own, under a name that no other has: tests that run side by side do not
-    /// meet.
+    /// Creates a uniquely named broker, isolated from parallel tests.
     #[must_use]
     pub fn new() -> Self {
         Self::named(&uuid::Uuid::new_v4().to_string())
@@ -43,35 +39,35 @@ impl MemoryBroker {
         Self { broker: broker(name) }
     }
 
-    /// The address to connect to.
+    /// The connection URL.
     #[must_use]
     pub fn url(&self) -> String {
         format!("memory://{}", self.broker.name())
     }
 
-    /// Pauses publishing, as RabbitMQ does when it runs low on memory or disk (its reasons are
-    /// `low on memory` and `low on disk`).
+    /// Blocks publishers like a RabbitMQ resource alarm, whose reasons are `low on memory` and
+    /// `low on disk`.
     ///
-    /// A connection hears of it once it publishes. What it publishes is neither taken nor refused:
-    /// the answer comes after [`unblock`](Self::unblock), or never if the connection ends first.
+    /// A connection is notified when it next publishes. Its confirms arrive after
+    /// [`unblock`](Self::unblock), or never if it closes first.
     pub fn block(&self, reason: impl Into<String>) {
         self.broker.act(|state| state.block(reason.into()));
     }
 
-    /// Ends the pause and takes what was published meanwhile, in order.
+    /// Unblocks publishers and accepts pending messages in order.
     pub fn unblock(&self) {
         self.broker.act(super::state::State::unblock);
     }
 
-    /// The messages published so far, oldest first, also those that no queue was bound for; dead
-    /// letters are not published and not among them. The last 10,000 are kept.
+    /// The last 10,000 published messages, oldest first. Includes unroutable messages, but not
+    /// those that the broker dead-lettered.
     #[must_use]
     pub fn published(&self) -> Vec<MemoryMessage> {
         self.broker.act(|state| state.published.iter().cloned().collect())
     }
 
-    /// The messages that are ready in a queue, first in line first; they stay there. `None` where
-    /// there is no such queue. What a consumer holds unsettled is not ready.
+    /// A snapshot of a queue's ready messages, head first, excluding unacknowledged ones. `None` if
+    /// the queue does not exist.
     #[must_use]
     pub fn queue(&self, name: &str) -> Option<Vec<MemoryMessage>> {
         self.broker.act(|state| {
@@ -89,16 +85,15 @@ impl MemoryBroker {
         queues
     }
 
-    /// Ends every connection, as when the network is cut. Exclusive queues go with theirs, and
-    /// auto-delete queues with their last consumer; all else stays, and what was not settled is
-    /// ready again.
+    /// Drops all connections, like a network failure. Exclusive queues, and auto-delete queues that
+    /// lose their last consumer, are deleted. Unacknowledged messages are requeued.
     pub fn drop_connections(&self) {
         self.broker
             .act(|state| state.drop_connections("the memory broker dropped its connections"));
     }
 
-    /// Restarts the broker: every connection ends, and what is not durable is gone, queues,
-    /// exchanges and transient messages. A block ends.
+    /// Simulates a restart: drops all connections, non-durable queues and exchanges, and transient
+    /// messages. Also unblocks publishers.
     pub fn restart(&self) {
         self.broker.act(super::state::State::restart);
     }

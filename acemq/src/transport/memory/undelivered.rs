@@ -1,4 +1,4 @@
-//! Dead letters on their way, and those that are kept until they have arrived.
+//! Dead letters in transit, including those retained until delivered.
 
 use std::{sync::Arc, time::Duration};
 
