@@ -91,14 +91,14 @@ impl<F, D> Answering<F, D> {
             };
             if error.kind() == ErrorKind::Unroutable {
                 self.counters.undelivered.fetch_add(1, Ordering::Relaxed);
-                let text = format!("{UNDELIVERED}{error}; whoever asked is gone");
+                let text = format!("{UNDELIVERED}{error}; the requester is gone");
                 return Verdict::Rejected { text };
             }
             if !error.is_transient() {
                 let text = format!("its reply could not be sent: {}", chain(&error));
                 return Verdict::Rejected { text };
             }
-            tracing::warn!(queue = %core.queue, %error, "a reply could not be sent; trying again");
+            tracing::warn!(queue = %core.queue, %error, "failed to send a reply; retrying");
             tokio::select! {
                 () = core.closing.cancelled() => return Verdict::Returned,
                 () = backoff.pause() => {}
@@ -233,7 +233,7 @@ async fn tell(core: &Core, received: &Received, reason: &str) {
     if let Err(error) = told {
         tracing::warn!(
             queue = %core.queue, message_id = received.envelope.id(), %error,
-            "whoever sent a request that failed could not be told"
+            "failed to send an error reply to the requester"
         );
     }
 }

@@ -37,7 +37,7 @@ impl Attempt {
         core.meter.settled(message_type, outcome, self.begun.elapsed());
         let span = self.span();
         let returned = (settlement == Settlement::Returned)
-            .then_some("it was not acknowledged, and the broker delivers it again");
+            .then_some("the message was not acknowledged and will be redelivered");
         self.span.end(outcome, reason(&judged.verdict).or(returned).map(Cause::Reason));
         if let Some(seen) = &judged.seen {
             let _within = span.enter();

@@ -362,8 +362,8 @@ impl<T, C> ConsumerBuilder<T, C> {
         R: Send + Sync + 'static,
     {
         let in_order = self.settings.ordered_by.is_some().then_some(
-            "it answers requests in an order, and whoever asks would be told of a failure before the \
-             next attempt; leave the order out",
+            "a responder cannot be ordered, because it would report a failure before retrying; \
+             remove the ordering",
         );
         let fault = self.fault().or(in_order);
         let answering = Answering::new(handler, codec);
@@ -418,8 +418,8 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
         let fault = self.settings.store.is_some().then_some(
-            "it is both idempotent and transactional; leave out the idempotency store, since the \
-             transaction writes down what was handled",
+            "it is both idempotent and transactional; remove `idempotent`, because the \
+             transaction already deduplicates",
         );
         let handle = Transactional::new(self.codec, self.key, self.order_key, store, handler);
         Recipe { settings: self.settings, handle: Arc::new(handle), fault }
@@ -428,8 +428,9 @@ impl<T, C> ConsumerBuilder<T, C> {
 
 impl<T, C> ConsumerBuilder<T, C> {
     fn fault(&self) -> Option<&'static str> {
-        (self.key.make.is_some() && self.settings.store.is_none())
-            .then_some("it makes keys and has no idempotency store to look them up in")
+        (self.key.make.is_some() && self.settings.store.is_none()).then_some(
+            "`idempotency_key` is set but there is no idempotency store; add `idempotent`",
+        )
     }
 }
 

@@ -81,13 +81,13 @@ impl Idempotency {
                     Ok(false) => {
                         tracing::warn!(
                             key = lease.key(),
-                            "the claim was lost while the handler runs; another consumer may \
-                             handle the message as well"
+                            "the idempotency claim was lost during handling; another consumer may \
+                             also handle the message"
                         );
                         return std::future::pending().await;
                     }
                     Err(error) => {
-                        tracing::warn!(key = lease.key(), %error, "the claim was not renewed");
+                        tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
                     }
                 }
             }
@@ -111,7 +111,7 @@ impl Idempotency {
             let Err(error) = confirmed else { return true };
             tracing::warn!(
                 key = lease.key(), %error,
-                "the handler ran, and the idempotency store could not record it; trying again"
+                "failed to record a handled message in the idempotency store; retrying"
             );
             tokio::select! {
                 () = core.abort.cancelled() => return false,
@@ -127,7 +127,8 @@ impl Idempotency {
         if let Err(error) = released {
             tracing::warn!(
                 key = lease.key(), %error,
-                "the claim was not given up; the next attempt waits until its lease runs out"
+                "failed to release the idempotency claim; the next attempt waits for its lease to \
+                 expire"
             );
         }
     }
@@ -159,11 +160,11 @@ pub(crate) async fn answer<T, F>(ask: impl FnOnce() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
-    let failed = |how: &str| Error::new(ErrorKind::Store, format!("ask the store: {how}"));
+    let failed = |how: &str| Error::new(ErrorKind::Store, format!("call the store: {how}"));
     let asked = AssertUnwindSafe(async { ask().await }).catch_unwind();
     match tokio::time::timeout(LONGEST_ANSWER, asked).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(_)) => Err(failed("it panicked")),
-        Err(_) => Err(failed(&format!("no answer within {LONGEST_ANSWER:?}"))),
+        Err(_) => Err(failed(&format!("no response within {LONGEST_ANSWER:?}"))),
     }
 }

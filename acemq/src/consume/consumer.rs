@@ -149,9 +149,11 @@ impl Consumer {
         }
         self.unless_closed("resume")?;
         match self.state() {
-            ConsumerState::Recovering { reason, .. } => {
-                Err(self.error(ErrorKind::Lost, "resume", &format!("{reason}; it goes on trying")))
-            }
+            ConsumerState::Recovering { reason, .. } => Err(self.error(
+                ErrorKind::Lost,
+                "resume",
+                &format!("{reason}; retrying in the background"),
+            )),
             _ => Ok(()),
         }
     }
@@ -180,17 +182,16 @@ impl Consumer {
             return Err(self.error(ErrorKind::Config, WHAT, NO_PREFETCH));
         }
         if self.core.exclusive && self.state() != ConsumerState::Paused {
-            let why = "it is exclusive, and the broker allows it no second subscription beside the \
-                       first; pause it before";
+            let why = "an exclusive consumer cannot open a second subscription; pause it first";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
         if self.core.is_one_lane() {
-            let why = "it is a partition's, of which every process has to have the same prefetch";
+            let why = "a partition needs the same prefetch in every process";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
         if self.core.order.is_some() && count < self.core.control.wish().prefetch {
-            let why = "it keeps an order, which a smaller prefetch could break; take it when the queue \
-                       is empty, with a new consumer";
+            let why = "a smaller prefetch could reorder messages; drain the queue and start a new \
+                 consumer";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
         self.core.control.want(|wish| wish.prefetch = count).await;

@@ -48,7 +48,7 @@ struct Members {
 }
 
 /// Starts a group when awaited. Created by [`StartConsumer::group`](super::StartConsumer::group).
-#[must_use = "a group of consumers starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartConsumerGroup {
     recipe: Recipe,
     members: usize,
@@ -250,16 +250,16 @@ impl ConsumerGroup {
 
     fn check_size(&self, members: usize) -> Result<()> {
         if members == 0 {
-            let why = "it would have no members; it has at least 1: pause or close it instead";
+            let why = "a group needs at least 1 member; pause or close it instead";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
         if members > 1 && self.recipe.settings.exclusive {
-            let why = "its consumers are exclusive, so it can have no more than 1";
+            let why = "an exclusive consumer can have only 1 member";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
         if members > 1 && self.recipe.settings.ordered_by.is_some() {
-            let why = "it is ordered, and several members would handle messages of one key at once; \
-                       give one consumer more handlers, or use `Client::partitions`";
+            let why = "an ordered consumer can have only 1 member; raise its concurrency, or use \
+                 `Client::partitions`";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
         Ok(())

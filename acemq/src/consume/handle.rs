@@ -369,8 +369,7 @@ async fn conclude(core: &Core, lease: &Lease, mut judged: Judged) -> Judged {
         if !idempotency.confirm(core, lease).await {
             tracing::error!(
                 key = lease.key(),
-                "the handler ran and its confirmation could not be written before the consumer \
-                 closed; the message may be handled again"
+                "the consumer closed before recording a handled message; it may be handled again"
             );
             judged.verdict = Verdict::Returned;
         }

@@ -67,7 +67,7 @@ impl Core {
                     tracing::info!(
                         parent: attempt.span(),
                         queue = %self.queue, message_id = received.envelope.id(), reason,
-                        "a message failed and is tried again in its turn"
+                        "a message failed; retrying in place"
                     );
                     let (failed, delay) = (received.envelope.attempt(), on_failure.delay);
                     SpanEvent::Retried { attempt: failed, delay, reason }.add_to(&attempt.span());
@@ -90,7 +90,7 @@ impl Core {
                     tracing::warn!(
                         parent: attempt.span(),
                         queue = %self.queue, message_id = received.envelope.id(), stop, reason,
-                        "what was made of a message did not arrive; it is tried again in {wait:?}"
+                        "failed to publish a handler's output; retrying in {wait:?}"
                     );
                     (Settlement::Returned, wait)
                 }
@@ -136,7 +136,7 @@ impl Core {
                 Ok(turn) => return turn,
                 Err(reason) => tracing::warn!(
                     queue = %self.queue, message_id = received.envelope.id(), reason,
-                    "a message cannot be put in order for now; what is behind it waits"
+                    "cannot read a message's ordering key yet; later messages are waiting"
                 ),
             }
             backoff.pause().await;
@@ -194,7 +194,7 @@ impl Core {
             parent: attempt.span(),
             queue = %self.queue, key = &*key, message_id = halt.message_id, attempts,
             reason = halt.reason,
-            "a message failed, and nothing behind it is handled until somebody resumes it"
+            "a message failed; its key or partition is halted until resumed"
         );
         attempt.settled(self, &judged, Settlement::Halted);
         if self.is_one_lane() {

@@ -26,7 +26,7 @@ use crate::{envelope::HeaderValue, retry::RetryPolicy, transport::Delivery};
 /// # let _ = (stops_at_once, three_attempts, and_then_skips);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "it does nothing until a consumer is given it"]
+#[must_use = "pass this to a consumer's `on_failure`"]
 pub struct OnFailure {
     pub(crate) attempts: u32,
     pub(crate) delay: Duration,
@@ -102,15 +102,15 @@ pub(super) fn fault(
 ) -> Option<&'static str> {
     match (ordered_by, on_failure) {
         (None, Some(_)) => Some(
-            "it says what becomes of failures where order matters, and not by what messages are \
-             ordered; use a retry policy, or `ordered_by_header` and the like",
+            "`on_failure` requires ordering; add an option such as `ordered_by_header`, or use a \
+             retry policy",
         ),
         (Some(_), _) if policy.max_attempts() > 1 => Some(
-            "it is ordered and has a retry policy, whose retries go to the back of the queue, where \
-             the next message overtakes them; use `on_failure` instead",
+            "an ordered consumer cannot have a retry policy, because retries would reorder \
+             messages; use `on_failure` instead",
         ),
         (Some(_), Some(OnFailure { attempts: 0, .. })) => {
-            Some("it has no attempt at handling a message; there is at least 1")
+            Some("`retry_in_place` needs at least 1 attempt")
         }
         _ => None,
     }

@@ -74,10 +74,10 @@ impl<'a> Outage<'a> {
         if began {
             tracing::warn!(
                 queue = %self.core.queue, %error,
-                "the idempotency store fails; messages wait, and it is asked again and again"
+                "the idempotency store is failing; holding messages and retrying"
             );
         } else {
-            tracing::debug!(queue = %self.core.queue, %error, "the idempotency store fails");
+            tracing::debug!(queue = %self.core.queue, %error, "the idempotency store is failing");
         }
         self.backoff.pause().await;
     }
@@ -99,7 +99,7 @@ impl Drop for Outage<'_> {
             over
         });
         if over {
-            tracing::info!(queue = %self.core.queue, "no message waits for the store any more");
+            tracing::info!(queue = %self.core.queue, "messages are no longer waiting for the store");
         }
     }
 }

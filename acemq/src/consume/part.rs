@@ -74,7 +74,7 @@ pub(crate) fn condition(state: &ConsumerState) -> Condition {
         ConsumerState::Receiving => Condition::Works(None),
         ConsumerState::Paused => Condition::Works(Some("paused by the application".to_owned())),
         ConsumerState::Waiting { reason } => {
-            Condition::HeldUp(format!("its store fails, and messages wait: {reason}"))
+            Condition::HeldUp(format!("messages are waiting for a failing store: {reason}"))
         }
         ConsumerState::Halted { message_id, attempts, reason } => Condition::HeldUp(format!(
             "halted: message {message_id} failed {}: {reason}",
@@ -91,7 +91,7 @@ fn halted(first: &HaltedKey, others: usize) -> Condition {
     let HaltedKey { key, message_id, attempts, reason, .. } = first;
     let which = match others {
         0 => format!("key \"{key}\" has halted"),
-        others => format!("{} keys have halted, among them \"{key}\"", others + 1),
+        others => format!("{} keys have halted, including \"{key}\"", others + 1),
     };
     let times = times(*attempts);
     Condition::HeldUp(format!("{which}: message {message_id} failed {times}: {reason}"))
@@ -111,8 +111,8 @@ pub(crate) fn stranded(what: &str, queue: &str, handlers: usize) -> Result<()> {
     Err(Error::new(
         ErrorKind::Timeout,
         format!(
-            "close the {what} of \"{queue}\": {handlers} still running at the bound, and stopped; \
-             their messages come again"
+            "close the {what} of \"{queue}\": {handlers} still running at the drain timeout and \
+             cancelled; their messages will be redelivered"
         ),
     )
     .with_queue(queue))

@@ -45,7 +45,7 @@ pub struct ResponderCounters {
 }
 
 /// Starts a responder when awaited. Created by [`ConsumerBuilder::respond`].
-#[must_use = "a responder starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartResponder {
     recipe: Recipe,
     counters: Arc<Counters>,
@@ -70,7 +70,7 @@ impl Responder {
     }
 
     /// The underlying consumer, to inspect, pause or reconfigure.
-    #[must_use = "nothing is changed by this alone"]
+    #[must_use = "this only returns the consumer"]
     pub fn consumer(&self) -> &Consumer {
         &self.consumer
     }

@@ -108,7 +108,8 @@ impl Core {
                 {
                     tracing::warn!(
                         queue = %self.queue, %error,
-                        "a queue for failed messages does not answer; consuming all the same"
+                        "a dead-letter, parking or delay queue is not responding; consuming \
+                         anyway"
                     );
                 }
                 declared => declared?,
@@ -137,7 +138,7 @@ impl Core {
         };
         let declared = declare.await;
         if let Err(error) = &declared {
-            tracing::warn!(queue = %self.queue, %error, "declaring its queues again failed");
+            tracing::warn!(queue = %self.queue, %error, "failed to redeclare the consumer's queues");
         }
         declared.is_ok()
     }
@@ -265,7 +266,7 @@ impl Core {
                     return subscribed;
                 }
                 Err(error) => {
-                    tracing::warn!(queue = %self.queue, attempt, %error, "consuming again failed");
+                    tracing::warn!(queue = %self.queue, attempt, %error, "failed to resubscribe");
                     self.state.send_replace(ConsumerState::Recovering {
                         attempt: attempt.saturating_add(1),
                         reason: error.to_string(),
@@ -336,7 +337,7 @@ impl Core {
             && let Some(channel) = &mut channel
             && let Err(error) = hand_back(&mut **channel, waiting, deadline).await
         {
-            tracing::debug!(%error, "cancelling a consumer failed; its channel closes instead");
+            tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
         }
         self.handlers.close();
         let mut stranded = 0;

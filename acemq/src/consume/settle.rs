@@ -54,7 +54,7 @@ impl Settling<'_> {
                 let wait = core.pacing.failed(stop);
                 tracing::warn!(
                     queue = %core.queue, message_id = received.envelope.id(), stop, reason,
-                    "what was made of a message did not arrive; the message goes back in {wait:?}"
+                    "failed to publish a handler's output; requeueing the message in {wait:?}"
                 );
                 self.hold(wait).await;
                 self.give_back()
@@ -121,7 +121,7 @@ impl Settling<'_> {
             SpanEvent::Retried { attempt, delay, reason }.add();
             tracing::info!(
                 queue = %core.queue, message_id = received.envelope.id(), attempt, reason, ?delay,
-                "a message failed and is tried again"
+                "a message failed and will be retried"
             );
         }
         settlement
@@ -152,7 +152,7 @@ impl Settling<'_> {
             }
             tracing::warn!(
                 queue = %self.core.queue, message_id = received.envelope.id(), target, reason,
-                "a message was set aside"
+                "a message was dead-lettered or parked"
             );
         } else if self.place.settler.is_open() {
             self.core.meter.set_aside_failed(&target);
@@ -183,7 +183,7 @@ impl Settling<'_> {
                 }
                 tracing::warn!(
                     queue = %core.queue, target, reason,
-                    "the headers of a message are too large for a copy; it is set aside"
+                    "a message's headers are too large to copy; dead-lettering or parking it"
                 );
                 copy = Arc::new(copies::oversized(received, &target, reason, frame_max));
             }
@@ -203,10 +203,10 @@ impl Settling<'_> {
             };
             core.counters.copy_failed();
             let wait = core.pacing.failed(target);
-            let next = if core.order.is_some() { "is tried again" } else { "goes back" };
+            let next = if core.order.is_some() { "will be retried" } else { "will be requeued" };
             tracing::warn!(
                 queue = %core.queue, target, %error,
-                "the copy of a message did not land; the message {next} in {wait:?}"
+                "failed to publish a message's copy; the message {next} in {wait:?}"
             );
             if !self.stays_after(wait).await {
                 return Settlement::Returned;

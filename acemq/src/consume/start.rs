@@ -34,8 +34,7 @@ use crate::{
 };
 
 /// What is wrong with a prefetch of 0.
-pub(super) const NO_PREFETCH: &str =
-    "the prefetch is 0, which would be no bound at all; it is at least 1";
+pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
 
 /// All of a consumer's settings that do not concern its payload.
 #[derive(Clone)]
@@ -86,7 +85,7 @@ impl Recipe {
             return Err(self.refuse(NO_PREFETCH));
         }
         if settings.concurrency == 0 {
-            return Err(self.refuse("the concurrency is 0; it is at least 1"));
+            return Err(self.refuse("the concurrency is 0; it must be at least 1"));
         }
         if let Some(fault) = self.fault {
             return Err(self.refuse(fault));
@@ -181,7 +180,7 @@ impl Recipe {
 
 /// Starts a consumer when awaited. Created by
 /// [`ConsumerBuilder::start`](super::ConsumerBuilder::start).
-#[must_use = "a consumer starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartConsumer(Recipe);
 
 impl StartConsumer {
@@ -222,10 +221,10 @@ async fn check_store(core: &Core) -> Result<()> {
         Ok(Ok(())) => {}
         Ok(Err(error)) if !error.is_transient() => return Err(error),
         Ok(Err(error)) => {
-            tracing::warn!(queue = %core.queue, %error, "the idempotency store is down; messages wait");
+            tracing::warn!(queue = %core.queue, %error, "the idempotency store is unavailable; holding messages");
         }
         Err(_) => {
-            tracing::warn!(queue = %core.queue, "no answer from the idempotency store within {bound:?}");
+            tracing::warn!(queue = %core.queue, "no response from the idempotency store within {bound:?}");
         }
     }
     Ok(())
@@ -237,8 +236,8 @@ fn warn_about_retention(core: &Core) {
     if let Some(retention) = retention.filter(|retention| *retention < core.policy.total_wait()) {
         tracing::warn!(
             queue = %core.queue, ?retention, retries = ?core.policy.total_wait(),
-            "the idempotency store forgets confirmations before the retry ladder has run its \
-             length; a late duplicate would be handled again"
+            "the idempotency store's retention is shorter than the retry schedule; a late \
+             duplicate would be handled again"
         );
     }
 }

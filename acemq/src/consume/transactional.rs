@@ -200,7 +200,7 @@ impl<C, S: TransactionalStore, F> InTransaction<C, S, F> {
                 key,
                 run,
                 reason = verdict.reason(),
-                "the database undid a handler's transaction; it runs again"
+                "the database rolled back a handler's transaction; rerunning the handler"
             );
             backoff.pause().await;
             payload = match handle::decode(&self.codec, &received).await {
@@ -246,8 +246,8 @@ impl<C, S: TransactionalStore, F> InTransaction<C, S, F> {
                 Err(CommitError::Unknown(error)) => {
                     tracing::warn!(
                         queue = host.queue(), %error,
-                        "it is not known whether a handler's transaction has committed; that \
-                         is found out when its message is taken up again"
+                        "the outcome of a handler's commit is unknown; the next attempt will \
+                         check it"
                     );
                     Run::Ended(Verdict::Unknown)
                 }
@@ -278,7 +278,7 @@ impl<C, S: TransactionalStore, F> InTransaction<C, S, F> {
             Ok(Err(error)) => Err(error),
             Err(_) => Err(CommitError::Unknown(Error::new(
                 ErrorKind::Store,
-                format!("commit a handler's transaction: no answer within {LONGEST_ANSWER:?}"),
+                format!("commit a handler's transaction: no response within {LONGEST_ANSWER:?}"),
             ))),
         }
     }

@@ -92,8 +92,8 @@ pub(crate) fn check_application_header(name: &str) -> Result<()> {
         return Err(Error::new(
             ErrorKind::Encode,
             format!(
-                "set header `{name}`: names that begin with `{RESERVED_PREFIX}` belong to the \
-                 library; use another name, or the method for that field"
+                "set header `{name}`: the prefix `{RESERVED_PREFIX}` is reserved; use another \
+                 name, or the method for that field"
             ),
         ));
     }

@@ -59,7 +59,7 @@ fn stops(field: &str, value: Value) -> Result<Vec<Stop>> {
         Value::Array(list) => list,
         // An empty list of Go's.
         Value::Null => return Ok(Vec::new()),
-        _ => return Err(unreadable(&format!("its `{field}` are no list"))),
+        _ => return Err(unreadable(&format!("`{field}` is not a list"))),
     };
     let stop = |value| match value {
         Value::Object(fields) => stop(fields),

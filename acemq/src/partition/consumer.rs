@@ -149,7 +149,7 @@ fn queues(partitions: &Partitions) -> Vec<String> {
 }
 
 /// Starts the consumers when awaited. Created by [`PartitionedConsumerBuilder::start`].
-#[must_use = "consumers start by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartPartitionedConsumer {
     partitions: Partitions,
     starts: Vec<StartConsumer>,

@@ -23,7 +23,7 @@ const MOST: u32 = 1_024;
 const AT_ONCE: usize = 16;
 
 /// Declares partitions when awaited. Created by [`Client::partitions`].
-#[must_use = "partitions are declared by awaiting it"]
+#[must_use = "nothing is declared until this is awaited"]
 pub struct DeclarePartitions {
     client: Client,
     name: String,
@@ -145,12 +145,15 @@ impl DeclarePartitions {
             if !partitions.single_active && !self.shared {
                 tracing::warn!(
                     partitions = partitions.name,
-                    "the queues were made by somebody else, without a single active consumer; no \
-                     more than one process may consume them"
+                    "the existing partition queues have no single active consumer; only one \
+                     process may consume them"
                 );
             }
         } else if !partitions.find().await? {
-            return Err(self.error(ErrorKind::NotFound, "they are not there, and are not declared"));
+            return Err(self.error(
+                ErrorKind::NotFound,
+                "they do not exist; declare them first, or remove `declare(false)`",
+            ));
         }
         Ok(partitions)
     }
@@ -158,15 +161,14 @@ impl DeclarePartitions {
     fn check(&self) -> Result<()> {
         let count = self.count;
         let fault = if self.name.is_empty() {
-            "they have no name".to_owned()
+            "the name is empty".to_owned()
         } else if count == 0 || count > MOST {
-            format!("there are from 1 to {MOST} of them")
+            format!("the count must be from 1 to {MOST}")
         } else if !count.is_power_of_two() && !self.rust_only {
             let power = count.next_power_of_two();
             format!(
-                "{count} is no power of two, and the family's other libraries would find other \
-                 partitions for the same keys; take {power}, or say `rust_only()` where none of \
-                 them publishes"
+                "{count} is not a power of two, so AceMQ libraries in other languages would map \
+                 keys differently; use {power}, or `rust_only()` if only Rust publishes"
             )
         } else {
             let last = format!("{}.p{}", self.name, count - 1);

@@ -30,8 +30,8 @@ impl Partitions {
         declared.map_err(|error| match error.conflict() {
             Some(conflict) if conflict.argument == NUMBER => {
                 let existing = &conflict.existing;
-                let there = format!("by the queue {mark:?} there are {existing}");
-                self.other_number(&there, &format!("take {existing}"), existing)
+                let there = format!("according to queue {mark:?} there are {existing}");
+                self.other_number(&there, &format!("use {existing}"), existing)
             }
             _ => error,
         })
@@ -73,10 +73,10 @@ impl Partitions {
             // The first of them comes last when they are declared.
             let more = format!("more than {}", self.count);
             let there = format!("there are {more}, of which the first is missing");
-            self.other_number(&there, "declare as many as there were to be", &more)
+            self.other_number(&there, "use the original count", &more)
         } else {
             let there = format!("there are {existing}");
-            self.other_number(&there, &format!("take {existing}"), &existing.to_string())
+            self.other_number(&there, &format!("use {existing}"), &existing.to_string())
         })
     }
 
@@ -85,9 +85,9 @@ impl Partitions {
         Error::new(
             ErrorKind::Conflict,
             format!(
-                "declare partitions of {name:?}: {count} are asked for, and {there}; another number \
-                 would put a key's messages into another queue than the earlier ones; {advice}, or \
-                 empty and delete the queues first, \"{name}.partitions\" among them"
+                "declare partitions of {name:?}: {count} requested, but {there}; changing the \
+                 count would break per-key order; {advice}, or drain and delete the queues first, \
+                 including \"{name}.partitions\""
             ),
         )
         .with_conflict(Conflict::new("partitions", count.to_string(), existing))

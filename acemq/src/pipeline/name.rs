@@ -13,8 +13,8 @@ pub(super) fn check(action: &str, step: &str) -> Result<()> {
     Err(Error::new(
         ErrorKind::Config,
         format!(
-            "{action}: \"{}\" is no name for a step; use letters, digits, \
-             dashes and dots, with a letter or digit first",
+            "{action}: \"{}\" is not a valid step name; use letters, digits, dashes and dots, \
+             with a letter or digit first",
             step.escape_debug()
         ),
     ))

@@ -37,7 +37,7 @@ pub struct RunReceipt {
 }
 
 /// Starts a run when awaited. Created by [`Pipeline::send`](super::Pipeline::send).
-#[must_use = "a message is sent by awaiting it"]
+#[must_use = "nothing is sent until this is awaited"]
 pub struct SendRun<'a> {
     plan: &'a Plan,
     entered: &'a AtomicU64,
@@ -139,8 +139,8 @@ fn along(
         return Err(Error::new(
             ErrorKind::TooLarge,
             format!(
-                "send message {} along an itinerary: with all of its {} made its headers \
-                 take {longest} bytes, but a frame holds {frame_max}; make it shorter",
+                "send message {} along an itinerary: after its {} the headers would take \
+                 {longest} bytes, but a frame holds {frame_max}; shorten the itinerary",
                 envelope.id(),
                 counted(itinerary.steps().len(), "stop"),
             ),
@@ -152,7 +152,7 @@ fn along(
 }
 
 fn nowhere(plan: &Plan, envelope: &Envelope) -> Error {
-    let text = format!("{}: the way that it is given has no stop", action(plan, envelope));
+    let text = format!("{}: the route is empty", action(plan, envelope));
     Error::new(ErrorKind::Config, text).with_message_id(envelope.id())
 }
 

@@ -52,8 +52,8 @@ impl Slip {
         let Some(position) = position else {
             return Err(HandlerError::fatal(Error::new(
                 ErrorKind::Decode,
-                "read the routing slip: the message carries none, and this step joins a route that \
-                 was declared elsewhere, so there is nowhere to send it next",
+                "read the routing slip: the message carries none, and a joined step needs one to \
+                 forward it",
             )));
         };
         Ok(Self::Declared(Route {

@@ -22,7 +22,7 @@ use crate::{
 
 /// Starts a pipeline when awaited. Created by
 /// [`PipelineBuilder::start`](super::PipelineBuilder::start).
-#[must_use = "a pipeline starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartPipeline<In>(Steps<In>);
 
 impl<In> StartPipeline<In> {
@@ -62,7 +62,7 @@ impl<In> StartPipeline<In> {
 }
 
 /// Starts a step when awaited. See [`PipelineBuilder::join`](super::PipelineBuilder::join).
-#[must_use = "a step starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct StartStep {
     client: Client,
     pipeline: String,
@@ -107,14 +107,14 @@ fn check(pipeline: &str, declared: &[(StepOptions, MakeConsumer)]) -> Result<Vec
     check_names(pipeline, names())?;
     let mut seen = HashSet::new();
     match names().find(|name| !seen.insert(*name)) {
-        Some(twice) => Err(refused(pipeline, &format!("two of its steps are called \"{twice}\""))),
+        Some(twice) => Err(refused(pipeline, &format!("two steps are named \"{twice}\""))),
         None => Ok(names().map(str::to_owned).collect()),
     }
 }
 
 fn check_names<'a>(pipeline: &str, steps: impl IntoIterator<Item = &'a str>) -> Result<()> {
     if pipeline.is_empty() {
-        return Err(refused(pipeline, "it has no name, which is also its exchange's"));
+        return Err(refused(pipeline, "the name is empty"));
     }
     let action = format!("build the pipeline \"{pipeline}\"");
     steps.into_iter().try_for_each(|step| {
@@ -162,9 +162,8 @@ async fn declare_like_family(client: &Client, queue: &str) -> Result<()> {
     client.consuming_link().await?.declare_queue(&Queue::new(queue).spec).await?;
     tracing::warn!(
         queue,
-        "the queue of this pipeline's step has no dead-letter target, as in the family's other \
-         libraries: a message that comes back more often than the queue's delivery limit (20 by \
-         default from RabbitMQ 4.0) is dropped, unless a policy says where it goes"
+        "the step's queue has no dead-letter target, so messages over its delivery limit (20 by \
+         default from RabbitMQ 4.0) are dropped; set one with a policy"
     );
     Ok(())
 }

@@ -144,7 +144,8 @@ impl PipelineStep {
     pub async fn stats(&self) -> Result<StepStats> {
         let info =
             self.core.plan.client.inspect_queue(&self.core.queue).await?.ok_or_else(|| {
-                let text = format!("look at the step \"{}\": its queue is gone", self.name());
+                let text =
+                    format!("inspect the step \"{}\": its queue does not exist", self.name());
                 Error::new(ErrorKind::NotFound, text).with_queue(&*self.core.queue)
             })?;
         let counters = self.consumers.counters();

@@ -49,7 +49,7 @@ use crate::{
 ///
 /// Replay is at least once. A crash between confirm and ack leaves a message in both queues with
 /// the same id, which an idempotent consumer deduplicates.
-#[must_use = "a replay runs by awaiting it, or by `start`"]
+#[must_use = "a replay does nothing until it is awaited or started"]
 pub struct ReplayBuilder {
     client: Client,
     queue: String,
@@ -186,13 +186,10 @@ impl ReplayBuilder {
             return refuse(ErrorKind::Config, "a queue has no name");
         }
         if into.as_ref() == Some(&from) {
-            return refuse(
-                ErrorKind::Config,
-                "that is the queue it reads from, so it would have no end",
-            );
+            return refuse(ErrorKind::Config, "a replay cannot target the queue it reads from");
         }
         if self.limit == Some(0) {
-            return refuse(ErrorKind::Config, "a limit of 0 moves nothing; it is at least 1");
+            return refuse(ErrorKind::Config, "the limit must be at least 1");
         }
         if self.client.is_closed() {
             return refuse(ErrorKind::Closed, "the client is closed");

@@ -55,7 +55,7 @@ impl fmt::Display for ReplayReason {
 
 /// The result of a replay. Displays as `moved 500, skipped 31 (limit)`.
 #[derive(Clone, Debug)]
-#[must_use = "a replay that failed says so here"]
+#[must_use = "the outcome may report a failure"]
 #[non_exhaustive]
 pub struct ReplayOutcome {
     /// Messages replayed or discarded, or that a dry run selected.

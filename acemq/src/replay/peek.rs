@@ -57,7 +57,7 @@ const READ_AHEAD: usize = 32;
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
 ///
 /// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
-#[must_use = "nothing is looked at until a question is asked"]
+#[must_use = "a peek reads nothing until a method such as `messages` is awaited"]
 pub struct Peek {
     client: Client,
     queue: Arc<str>,

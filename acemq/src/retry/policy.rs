@@ -26,7 +26,7 @@ const JITTER: f64 = 0.2;
 /// assert_eq!(waits, [10, 20, 40, 80, 160]);
 /// ```
 #[derive(Clone, Debug, PartialEq)]
-#[must_use = "a policy is given to a consumer with `.retry(…)`"]
+#[must_use = "pass this to a consumer's `retry`"]
 pub struct RetryPolicy {
     max_attempts: u32,
     initial: Duration,
@@ -203,12 +203,13 @@ impl RetryPolicy {
             return refuse(format!("retry policy: multiplier {} is below 1", self.multiplier));
         }
         if !(0.0..=1.0).contains(&self.jitter) {
-            return refuse(format!("retry policy: jitter {} is not from 0 to 1", self.jitter));
+            return refuse(format!("retry policy: jitter {} must be from 0 to 1", self.jitter));
         }
         let longest = self.wait_after(self.max_attempts.saturating_sub(1));
         if self.max_attempts > 1 && longest > LONGEST_WAIT {
             return refuse(format!(
-                "retry policy: a wait of {longest:?} fits no waiting queue; {LONGEST_WAIT:?} does"
+                "retry policy: a delay of {longest:?} exceeds the delay queue maximum of \
+                 {LONGEST_WAIT:?}"
             ));
         }
         Ok(())

@@ -24,7 +24,7 @@ use crate::{
 const DEFAULT_PREFETCH: u16 = 200;
 
 /// Configures a scheduler and starts it when awaited. Created by [`Client::scheduler`].
-#[must_use = "a scheduler starts by awaiting it"]
+#[must_use = "nothing starts until this is awaited"]
 pub struct SchedulerBuilder {
     client: Client,
     prefetch: u16,

@@ -168,7 +168,7 @@ impl Scheduler {
     }
 
     /// The forwarding consumer, to inspect, pause or reconfigure. `None` if forwarding is disabled.
-    #[must_use = "nothing is changed by this alone"]
+    #[must_use = "this only returns the consumer"]
     pub fn consumer(&self) -> Option<&Consumer> {
         self.0.mover.as_ref()
     }

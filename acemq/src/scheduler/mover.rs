@@ -91,8 +91,7 @@ impl DueMover {
             message_id = received.envelope.id(),
             overdue = ?self.overdue(scheduled),
             %error,
-            "a scheduled message is due and could not be delivered; it is tried again every ten \
-             seconds"
+            "a due scheduled message could not be delivered; retrying every ten seconds"
         );
         self.hop(received, self.ladder.again(), way).await
     }
@@ -126,7 +125,7 @@ impl Mover for DueMover {
                 Ok(moved) => return moved,
                 Err(error) => tracing::warn!(
                     message_id = received.envelope.id(), %error,
-                    "a scheduled message could not be moved on; trying again"
+                    "failed to forward a scheduled message; retrying"
                 ),
             }
             // No queue counts how often it is taken, and still it is not handed back: whatever is

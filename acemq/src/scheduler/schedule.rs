@@ -29,7 +29,7 @@ use crate::{
 /// # mq.close().await
 /// # }
 /// ```
-#[must_use = "nothing is scheduled by this alone"]
+#[must_use = "call `after` or `at` to schedule a message"]
 pub struct Schedule<T, C = Json> {
     scheduler: Scheduler,
     publisher: Publisher<T, C>,

@@ -60,10 +60,10 @@ impl<'a> Scheduled<'a> {
             return Err(missing(DUE_AT));
         }
         let due = envelope::integer(headers, DUE_AT)
-            .ok_or_else(|| format!("its header {DUE_AT} is no number of milliseconds"))?;
+            .ok_or_else(|| format!("its header {DUE_AT} is not a number of milliseconds"))?;
         if due > LATEST {
             return Err(format!(
-                "its header {DUE_AT} is {due}, which is after the year 9999; it has to be in \
+                "its header {DUE_AT} is {due}, which is after the year 9999; expected \
                  milliseconds since 1970"
             ));
         }
@@ -154,12 +154,10 @@ fn missing(header: &str) -> String {
 /// A header that becomes a short string of AMQP's.
 fn name<'a>(headers: &'a Headers, header: &str) -> Result<Option<&'a str>, String> {
     let Some(value) = headers.get(header) else { return Ok(None) };
-    let Some(text) = text(value) else { return Err(format!("its header {header} is no text")) };
+    let Some(text) = text(value) else { return Err(format!("its header {header} is not text")) };
     if text.len() > MAX_NAME {
         let bytes = text.len();
-        return Err(format!(
-            "its header {header} has {bytes} bytes; at most {MAX_NAME} are possible"
-        ));
+        return Err(format!("its header {header} has {bytes} bytes; the maximum is {MAX_NAME}"));
     }
     Ok(Some(text))
 }

@@ -45,7 +45,7 @@ impl Due {
 
 /// Schedules a message when awaited. Created by methods such as [`Scheduler::after`] and
 /// [`Scheduler::at`].
-#[must_use = "a message is scheduled by awaiting it"]
+#[must_use = "nothing is scheduled until this is awaited"]
 pub struct ScheduleMessage<'a> {
     scheduler: &'a Scheduler,
     message: SendMessage<'a>,
@@ -112,7 +112,7 @@ impl Inner {
         }
         let declared = self.ladder.declare(&self.client).await;
         if let Err(error) = &declared {
-            tracing::warn!(%error, "declaring the scheduler's queues again failed");
+            tracing::warn!(%error, "failed to redeclare the scheduler's queues");
         }
         declared.is_ok()
     }
@@ -129,7 +129,7 @@ fn check(scheduler: &Inner, message: &Outgoing) -> Result<()> {
     }
     let mut names = message.properties.headers.others().keys();
     if let Some(name) = names.find(|name| name.starts_with(PREFIX)) {
-        let why = format!("its header `{name}` has a name that belongs to schedulers; use another");
+        let why = format!("the header name `{name}` is reserved for schedulers; use another");
         return Err(refused(message, ErrorKind::Encode, &why));
     }
     // On its way to the waiting queue they are headers, which may be longer.
@@ -144,8 +144,8 @@ fn postpone(message: &mut Outgoing, due: i64, rung: &Rung, frame_max: Option<usi
         && headers > frame_max
     {
         let why = format!(
-            "its headers and what comes to them on the way take {headers} bytes, but a frame holds \
-             {frame_max}; put large values into the body"
+            "its headers, including those added in transit, take {headers} bytes, but a frame \
+             holds {frame_max}; put large values into the body"
         );
         return Err(refused(message, ErrorKind::TooLarge, &why));
     }

@@ -36,7 +36,7 @@ impl Topology {
         for exchange in &self.exchanges {
             let name = &*exchange.0.name;
             if name.is_empty() {
-                return refuse("an exchange has no name; the default exchange is always there");
+                return refuse("an exchange has no name; the default exchange cannot be declared");
             }
             if !exchanges.insert(name) {
                 return refuse(&format!("two exchanges are called \"{name}\""));
@@ -57,8 +57,8 @@ impl Topology {
             }
             if exchange.is_empty() {
                 return refuse(&format!(
-                    "queue \"{queue}\" is bound to the default exchange, which routes to every \
-                     queue by its name already; leave the binding out"
+                    "queue \"{queue}\" is bound to the default exchange, which already routes to \
+                     every queue by name; remove the binding"
                 ));
             }
             if let Some(fault) = headers::fault(binding) {
@@ -71,8 +71,8 @@ impl Topology {
                 && kind.is_some_and(|kind| kind != ExchangeKind::Headers)
             {
                 return refuse(&format!(
-                    "queue \"{queue}\" is bound by headers to exchange \"{exchange}\", which is none; \
-                     declare it by `Exchange::headers`"
+                    "queue \"{queue}\" is bound by headers to exchange \"{exchange}\", which is \
+                     not a headers exchange; use `Exchange::headers`"
                 ));
             }
             if self.bindings.iter().take(place).any(|other| other == binding) {
@@ -102,8 +102,8 @@ impl Objects {
             let mut seen = HashSet::new();
             if let Some(name) = names.into_iter().find(|name| !seen.insert(*name)) {
                 return refuse(&format!(
-                    "{what} \"{name}\" is declared by itself and, in another form, by what a queue \
-                     brings along (`dead_letters`, `retries`)"
+                    "{what} \"{name}\" conflicts with the one that a queue's `dead_letters` or \
+                     `retries` declares"
                 ));
             }
         }
@@ -116,8 +116,8 @@ impl Exchange {
         let name = &*self.0.name;
         match self.0.arguments.get(ALTERNATE).map(|alternate| alternate.as_str()) {
             Some(Some("")) => refuse(&format!(
-                "the alternate exchange of \"{name}\" is the default exchange, which takes nothing in \
-                 another one's stead; name an exchange"
+                "the alternate exchange of \"{name}\" cannot be the default exchange; name \
+                 another"
             )),
             Some(Some(alternate)) if alternate == name => {
                 refuse(&format!("exchange \"{name}\" is its own alternate exchange"))
@@ -131,14 +131,14 @@ impl Queue {
     fn check(&self) -> Result<()> {
         let spec = &self.spec;
         if spec.name.is_empty() {
-            return refuse("a queue has no name; declare such a one by `Client::declare_queue`");
+            return refuse("a queue has no name; use `Client::declare_queue` for a generated name");
         }
         let kind = spec.arguments.get("x-queue-type").and_then(|kind| kind.as_str());
         let short_lived = spec.exclusive || spec.auto_delete || !spec.durable;
         match kind {
             Some(kind @ ("quorum" | "stream")) if short_lived => refuse(&format!(
-                "queue \"{}\" is of type {kind}, which is never exclusive, auto-delete or transient; \
-                 make it a classic one",
+                "queue \"{}\" is of type {kind}, which cannot be exclusive, auto-delete or \
+                 transient; make it a classic queue",
                 spec.name
             )),
             // An untyped queue may become either type, so only the broker can check it.
@@ -156,20 +156,20 @@ impl Queue {
         let at_least_once = text("x-dead-letter-strategy") == Some("at-least-once");
         let has = |name| argument(name).is_some();
         let fault = if argument("x-expires").and_then(HeaderValue::as_i64) == Some(0) {
-            "would expire at once; give it at least a millisecond"
+            "would expire immediately; use at least a millisecond"
         } else if has("x-dead-letter-routing-key") && !dead_letters {
-            "has a routing key for dead letters, and no exchange that they go to"
+            "has a dead-letter routing key but no dead-letter exchange"
         } else if is_quorum && overflow == Some("reject-publish-dlx") {
-            "is a quorum queue, which drops its oldest messages instead of making dead letters of what \
-             it refuses; take a classic one, or `Overflow::RejectPublish`"
+            "is a quorum queue, which cannot dead-letter rejected publishes and would drop its \
+             oldest messages; use a classic queue, or `Overflow::RejectPublish`"
         } else if !is_quorum && has("x-delivery-limit") {
             "has a delivery limit, which only quorum queues have"
         } else if !is_quorum && has("x-dead-letter-strategy") {
             "has a dead-letter strategy, which only quorum queues have"
         } else if at_least_once && !dead_letters {
-            "gives dead letters at least once, and says nothing of where they go"
+            "uses at-least-once dead-lettering but has no dead-letter exchange"
         } else if at_least_once && overflow != Some("reject-publish") {
-            "gives dead letters at least once, which a broker does with `Overflow::RejectPublish` only"
+            "uses at-least-once dead-lettering, which requires `Overflow::RejectPublish`"
         } else {
             return Ok(());
         };
@@ -215,16 +215,16 @@ mod tests {
             (Queue::new("a\n  present  queue b").into(), "a control character"),
             (
                 Topology::new().queue(queue().dead_letters()).queue(Queue::new("q.dlq")),
-                "queue \"q.dlq\" is declared by itself",
+                "queue \"q.dlq\" conflicts with the one",
             ),
             (
                 Topology::from(Exchange::topic("acemq.dlx")).queue(queue().dead_letters()),
-                "exchange \"acemq.dlx\" is declared by itself",
+                "exchange \"acemq.dlx\" conflicts with the one",
             ),
             (queue().dead_letters().argument("x-dead-letter-exchange", "x").into(), "choose one"),
             (
                 queue().exclusive().argument("x-queue-type", "quorum").into(),
-                "\"q\" is of type quorum, which is never exclusive",
+                "\"q\" is of type quorum, which cannot be exclusive",
             ),
         ] {
             let fault = fault(&topology);
@@ -238,13 +238,13 @@ mod tests {
         let by = |headers| Topology::new().bind_headers("q", "x", headers);
         let tenant = |headers: HeaderMatch| headers.header("x-tenant", "acme").header("a", 1);
         for (topology, named) in [
-            (by(tenant(HeaderMatch::all())), "\"x-tenant\", which a headers exchange leaves out"),
-            (by(tenant(HeaderMatch::any())), "say `any_with_x`"),
-            (by(HeaderMatch::any()), "any of no headers"),
-            (by(HeaderMatch::any_with_x()), "any of no headers"),
+            (by(tenant(HeaderMatch::all())), "\"x-tenant\", but `all` ignores"),
+            (by(tenant(HeaderMatch::any())), "use `any_with_x`"),
+            (by(HeaderMatch::any()), "`any` without headers"),
+            (by(HeaderMatch::any_with_x()), "`any` without headers"),
             (
                 by(HeaderMatch::all().header("a", 1)).exchange(Exchange::topic("x")),
-                "\"x\", which is none",
+                "\"x\", which is not a headers exchange",
             ),
             (
                 by(HeaderMatch::all().header("a", 1)).bind_headers(
@@ -255,16 +255,16 @@ mod tests {
                 "bound twice",
             ),
             (Exchange::topic("x").alternate("x").into(), "its own alternate"),
+            (Exchange::topic("x").alternate("").into(), "cannot be the default exchange"),
+            (queue().expires(Duration::from_micros(999)).into(), "would expire immediately"),
             (
-                Exchange::topic("x").alternate("").into(),
-                "the default exchange, which takes nothing",
+                queue().dead_letter_routing_key("k").into(),
+                "routing key but no dead-letter exchange",
             ),
-            (queue().expires(Duration::from_micros(999)).into(), "would expire at once"),
-            (queue().dead_letter_routing_key("k").into(), "no exchange that they go to"),
-            (queue().overflow(Overflow::RejectPublishDeadLetter).into(), "drops its oldest"),
+            (queue().overflow(Overflow::RejectPublishDeadLetter).into(), "drop its oldest"),
             (queue().classic().delivery_limit(3).into(), "has a delivery limit"),
             (queue().classic().dead_letters_at_least_once().into(), "has a dead-letter strategy"),
-            (queue().dead_letters_at_least_once().into(), "nothing of where they go"),
+            (queue().dead_letters_at_least_once().into(), "but has no dead-letter exchange"),
             (
                 queue().dead_letters().dead_letters_at_least_once().into(),
                 "`Overflow::RejectPublish`",

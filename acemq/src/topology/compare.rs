@@ -13,8 +13,8 @@ use crate::{
 };
 
 /// What every plan over AMQP has to say of itself.
-const UNKNOWN: &str = "AMQP does not tell which bindings there are, nor policies, nor arguments that the \
-                       broker does not compare; the management interface does";
+const UNKNOWN: &str = "bindings, policies and some arguments are not visible over AMQP; use the \
+                       management API to compare them";
 
 impl Client {
     /// Reports what [`apply`](Self::apply) would do, without changing anything.
@@ -128,12 +128,12 @@ impl Client {
             })
         };
         if unknown(false).next().is_some() {
-            let what = "the broker does not say whether all of it is there; see who may see it";
+            let what = "the broker refused to inspect some objects; check the user's permissions";
             return Err(refused(ErrorKind::Refused, "validate a topology", what, &plan));
         }
         for item in unknown(true) {
             tracing::info!(
-                "{} is there; in what form, the broker tells only those who may declare it",
+                "{} exists, but comparing its settings requires configure permission",
                 item.object
             );
         }
@@ -144,7 +144,7 @@ impl Client {
                 TopologyObject::Queue { name, .. }
                     if topology.is_auxiliary(name) && has_fallback(&*link, name).await => {}
                 _ => {
-                    let what = "some of it is missing; apply it";
+                    let what = "some objects are missing; apply the topology";
                     return Err(refused(ErrorKind::NotFound, "validate a topology", what, &plan));
                 }
             }
@@ -178,7 +178,7 @@ async fn look_for_ends(link: &dyn Link, objects: &Objects, binding: &BindingSpec
             ErrorKind::NotFound,
             format!(
                 "bind queue \"{queue}\" to exchange \"{exchange}\": {what} is neither in this \
-                 topology nor at the broker; add it"
+                 topology nor on the broker; add it"
             ),
         )
         .with_queue(&**queue)
@@ -196,8 +196,8 @@ async fn look_for_ends(link: &dyn Link, objects: &Objects, binding: &BindingSpec
 }
 
 fn differs(doing: &str, plan: &TopologyPlan) -> Error {
-    let what = "some of it is there in another form, and nothing was changed; delete what differs, \
-                or declare what is there";
+    let what = "some objects exist with different settings, and nothing was changed; delete \
+                them, or declare their existing settings";
     refused(ErrorKind::Conflict, doing, what, plan)
 }
 

@@ -140,9 +140,8 @@ fn warn_about_delivery_limit(spec: &QueueSpec) {
     if is_quorum && argument("x-dead-letter-exchange").is_none() {
         tracing::warn!(
             queue = %spec.name,
-            "this quorum queue has no dead-letter target: a message that comes back more often \
-             than its delivery limit (20 by default from RabbitMQ 4.0) is dropped; declare it \
-             with `dead_letters()`"
+            "this quorum queue has no dead-letter target, so messages over its delivery limit (20 \
+             by default from RabbitMQ 4.0) are dropped; declare it with `dead_letters()`"
         );
     }
 }

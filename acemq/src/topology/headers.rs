@@ -27,7 +27,7 @@ const MATCH: &str = "x-match";
 /// topology.check().unwrap();
 /// ```
 #[derive(Clone, Debug, PartialEq)]
-#[must_use = "it is for `Topology::bind_headers`"]
+#[must_use = "pass this to `Topology::bind_headers`"]
 pub struct HeaderMatch {
     how: &'static str,
     headers: Headers,
@@ -113,12 +113,12 @@ pub(super) fn fault(binding: &BindingSpec) -> Option<String> {
     let how = arguments.get(MATCH)?.as_str()?;
     let mut names = arguments.keys().filter(|&name| name != MATCH).peekable();
     if names.peek().is_none() && how.starts_with("any") {
-        return Some("asks for any of no headers, which no message has; name some".to_owned());
+        return Some("uses `any` without headers and can never match; add a header".to_owned());
     }
     let ignored = names.find(|name| name.starts_with("x-") && !how.ends_with("-with-x"))?;
     Some(format!(
-        "asks for the header \"{ignored}\", which a headers exchange leaves out with `{how}` because of \
-         its x-; say `{how}_with_x`"
+        "matches the header \"{ignored}\", but `{how}` ignores names that start with x-; use \
+         `{how}_with_x`"
     ))
 }
 

@@ -143,7 +143,7 @@ fn compare(
         }
         Drift { .. } | Unknown { .. } => true,
     };
-    let advice = if refused { "" } else { "; declaring it is not refused, and changes nothing" };
+    let advice = if refused { "" } else { "; redeclaring succeeds but changes nothing" };
     item.status = Drift { reason: format!("{all}{advice}") };
     Ok(())
 }
@@ -158,8 +158,8 @@ fn elsewhere(
         ErrorKind::Config,
         format!(
             "plan a topology: the broker {broker} {object}, and the management interface at \
-             {management} {interface}; see that both are of one broker and virtual host, and ask \
-             again if it was made or deleted just now"
+             {management} {interface}; check that both use the same broker and virtual host, or \
+             retry if it was just created or deleted"
         ),
     )
 }

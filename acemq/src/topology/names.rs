@@ -41,8 +41,8 @@ pub(crate) fn check_names_of(queue: &str, policy: &RetryPolicy) -> Result<()> {
     let waiting = policy.rungs(queue).into_iter().map(|rung| rung.name);
     let mut made = [dead_letter_queue(queue), parking_queue(queue)].into_iter().chain(waiting);
     made.try_for_each(|name| {
-        check_queue_name("make", &name).map_err(|error| {
-            let text = format!("{error}; it is made of another queue's name: shorten that");
+        check_queue_name("declare", &name).map_err(|error| {
+            let text = format!("{error}; shorten the queue name that it is derived from");
             Error::new(error.kind(), text).with_queue(name)
         })
     })

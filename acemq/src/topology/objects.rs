@@ -56,7 +56,7 @@ impl Objects {
         let is_nameless = name.is_empty();
         if queue.dead_letters {
             if is_nameless {
-                return refuse("with dead letters it needs a name of its own");
+                return refuse("`dead_letters()` requires a named queue");
             }
             if queue.spec.arguments.contains_key("x-dead-letter-exchange") {
                 return refuse(
@@ -67,7 +67,7 @@ impl Objects {
         }
         if let Some(policy) = &queue.retries {
             if is_nameless {
-                return refuse("with waiting queues it needs a name of its own");
+                return refuse("`retries()` requires a named queue");
             }
             policy.check()?;
             after = Self::waiting(name, policy);
@@ -130,7 +130,8 @@ impl Objects {
                 Err(error) if error.queue_is_down() => {
                     tracing::warn!(
                         queue = %queue.name, %error,
-                        "a queue for failed messages is down; they stay where they are until it is back"
+                        "a dead-letter, parking or delay queue is down; failed messages stay in \
+                         their source queue until it recovers"
                     );
                     skipped.push(&queue.name);
                 }

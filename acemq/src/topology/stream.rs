@@ -111,8 +111,8 @@ pub(super) fn warn_about_retention(spec: &QueueSpec) {
     if is_stream(spec) && limits.iter().all(|limit| !spec.arguments.contains_key(*limit)) {
         tracing::warn!(
             stream = %spec.name,
-            "this stream has neither a largest age nor a largest size: unless a policy sets one, it \
-             grows until the broker's disk is full; declare it with `max_age` or `max_length_bytes`"
+            "this stream has no retention limit and grows until the broker's disk is full; set \
+             `max_age`, `max_length_bytes` or a policy"
         );
     }
 }

@@ -31,7 +31,10 @@ pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> R
         return Err(about(
             message,
             ErrorKind::Refused,
-            &format!("its user id is {claimed:?}, but the connection is {user:?}'s; leave it out"),
+            &format!(
+                "its user id is {claimed:?}, but the connection's user is {user:?}; remove the \
+                 user id"
+            ),
         ));
     }
     let header = properties_frame_len(properties);
@@ -50,7 +53,8 @@ pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> R
             message,
             ErrorKind::TooLarge,
             &format!(
-                "its body has {}, but the broker takes {}; raise both limits or use a claim check",
+                "its body has {}, but the broker's limit is {}; raise both limits or use a claim \
+                 check",
                 counted(message.body.len(), "byte"),
                 limits.body_max
             ),
@@ -93,7 +97,7 @@ pub(crate) fn check_texts(message: &Outgoing) -> Result<()> {
 fn check_short(field: &str, text: &str) -> Result<(), String> {
     if text.len() > SHORT_STRING_MAX {
         return Err(format!(
-            "its {field} has {} bytes; at most {SHORT_STRING_MAX} are possible",
+            "its {field} has {} bytes; at most {SHORT_STRING_MAX} are allowed",
             text.len()
         ));
     }
@@ -105,7 +109,7 @@ fn check_names(table: &Headers) -> Result<(), String> {
         if name.len() > SHORT_STRING_MAX {
             let start: String = name.chars().take(40).collect();
             return Err(format!(
-                "the header name {start:?}… has {} bytes; at most {SHORT_STRING_MAX} are possible",
+                "the header name {start:?}… has {} bytes; at most {SHORT_STRING_MAX} are allowed",
                 name.len()
             ));
         }

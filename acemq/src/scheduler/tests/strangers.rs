@@ -187,15 +187,15 @@ on_every_broker! {
         let mark = uuid::Uuid::new_v4().to_string();
         let long = "é".repeat(128);
         let strangers: [(&str, HeaderValue, &str); 9] = [
-            ("x-schedule-exchange", 7_i64.into(), "x-schedule-exchange is no text"),
+            ("x-schedule-exchange", 7_i64.into(), "x-schedule-exchange is not text"),
             ("x-schedule-exchange", "a\nb".into(), "x-schedule-exchange holds control characters"),
             ("x-schedule-exchange", (&*long).into(), "x-schedule-exchange has 256 bytes"),
-            ("x-schedule-routing-key", Headers::new().into(), "x-schedule-routing-key is no text"),
+            ("x-schedule-routing-key", Headers::new().into(), "x-schedule-routing-key is not text"),
             ("x-schedule-routing-key", (&*long).into(), "x-schedule-routing-key has 256 bytes"),
-            ("x-schedule-due-at", "tomorrow".into(), "x-schedule-due-at is no number"),
-            ("x-schedule-due-at", 1.5_f64.into(), "x-schedule-due-at is no number"),
+            ("x-schedule-due-at", "tomorrow".into(), "x-schedule-due-at is not a number"),
+            ("x-schedule-due-at", 1.5_f64.into(), "x-schedule-due-at is not a number"),
             ("x-schedule-due-at", (LATEST + 1).into(), "is after the year 9999"),
-            ("x-schedule-content-type", HeaderValue::List(Vec::new()), "x-schedule-content-type is no text"),
+            ("x-schedule-content-type", HeaderValue::List(Vec::new()), "x-schedule-content-type is not text"),
         ];
         for (number, (name, value, _)) in strangers.iter().enumerate() {
             let which = format!("{mark}-{number}");

@@ -56,7 +56,7 @@ fn has_not(argument: &str) -> Option<&'static str> {
     Some(match argument {
         "x-max-priority" | "x-priority" => "no priorities",
         "x-queue-mode" | "x-queue-version" | "x-max-in-memory-length" | "x-max-in-memory-bytes" => {
-            "no disk: lazy or not, its queues are in memory"
+            "no disk storage"
         }
         "x-queue-leader-locator"
         | "x-queue-master-locator"
@@ -70,8 +70,8 @@ fn has_not(argument: &str) -> Option<&'static str> {
         | "x-stream-offset"
         | "x-stream-filter"
         | "x-stream-match-unfiltered" => "no streams",
-        "x-consumer-timeout" => "no limit for how long a delivery may be held",
-        "x-delayed-type" => "no exchanges of plugins",
+        "x-consumer-timeout" => "no consumer timeout",
+        "x-delayed-type" => "no plugin exchanges",
         _ => return None,
     })
 }
@@ -79,8 +79,8 @@ fn has_not(argument: &str) -> Option<&'static str> {
 fn refusal(argument: &str) -> Refusal {
     let why = match has_not(argument) {
         Some(what) => format!(
-            "the memory transport has {what}, so it does not take the argument {argument:?}; leave \
-             it out, or use RabbitMQ"
+            "the memory transport has {what}, so it does not support the argument {argument:?}; \
+             remove it, or use RabbitMQ"
         ),
         None => format!("the memory transport does not know the argument {argument:?}"),
     };
@@ -107,7 +107,7 @@ pub(super) fn of_exchange(arguments: &Headers) -> Result<Option<String>, Refusal
 /// Reads a queue's arguments.
 pub(super) fn of_queue(arguments: &Headers) -> Result<Rules, Refusal> {
     if arguments.get(QUEUE_TYPE).and_then(HeaderValue::as_str) == Some("stream") {
-        let why = "the memory transport has no streams; use RabbitMQ, from 3.9 on";
+        let why = "the memory transport has no streams; use RabbitMQ 3.9 or later";
         return Err((ErrorKind::Unsupported, why.to_owned()));
     }
     let mut rules = Rules::default();
@@ -145,7 +145,7 @@ pub(super) fn of_queue(arguments: &Headers) -> Result<Rules, Refusal> {
         }
     }
     if rules.dead_letter_routing_key.is_some() && rules.dead_letter_exchange.is_none() {
-        let why = format!("{DEAD_LETTER_ROUTING_KEY} has no {DEAD_LETTER_EXCHANGE} beside it");
+        let why = format!("{DEAD_LETTER_ROUTING_KEY} requires {DEAD_LETTER_EXCHANGE}");
         return Err((ErrorKind::Config, why));
     }
     finish(rules, arguments)
@@ -194,7 +194,7 @@ fn number(name: &str, value: &HeaderValue, least: u64, most: u64) -> Result<u64,
         .as_i64()
         .and_then(|number| u64::try_from(number).ok())
         .filter(|number| (least..=most).contains(number))
-        .ok_or_else(|| wrong(name, &format!("no number from {least} to {most}")))
+        .ok_or_else(|| wrong(name, &format!("not a number from {least} to {most}")))
 }
 
 fn text(name: &str, value: &HeaderValue) -> Result<String, Refusal> {

@@ -127,8 +127,8 @@ impl State {
         let single_active = queue.rules.single_active;
         if queue.taken || exclusive && (single_active || !queue.consumers.is_empty()) {
             let why = match queue.taken || !single_active {
-                true => "it is in the exclusive use of another consumer, or has others",
-                false => "it has a single active consumer, so that none can be exclusive",
+                true => "exclusive use conflicts with another consumer",
+                false => "a queue with a single active consumer cannot be consumed exclusively",
             };
             return Err(Error::new(
                 ErrorKind::Refused,
@@ -153,7 +153,7 @@ impl State {
             _ => self.join(link, &name, id, exclusive),
         };
         if let Err(error) = joined {
-            self.lose(&[id], "it could not consume again");
+            self.lose(&[id], "resubscribing failed");
             return Err(error);
         }
         if let Some(consumer) = self.consumers.get_mut(&id) {

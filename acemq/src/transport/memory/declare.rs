@@ -25,7 +25,7 @@ impl State {
         };
         let Some(existing) = self.exchanges.get(&spec.name) else {
             if spec.name.starts_with("amq.") {
-                return fail(ErrorKind::Refused, "names that begin with amq. are the broker's");
+                return fail(ErrorKind::Refused, "the prefix amq. is reserved for the broker");
             }
             self.exchanges.insert(spec.name.clone(), Exchange::new(spec, alternate));
             return Ok(());
@@ -60,7 +60,7 @@ impl State {
             Err((kind, why)) => return fail(kind, &why),
         };
         if rules.quorum && (!spec.durable || spec.exclusive || spec.auto_delete) {
-            let why = "a quorum queue is durable, and neither exclusive nor auto-delete";
+            let why = "a quorum queue must be durable, and neither exclusive nor auto-delete";
             return fail(ErrorKind::Config, why);
         }
         if self.queues.contains_key(name.as_str()) {
@@ -79,7 +79,7 @@ impl State {
             };
         }
         if spec.name.starts_with("amq.") {
-            return fail(ErrorKind::Refused, "names that begin with amq. are the broker's");
+            return fail(ErrorKind::Refused, "the prefix amq. is reserved for the broker");
         }
         let name: Arc<str> = name.into();
         let owner = spec.exclusive.then_some(link);
@@ -151,7 +151,7 @@ impl State {
 
     pub(super) fn delete_exchange(&mut self, name: &str) -> Result<()> {
         if name.is_empty() || name.starts_with("amq.") {
-            let why = "it is the broker's own";
+            let why = "it is reserved for the broker";
             return Err(exchange_error(ErrorKind::Refused, "delete", name, why));
         }
         self.exchanges.remove(name);

@@ -47,7 +47,7 @@ impl HeaderMatch {
 }
 
 fn wrong(what: &str) -> (ErrorKind, String) {
-    let why = format!("{MATCH} is {what}; it is all, any, all-with-x or any-with-x");
+    let why = format!("{MATCH} is {what}; expected all, any, all-with-x or any-with-x");
     (ErrorKind::Config, why)
 }
 

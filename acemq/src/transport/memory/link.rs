@@ -252,8 +252,8 @@ impl Link for MemoryLink {
     fn direct_replies(&self) -> BoxFuture<'_, Result<Box<dyn ReplyStream>>> {
         Box::pin(std::future::ready(Err(Error::new(
             ErrorKind::Unsupported,
-            "consume direct replies: the memory transport has no direct reply-to; let the \
-             requester have a queue",
+            "consume direct replies: the memory transport has no direct reply-to; use a reply \
+             queue",
         ))))
     }
 
@@ -318,7 +318,7 @@ impl Link for MemoryLink {
 
     fn queue_type<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueType>>> {
         Box::pin(self.ask(
-            move || format!("ask for the type of queue {queue:?}"),
+            move || format!("inspect the type of queue {queue:?}"),
             move |state, _| {
                 let is_quorum = state.queues.get(queue).map(|queue| queue.rules.quorum);
                 Ok(is_quorum.map(|is| if is { QueueType::Quorum } else { QueueType::Classic }))

@@ -69,9 +69,7 @@ impl MemoryTransport {
         if name.is_empty() || name.contains(['/', '?', '#', '@']) {
             return Err(Error::new(
                 ErrorKind::Config,
-                format!(
-                    "connect to memory broker {name:?}: not a name; the address is memory://NAME"
-                ),
+                format!("connect to memory broker {name:?}: invalid name; expected memory://NAME"),
             ));
         }
         Ok(Self { broker: broker(name) })

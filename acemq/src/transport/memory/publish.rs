@@ -29,8 +29,8 @@ impl State {
                 message,
                 ErrorKind::Unsupported,
                 &format!(
-                    "a priority changes the order in quorum queue {queue:?}, which the memory \
-                     transport does not do"
+                    "the memory transport does not support message priority in quorum queue \
+                     {queue:?}"
                 ),
             ));
         }
@@ -87,7 +87,7 @@ impl State {
             if keys.iter().any(|key| key.as_str().is_none()) {
                 return refuse(
                     ErrorKind::Config,
-                    &format!("{name} holds something that is no text"),
+                    &format!("{name} contains a value that is not text"),
                 );
             }
         }

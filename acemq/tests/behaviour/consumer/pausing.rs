@@ -209,7 +209,7 @@ on_every_broker! {
 
         let error = consumer.resume().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
-        assert!(error.to_string().contains("it goes on trying"), "{error}");
+        assert!(error.to_string().contains("retrying in the background"), "{error}");
         assert!(matches!(consumer.state(), ConsumerState::Recovering { .. }));
         // While it tries it can be changed and paused as well.
         consumer.set_prefetch(3).await.unwrap();

@@ -273,13 +273,14 @@ async fn what_fails_is_logged_with_its_reason() {
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     assert_eq!(consumer.counters().dead_lettered, 1);
-    let retried = log.lines_with(&["INFO", "id-1", "attempt=1", "out of stock", "tried again"]);
+    let retried = log.lines_with(&["INFO", "id-1", "attempt=1", "out of stock", "will be retried"]);
     assert_eq!(retried.len(), 1);
     for said in [
         ["id-1", "orders.dlq", "exhausted 2 attempts: out of stock"],
         ["id-2", "orders.parked", "read the body as JSON"],
     ] {
-        let said = [&["WARN", "queue=orders", "a message was set aside"][..], &said].concat();
+        let said = [&["WARN", "queue=orders", "a message was dead-lettered or parked"][..], &said]
+            .concat();
         assert_eq!(log.lines_with(&said).len(), 1, "{said:?}");
     }
     mq.close().await.unwrap();

@@ -184,7 +184,7 @@ async fn a_retention_shorter_than_the_retry_ladder_is_warned_about() {
         let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store);
         let policy = RetryPolicy::fixed(4, hour);
         let _consumer = builder.retry(policy).start(recorder().0).await.unwrap();
-        assert_eq!(!log.lines_with(&["WARN", "forgets confirmations"]).is_empty(), warned);
+        assert_eq!(!log.lines_with(&["WARN", "retention is shorter"]).is_empty(), warned);
     }
 }
 

@@ -183,7 +183,7 @@ async fn keys_that_have_halted_are_named() {
         .unwrap();
     eventually("both have halted", SOON, async || consumer.halted().len() == 2).await;
     let said = words(&mq, ComponentKind::Consumer, "orders").await;
-    let expected = "degraded: 2 keys have halted, among them \"a\": message m-a failed 1 time: ";
+    let expected = "degraded: 2 keys have halted, including \"a\": message m-a failed 1 time: ";
     assert!(said.starts_with(expected), "{said}");
     assert!(mq.is_ready());
     mq.close().await.unwrap();
@@ -230,7 +230,7 @@ async fn a_consumer_whose_store_is_down_is_degraded_until_it_is_back() {
     states.wait_for(|state| matches!(state, ConsumerState::Waiting { .. })).await.unwrap();
     let said = words(&mq, ComponentKind::Consumer, "orders").await;
     let expected =
-        "degraded: its store fails, and messages wait: claim a key: the database is away";
+        "degraded: messages are waiting for a failing store: claim a key: the database is away";
     assert_eq!(said, expected);
     assert!(mq.is_ready() && mq.is_live());
 

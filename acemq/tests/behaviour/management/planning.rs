@@ -26,7 +26,7 @@ on_every_own_broker! {
         assert!(all.to_string().contains("\n  present  binding orders.new <- orders [order.*]"), "{all}");
         let blind = mq.plan(&topology).await.unwrap();
         assert!(blind.to_string().contains("\n  create   binding orders.new <- orders [order.*]"), "{blind}");
-        assert!(blind.to_string().contains("\n  note     AMQP does not tell which bindings"), "{blind}");
+        assert!(blind.to_string().contains("\n  note     bindings, policies and some arguments"), "{blind}");
 
         mq.declare(&Topology::new().bind("orders.new", "amq.topic", "#")).await.unwrap();
         let more = topology.bind("orders.new", "orders", "refund.*");
@@ -57,7 +57,7 @@ on_every_own_broker! {
         assert!(
             plan.to_string().contains(
                 "\n  DRIFT    exchange orders (topic) — x-note is old there and new here; \
-                 declaring it is not refused, and changes nothing"
+                 redeclaring succeeds but changes nothing"
             ),
             "{plan}"
         );

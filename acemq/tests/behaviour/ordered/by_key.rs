@@ -356,9 +356,9 @@ async fn settings_that_cannot_go_together_are_refused() {
     let ordered = || mq.consumer::<String>("orders").ordered_by_header("x-key");
     let retries = acemq::RetryPolicy::fixed(2, Duration::from_secs(1));
     let cases = [
-        (ordered().retry(retries), "overtakes"),
+        (ordered().retry(retries), "would reorder"),
         (ordered().on_failure(OnFailure::retry_in_place(0, Duration::ZERO)), "at least 1"),
-        (mq.consumer("orders").on_failure(OnFailure::skip()), "by what messages are ordered"),
+        (mq.consumer("orders").on_failure(OnFailure::skip()), "`on_failure` requires ordering"),
     ];
     for (builder, said) in cases {
         let error = builder.start(async |_: Message<String>| Ok(())).await.unwrap_err();

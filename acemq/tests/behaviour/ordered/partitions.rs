@@ -146,7 +146,7 @@ on_every_broker! {
             let error = mq.partitions(&*name, other).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Conflict);
             assert_eq!(error.conflict().unwrap().existing, "8");
-            assert!(error.to_string().contains("take 8"), "{error}");
+            assert!(error.to_string().contains("use 8"), "{error}");
         }
         let missing = mq.partitions(&*name, 8).declare(false).await.unwrap_err();
         assert_eq!(missing.kind(), ErrorKind::NotFound);
@@ -236,11 +236,11 @@ on_every_broker! {
 async fn numbers_that_languages_would_not_agree_on_are_refused_unless_it_is_said() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     for (name, count, said) in [
-        ("orders", 3, "no power of two"),
-        ("orders", 1_000, "take 1024"),
+        ("orders", 3, "not a power of two"),
+        ("orders", 1_000, "use 1024"),
         ("orders", 0, "from 1 to 1024"),
         ("orders", 1_025, "from 1 to 1024"),
-        ("", 4, "no name"),
+        ("", 4, "name is empty"),
     ] {
         let error = mq.partitions(name, count).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);

@@ -200,7 +200,7 @@ async fn each_attempt_in_place_is_a_span_with_its_own_outcome() {
         let lines = log.lines_with(&["consume{", attempt, outcome, "close"]);
         assert_eq!(lines.len(), 1, "{log:?}");
     }
-    assert_eq!(log.lines_with(&["consume{", "attempt=2", "until somebody resumes it"]).len(), 1);
+    assert_eq!(log.lines_with(&["consume{", "attempt=2", "halted until resumed"]).len(), 1);
     bench.mq.close().await.unwrap();
 }
 

@@ -153,7 +153,7 @@ on_every_broker! {
             line.send(&size).await.unwrap();
         }
         let reasons = bench.reasons("a", 2).await;
-        for said in ["NaN", "bytes, but the broker takes"] {
+        for said in ["NaN", "bytes, but the broker's limit is"] {
             assert!(reasons.iter().any(|reason| reason.contains(said)), "{reasons:?}");
         }
         eventually("the third went on", SOON, async || line.counters().completed == 1).await;

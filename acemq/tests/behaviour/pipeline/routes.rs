@@ -138,7 +138,7 @@ on_every_broker! {
         }
         let error = line.send(&order).along(slip).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
-        assert!(error.to_string().contains("stops made"), "{error}");
+        assert!(error.to_string().contains("stops the headers would take"), "{error}");
         let error = line.send(&order).through(vec!["a"; 100_000]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
         // The connection is none the worse for it.

@@ -36,8 +36,10 @@ async fn a_name_that_is_no_steps_is_refused_before_anything_is_declared() {
         for refused in starts {
             let error = refused.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Config, "{name:?}");
-            let text =
-                format!("build the pipeline \"line\": \"{}\" is no name", name.escape_debug());
+            let text = format!(
+                "build the pipeline \"line\": \"{}\" is not a valid step name",
+                name.escape_debug()
+            );
             assert!(error.to_string().starts_with(&text), "{error}");
         }
     }
@@ -55,9 +57,9 @@ async fn what_cannot_work_is_refused_when_the_pipeline_is_built() {
     let twice = mq.pipeline("line").step("a", Seen::default().step("")).last("a", nothing).start();
     let error = twice.await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
-    assert!(error.to_string().contains("two of its steps are called \"a\""), "{error}");
+    assert!(error.to_string().contains("two steps are named \"a\""), "{error}");
     let error = mq.pipeline("").last("a", nothing).start().await.unwrap_err();
-    assert!(error.to_string().contains("it has no name"), "{error}");
+    assert!(error.to_string().contains("the name is empty"), "{error}");
 
     for builder in [
         mq.pipeline("line").last("a", nothing).concurrency(0),
@@ -108,7 +110,7 @@ async fn descriptions_stand_in_the_log_and_change_nothing() {
 
     let error = line.step("nobody").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
-    assert!(error.to_string().ends_with("there are validate, reserve, dispatch"), "{error}");
+    assert!(error.to_string().ends_with("the steps are validate, reserve, dispatch"), "{error}");
     line.close().await.unwrap();
     mq.close().await.unwrap();
 }

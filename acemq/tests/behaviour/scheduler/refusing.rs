@@ -31,7 +31,7 @@ on_every_broker! {
         };
         // 256 bytes in 64 characters.
         let long = "\u{1F980}".repeat(64);
-        let too_long = refuse(ErrorKind::TooLarge, "has 256 bytes; at most 255 are possible");
+        let too_long = refuse(ErrorKind::TooLarge, "has 256 bytes; at most 255 are allowed");
         for delay in [Duration::ZERO, HOUR] {
             scheduler.after(delay, &*long, "key", &1).await.map_err(too_long).unwrap_err();
             scheduler.after(delay, "", &*long, &1).await.map_err(too_long).unwrap_err();
@@ -47,7 +47,7 @@ on_every_broker! {
                 .after(delay, "", "key", &1)
                 .header("x-schedule-due-at", 7)
                 .await
-                .map_err(refuse(ErrorKind::Encode, "belongs to schedulers"))
+                .map_err(refuse(ErrorKind::Encode, "reserved for schedulers"))
                 .unwrap_err();
             scheduler
                 .after(delay, "", "key", &1)
@@ -64,7 +64,7 @@ on_every_broker! {
             .after(HOUR, "", "key", &1)
             .header("x-large", large)
             .await
-            .map_err(refuse(ErrorKind::TooLarge, "what comes to them on the way"))
+            .map_err(refuse(ErrorKind::TooLarge, "including those added in transit"))
             .unwrap_err();
 
         // 255 bytes are possible.

@@ -65,7 +65,7 @@ async fn it_is_tried_every_ten_seconds_with_a_warning_each_time_and_is_never_dea
     let bench = Bench::new(&broker).await;
     let mut arrivals = bench.receive().await;
     let warnings = || {
-        let parts = ["WARN", "is due and could not be delivered", "nobody", "id-1"];
+        let parts = ["WARN", "due scheduled message could not be delivered", "nobody", "id-1"];
         log.lines_with(&parts).len()
     };
     let message = bench.scheduler.after(Duration::from_secs(5), "nobody", "key", "o-1");
@@ -113,7 +113,7 @@ async fn while_the_broker_takes_nothing_it_is_not_the_messages_fault() {
     memory.block("low on memory");
     tokio::time::sleep(Duration::from_secs(3_600)).await;
     assert_eq!(bench.scheduler.counters().undelivered, 0);
-    assert!(!log.lines_with(&["WARN", "could not be moved on", "low on memory"]).is_empty());
+    assert!(!log.lines_with(&["WARN", "failed to forward", "low on memory"]).is_empty());
 
     let begun = Instant::now();
     memory.unblock();
