@@ -1,0 +1,3 @@
+//! The `relay` program of the tutorial.
+
+manual::block!("guide_tutorial", 3);

@@ -1,0 +1,190 @@
+//! Calls the functions that the manual shows, on the in-memory broker and SQLite.
+
+use std::time::Duration;
+
+use acemq::{Client, Consumer, Queue, testing::MemoryBroker};
+use acemq_sql::SqliteOutbox;
+use anyhow::ensure;
+use sqlx::{SqlitePool, sqlite::SqlitePoolOptions};
+use testkit::eventually;
+
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Defines a test with the items of one block in scope, and a client that has a queue `orders`.
+macro_rules! example {
+    ($name:ident, $page:literal, $number:literal, |$mq:ident| $body:block) => {
+        mod $name {
+            use super::*;
+            manual::block!($page, $number);
+
+            #[tokio::test]
+            async fn works() -> anyhow::Result<()> {
+                let broker = MemoryBroker::new();
+                let $mq = acemq::connect(broker.url()).await?;
+                $mq.declare_queue(&Queue::new("orders").dead_letters()).await?;
+                $body
+                Ok($mq.close().await?)
+            }
+        }
+    };
+}
+
+async fn database() -> anyhow::Result<(SqlitePool, SqliteOutbox)> {
+    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+    sqlx::query("CREATE TABLE orders (id)").execute(&pool).await?;
+    let outbox = SqliteOutbox::new(pool.clone());
+    outbox.create_table_if_absent().await?;
+    Ok((pool, outbox))
+}
+
+async fn acknowledges(consumer: &Consumer, count: u64) {
+    eventually("all are acknowledged", DEADLINE, async || {
+        consumer.counters().acknowledged == count
+    })
+    .await;
+}
+
+async fn holds(mq: &Client, queue: &str, count: u64) {
+    let is_full =
+        async || matches!(mq.inspect_queue(queue).await, Ok(Some(it)) if it.messages == count);
+    eventually("the queue holds the messages", DEADLINE, is_full).await;
+}
+
+example!(shared_state, "guide_consuming", 1, |mq| {
+    let total = Arc::default();
+    mq.send_to_queue("orders", "42").await?;
+    acknowledges(&start(&mq, Arc::clone(&total)).await?, 1).await;
+    ensure!(total.load(Ordering::Relaxed) == 42);
+});
+
+example!(message_types, "guide_consuming", 3, |mq| {
+    mq.send_to_queue("orders", &42).message_type("order.placed").await?;
+    mq.send_to_queue("orders", &4_200).message_type("order.placed").version(2).await?;
+    mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;
+    acknowledges(&start(&mq).await?, 3).await;
+});
+
+example!(retries, "guide_retries", 1, |mq| {
+    tokio::time::pause();
+    let consumer = start(&mq).await?;
+    mq.send_to_queue("orders", "o-1").await?;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    ensure!(consumer.counters().dead_lettered == 0);
+    holds(&mq, "orders.dlq", 1).await;
+});
+
+example!(dead_letters, "guide_dead_letters", 1, |mq| {
+    use acemq::{Ack, Message};
+    let reject = async |reason: Message<String>| Ok(Ack::reject(reason.into_payload()));
+    let consumer = mq.consumer("orders").start(reject).await?;
+    mq.send_to_queue("orders", "timed out").await?;
+    mq.send_to_queue("orders", "invalid").await?;
+    holds(&mq, "orders.dlq", 2).await;
+    consumer.close().await?;
+    ensure!(replay_timeouts(&mq).await? == 1);
+});
+
+example!(outbox, "guide_outbox", 1, |mq| {
+    use acemq::OutboxStore;
+    let (pool, outbox) = database().await?;
+    let relay = start_relay(&mq, &outbox);
+    place_order(&mq, &pool, &outbox, 1).await?;
+    holds(&mq, "orders", 1).await;
+    relay.close().await?;
+    ensure!(outbox.pending_count().await? == 0);
+});
+
+example!(exactly_once, "guide_idempotency", 1, |mq| {
+    use acemq::OutboxStore;
+    let (pool, outbox) = database().await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    for _ in 0..2 {
+        mq.send_to_queue("orders", &1).id("o-1").await?;
+    }
+    let shop = Shop { outbox: outbox.clone(), booked: mq.publisher("", "booked") };
+    acknowledges(&start(&mq, inbox, shop).await?, 2).await;
+    ensure!(sqlx::query("SELECT id FROM orders").fetch_all(&pool).await?.len() == 1);
+    ensure!(outbox.pending_count().await? == 1);
+});
+
+example!(ordering, "guide_ordering", 1, |mq| {
+    mq.send_to_queue("orders", "placed").header("customer", "c-1").await?;
+    acknowledges(&start(&mq).await?, 1).await;
+});
+
+example!(partitions, "guide_ordering", 2, |mq| {
+    let consumer = start(&mq).await?;
+    eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
+});
+
+example!(scheduling, "guide_scheduling", 1, |mq| {
+    tokio::time::pause();
+    let scheduler = mq.scheduler().await?;
+    remind(&scheduler, SystemTime::now() + Duration::from_secs(86_400)).await?;
+    tokio::time::sleep(Duration::from_secs(4 * 3_600)).await;
+    holds(&mq, "orders", 1).await;
+});
+
+example!(pipelines, "guide_pipelines", 1, |mq| {
+    mod slip {
+        manual::block!("guide_pipelines", 2);
+        pub(super) async fn follow(mq: &Client) -> acemq::Result<()> {
+            send(mq).await
+        }
+    }
+    let pipeline = start(&mq).await?;
+    eventually("both runs complete", DEADLINE, async || pipeline.counters().completed == 2).await;
+    slip::follow(&mq).await?;
+    holds(&mq, "orders", 1).await;
+});
+
+example!(durable_saga, "guide_sagas", 2, |mq| {
+    use acemq::OutboxStore;
+    let (pool, outbox) = database().await?;
+    let store = SqliteSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    let (trip, city) = (trip(&mq, store, outbox.clone())?, "Lima".to_owned());
+    let _worker = trip.worker().owned_by(&mq).start();
+    let mut tx = pool.begin().await?;
+    ensure!(trip.begin(&mut tx, "t-1", &city).await? == acemq::SagaBegun::New);
+    tx.commit().await?;
+    let sent = async || matches!(outbox.pending_count().await, Ok(1));
+    eventually("the room is requested", DEADLINE, sent).await;
+    _ = trip.reply("t-1", "room", &101).await?;
+    ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
+});
+
+example!(codecs, "guide_codecs", 1, |mq| {
+    send(&mq, &Order { lines: vec!["book".into()] }).await?;
+    acknowledges(&mq.consumer::<Order>("orders").start(async |_| Ok(())).await?, 4).await;
+});
+
+example!(avro, "guide_avro", 1, |mq| {
+    let registry = SqliteSchemaRegistry::new(database().await?.0);
+    registry.create_table_if_absent().await?;
+    acknowledges(&start(&mq, registry).await?, 1).await;
+});
+
+example!(encryption, "guide_encryption", 1, |mq| {
+    acknowledges(&start(&mq, [7; 32]).await?, 1).await;
+});
+
+example!(claim_check, "guide_claim_check", 1, |mq| {
+    let directory = tempfile::tempdir()?;
+    acknowledges(&start(&mq, directory.path()).await?, 1).await;
+    ensure!(directory.path().read_dir()?.count() == 1);
+});
+
+example!(maintenance, "operations_maintenance", 1, |mq| {
+    start(&mq, database().await?.1, acemq::MemoryIdempotencyStore::new()).close().await?;
+});
+
+example!(traces, "reference_telemetry", 2, |mq| {
+    let exporter = opentelemetry_sdk::trace::InMemorySpanExporter::default();
+    let provider = start_tracing(exporter.clone());
+    mq.declare_queue(&Queue::new("traced").dead_letters()).await?;
+    mq.send_to_queue("traced", "o-1").await?;
+    provider.force_flush()?;
+    ensure!(exporter.get_finished_spans()?.iter().any(|span| span.name == "traced publish"));
+});

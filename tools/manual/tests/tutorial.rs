@@ -1,0 +1,83 @@
+//! Follows the tutorial on RabbitMQ and PostgreSQL, with the page's own programs and SQL.
+
+use std::{process::Stdio, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use sqlx::PgPool;
+use testkit::{OwnBroker, PostgresDatabase, Signal, eventually};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+    time::timeout,
+};
+
+const CREATE_TABLES: &str = include_str!(concat!(env!("OUT_DIR"), "/guide_tutorial-1.sql"));
+const PUBLISH_AGAIN: &str = include_str!(concat!(env!("OUT_DIR"), "/guide_tutorial-2.sql"));
+const CHARGES: &str = include_str!(concat!(env!("OUT_DIR"), "/guide_tutorial-3.sql"));
+const DEADLINE: Duration = Duration::from_secs(90);
+
+async fn succeeds(mut child: Child) -> Result<()> {
+    let status = timeout(DEADLINE, child.wait()).await??;
+    ensure!(status.success(), "the program ended with {status}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tutorial_charges_each_order_once() -> Result<()> {
+    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    let Some(mut broker) = OwnBroker::start().await else { return Ok(()) };
+    let url = broker.url();
+    let spawn = |program: &str, arguments: &[&str]| {
+        Command::new(program)
+            .args(arguments)
+            .env("ACEMQ_URL", &url)
+            .env("DATABASE_URL", database.url())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+    };
+    let order = |id, cents| spawn(env!("CARGO_BIN_EXE_tutorial-order"), &[id, cents]);
+    let pool = PgPool::connect(database.url()).await?;
+    sqlx::raw_sql(CREATE_TABLES).execute(&pool).await?;
+    let all_marked = async || {
+        let pending = sqlx::query("SELECT 1 FROM acemq_outbox WHERE published_at IS NULL");
+        pending.fetch_all(&pool).await.is_ok_and(|rows| rows.is_empty())
+    };
+
+    succeeds(order("o-1", "4250")?).await?;
+    let mut billing = spawn(env!("CARGO_BIN_EXE_tutorial-billing"), &[])?;
+    let mut lines = BufReader::new(billing.stdout.take().context("no stdout")?).lines();
+    let mut billing_prints = async |expected: &str| {
+        let line = timeout(DEADLINE, lines.next_line()).await.context(expected.to_owned())??;
+        ensure!(line.as_deref() == Some(expected), "expected {expected:?}, got {line:?}");
+        Ok(())
+    };
+    billing_prints("waiting for orders").await?;
+    let relay = spawn(env!("CARGO_BIN_EXE_tutorial-relay"), &[])?;
+    billing_prints("charging o-1").await?;
+    eventually("the record is marked", DEADLINE, &all_marked).await;
+
+    sqlx::raw_sql(PUBLISH_AGAIN).execute(&pool).await?;
+    succeeds(order("o-2", "-5")?).await?;
+    eventually("both records are marked", DEADLINE, &all_marked).await;
+    let mq = acemq::connect(&url).await?;
+    let rejected = async || matches!(mq.peek("billing.dlq").find("o-2:placed").await, Ok(Some(_)));
+    eventually("the poison message is dead-lettered", DEADLINE, rejected).await;
+    mq.close().await?;
+
+    broker.stop().await;
+    succeeds(order("o-3", "990")?).await?;
+    broker.restart().await;
+    billing_prints("charging o-3").await?;
+
+    for child in [relay, billing] {
+        testkit::signal(child.id().context("ended early")?, Signal::INT);
+        succeeds(child).await?;
+    }
+    billing_prints("duplicates skipped: 1").await?;
+    let mut charges: Vec<(String, i64)> = sqlx::query_as(CHARGES).fetch_all(&pool).await?;
+    charges.sort();
+    ensure!(charges == [("o-1".into(), 4_250), ("o-3".into(), 990)], "{charges:?}");
+    pool.close().await;
+    Ok(())
+}
