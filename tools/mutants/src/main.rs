@@ -1,4 +1,4 @@
-//! Breaks each promise on purpose, and checks that a test notices. `./mutants` runs it at the top
+//! Breaks each promise on purpose, and checks that a test notices. `scripts/mutants` runs it at the top
 //! of the repository.
 
 mod build;

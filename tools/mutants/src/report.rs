@@ -8,7 +8,7 @@ const INTRODUCTION: &str = "\
 # Mutants
 
 A mutant is a small change to the code that breaks one of the [promises](promises.md). It is *caught* when a test
-that names the promise fails with the change and passes without it. `./mutants` writes this page from its run;
+that names the promise fails with the change and passes without it. `scripts/mutants` writes this page from its run;
 [tools/mutants](../../tools/mutants) has the changes, the method and its limits.
 ";
 
