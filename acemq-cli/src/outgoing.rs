@@ -207,15 +207,18 @@ fn special(key: &str, value: &Value) -> std::result::Result<HeaderValue, String>
     read.ok_or_else(|| {
         format!(
             "{{{key:?}: {value}}} is neither {{\"$bytes\": base64}}, {{\"$timestamp\": seconds}} nor \
-             {{\"$decimal\": \"1.50\"}}"
+             {{\"$decimal\": \"1.50\"}} whose digits fit a signed 32-bit integer"
         )
     })
 }
 
 fn decimal(text: &str) -> Option<HeaderValue> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let value = format!("{whole}{fraction}").parse().ok()?;
-    Some(HeaderValue::Decimal { scale: u8::try_from(fraction.len()).ok()?, value })
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let unscaled = format!("{whole}{fraction}").parse().ok()?;
+    Some(HeaderValue::decimal(unscaled, u8::try_from(fraction.len()).ok()?))
 }
 
 #[cfg(test)]
@@ -236,6 +239,13 @@ mod tests {
     }
 
     #[test]
+    fn malformed_and_overflowing_decimals_are_rejected() {
+        for text in ["2147483648", "429496728.1", "-21474836.49", ".-5", "1.2.3", "-", ""] {
+            assert_eq!(decimal(text), None, "{text}");
+        }
+    }
+
+    #[test]
     fn what_was_printed_of_a_header_is_read_as_the_same() {
         for value in [
             HeaderValue::Null,
@@ -246,6 +256,8 @@ mod tests {
             Bytes::from_static(b"\xff\x00").into(),
             HeaderValue::Timestamp(99),
             HeaderValue::Decimal { scale: 3, value: 12 },
+            HeaderValue::decimal(-12, 3),
+            HeaderValue::decimal(i32::MIN, u8::MAX),
             HeaderValue::List(vec!["a".into(), 1_i64.into()]),
             HeaderValue::Table(Headers::from([("a".to_owned(), "b".into())])),
         ] {

@@ -218,7 +218,7 @@ pub(crate) fn header_value(value: &HeaderValue) -> Value {
         HeaderValue::I64(value) => (*value).into(),
         HeaderValue::F32(value) => float(f64::from(*value)),
         HeaderValue::F64(value) => float(*value),
-        HeaderValue::Decimal { scale, value } => json!({ "$decimal": decimal(*value, *scale) }),
+        HeaderValue::Decimal { .. } => json!({ "$decimal": value.to_decimal_string() }),
         HeaderValue::Text(text) => text.as_str().into(),
         HeaderValue::OpaqueText(bytes) | HeaderValue::Bytes(bytes) => {
             json!({ "$bytes": BASE64_STANDARD.encode(bytes) })
@@ -234,15 +234,6 @@ fn float(value: f64) -> Value {
     serde_json::Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
 
-fn decimal(value: u32, scale: u8) -> String {
-    let scale = usize::from(scale);
-    let digits = format!("{value:0>width$}", width = scale + 1);
-    match digits.split_at(digits.len() - scale) {
-        (whole, "") => whole.to_owned(),
-        (whole, fraction) => format!("{whole}.{fraction}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -255,6 +246,8 @@ mod tests {
             (HeaderValue::F64(f64::NAN), json!("NaN")),
             (HeaderValue::Decimal { scale: 2, value: 5 }, json!({ "$decimal": "0.05" })),
             (HeaderValue::Decimal { scale: 0, value: 12 }, json!({ "$decimal": "12" })),
+            (HeaderValue::decimal(-5, 2), json!({ "$decimal": "-0.05" })),
+            (HeaderValue::decimal(i32::MIN, 0), json!({ "$decimal": "-2147483648" })),
             (HeaderValue::Timestamp(60), json!({ "$timestamp": 60 })),
             (HeaderValue::Bytes(Bytes::from_static(b"\xff\x00")), json!({ "$bytes": "/wA=" })),
             (HeaderValue::List(vec![true.into(), "a".into()]), json!([true, "a"])),

@@ -295,6 +295,7 @@ send = lambda body, **properties: channel.basic_publish(
     "", sys.argv[2], body, pika.BasicProperties(**properties))
 send(b'{"id": 1}', content_type="application/json", message_id="m-1", headers={
     "text": "a", "number": 2**40, "truth": True, "list": [1, "b"], "table": {"c": None},
+    "refund": Decimal("-1.5"),
     "decimal": Decimal("1.5"), "time": datetime.fromtimestamp(60, timezone.utc)})
 send(b"\xff\xfe", headers={"x-acemq-attempt": "nonsense"})
 send(b"plain")
@@ -318,6 +319,7 @@ connection.close()
             json!({
                 "text": "a", "number": 1_u64 << 40, "truth": true, "list": [1, "b"],
                 "table": { "c": null }, "decimal": { "$decimal": "1.5" }, "time": { "$timestamp": 60 },
+                "refund": { "$decimal": "-1.5" },
             })
         );
         assert_eq!(messages[1]["body_base64"], "//4=");

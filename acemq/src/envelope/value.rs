@@ -44,11 +44,12 @@ pub enum HeaderValue {
     F32(f32),
     /// A 64-bit floating-point number.
     F64(f64),
-    /// A decimal number: `value` divided by ten to the `scale`.
+    /// A signed decimal number. Create it with [`decimal`](Self::decimal) and read it with
+    /// [`as_decimal`](Self::as_decimal).
     Decimal {
-        /// How many digits of `value` stand behind the point.
+        /// The number of digits after the decimal point.
         scale: u8,
-        /// The digits.
+        /// The two's complement bits of the unscaled `i32`. Values above `i32::MAX` are negative.
         value: u32,
     },
     /// Text.
@@ -66,6 +67,43 @@ pub enum HeaderValue {
 }
 
 impl HeaderValue {
+    /// Creates the decimal number `unscaled` / 10<sup>`scale`</sup>.
+    ///
+    /// ```
+    /// use acemq::HeaderValue;
+    ///
+    /// let refund = HeaderValue::decimal(-150, 2);
+    /// assert_eq!(refund.as_decimal(), Some((-150, 2)));
+    /// assert_eq!(refund.to_decimal_string().as_deref(), Some("-1.50"));
+    /// ```
+    #[must_use]
+    pub const fn decimal(unscaled: i32, scale: u8) -> Self {
+        Self::Decimal { scale, value: unscaled.cast_unsigned() }
+    }
+
+    /// Returns the signed unscaled value and the scale, if this is a decimal.
+    #[must_use]
+    pub const fn as_decimal(&self) -> Option<(i32, u8)> {
+        match *self {
+            Self::Decimal { scale, value } => Some((value.cast_signed(), scale)),
+            _ => None,
+        }
+    }
+
+    /// Formats a decimal with all digits of its scale, such as `-1.50`. Returns `None` for other
+    /// types.
+    #[must_use]
+    pub fn to_decimal_string(&self) -> Option<String> {
+        let (unscaled, scale) = self.as_decimal()?;
+        let scale = usize::from(scale);
+        let sign = if unscaled < 0 { "-" } else { "" };
+        let mut text = format!("{sign}{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
+        if scale > 0 {
+            text.insert(text.len() - scale, '.');
+        }
+        Some(text)
+    }
+
     /// The text, if this is text.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
