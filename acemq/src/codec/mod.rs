@@ -14,6 +14,8 @@ pub(crate) mod framed;
 mod guard;
 mod json;
 mod leaf;
+#[cfg(any(feature = "avro", feature = "xml"))]
+mod probe;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 mod raw;

@@ -1,4 +1,4 @@
-//! Bodies of ours in the hands of Python's own libraries, and theirs in ours.
+//! Exchanges message bodies with independent Python libraries.
 
 #![expect(
     clippy::panic,
@@ -7,6 +7,7 @@
     reason = "what goes wrong here is a failure of the test"
 )]
 
+mod avro_typed;
 mod other_side;
 
 use std::collections::BTreeMap;

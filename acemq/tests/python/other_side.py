@@ -1,5 +1,4 @@
-"""What a service in Python makes of our bodies, and writes for us: with the libraries that such a
-service would use, and none of this project's code.
+"""Encodes and decodes message bodies with common Python libraries and no acemq code.
 
 Reads one request a line from standard input and answers each with a line; both are JSON, and bodies
 are base64. `{"op": "read", "format": …, "body": …}` is answered with `{"value": …}`, and
@@ -14,6 +13,9 @@ import os
 import sys
 import tomllib
 import xml.etree.ElementTree as ElementTree
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
 
 import fastavro
 import tomli_w
@@ -78,16 +80,31 @@ def write_xml(value, request):
     return ElementTree.tostring(root, encoding="utf-8")
 
 
-def plain(value):
-    """What JSON can say of an Avro value."""
+def plain(value: Any) -> Any:
+    """Converts an Avro value to JSON, tagging the types that JSON lacks."""
     if isinstance(value, datetime.datetime):
         return int(value.timestamp() * 1000)
     if isinstance(value, bytes):
-        return list(value)
+        return {"$bytes": list(value)}
+    if isinstance(value, Decimal):
+        return {"$decimal": str(value)}
+    if isinstance(value, UUID):
+        return {"$uuid": str(value)}
+    if isinstance(value, tuple):
+        return {"$branch": plain(list(value))}
     if isinstance(value, dict):
         return {key: plain(field) for key, field in value.items()}
     if isinstance(value, list):
         return [plain(item) for item in value]
+    return value
+
+
+def untag(value: dict[str, Any]) -> Any:
+    """Restores a value that `plain` tagged."""
+    types: dict[str, Any] = {"$bytes": bytes, "$decimal": Decimal, "$uuid": UUID, "$branch": tuple}
+    for tag, restore in types.items():
+        if tag in value:
+            return restore(value[tag])
     return value
 
 
@@ -96,7 +113,8 @@ def read_avro(body, request):
     if "id" in request:
         assert source.read(1) == b"\0", "no magic"
         assert int.from_bytes(source.read(4), "big") == request["id"], "another id"
-    value = fastavro.schemaless_reader(source, json.loads(request["schema"]), None)
+    schema = json.loads(request["schema"])
+    value = fastavro.schemaless_reader(source, schema, None, return_record_name=True)
     assert not source.read(), "more than the datum"
     return plain(value)
 
@@ -146,7 +164,7 @@ def answer(request):
 
 for line in sys.stdin:
     try:
-        reply = answer(json.loads(line))
+        reply = answer(json.loads(line, object_hook=untag))
     except Exception as error:  # whatever it is, the test shows it
         reply = {"error": f"{type(error).__name__}: {error}"}
     print(json.dumps(reply), flush=True)

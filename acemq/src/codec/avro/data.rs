@@ -125,6 +125,11 @@ impl<'a> Data<'a> {
         chosen.ok_or_else(|| format!("it chooses number {choice} of {of}"))
     }
 
+    /// Returns the next choice without consuming it.
+    pub(super) fn peek_choice(&self, of: usize) -> Option<usize> {
+        Self { ..*self }.choice(of).ok()
+    }
+
     /// How many items the next block of an array or map has; 0 at its end.
     pub(super) fn block(&mut self) -> Result<u64, Fault> {
         let count = self.long()?;
@@ -210,8 +215,13 @@ pub(super) fn put_long(out: &mut Vec<u8>, long: i64) {
     out.push(bits as u8);
 }
 
+/// Writes a length, a count or an index.
+pub(super) fn put_count(out: &mut Vec<u8>, count: usize) {
+    put_long(out, i64::try_from(count).unwrap_or(i64::MAX));
+}
+
 /// Writes a length and the bytes.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_long(out, i64::try_from(bytes.len()).unwrap_or(i64::MAX));
+    put_count(out, bytes.len());
     out.extend_from_slice(bytes);
 }

@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use super::{
-    data::{Fault, put_bytes, put_long},
+    data::{Fault, put_bytes, put_count, put_long},
     layout::{Layout, Record, Shape, TypeId},
 };
 
@@ -36,13 +36,8 @@ fn put(
             put_long(out, int.ok_or_else(unfit)?.into());
         }
         (Shape::Long, Json::Number(number)) => put_long(out, number.as_i64().ok_or_else(unfit)?),
-        (Shape::Float, Json::Number(number)) => {
-            let float = number.as_f64().ok_or_else(unfit)? as f32;
-            out.extend_from_slice(&float.to_le_bytes());
-        }
-        (Shape::Double, Json::Number(number)) => {
-            out.extend_from_slice(&number.as_f64().ok_or_else(unfit)?.to_le_bytes());
-        }
+        (Shape::Float, _) => out.extend((float(default).ok_or_else(unfit)? as f32).to_le_bytes()),
+        (Shape::Double, _) => out.extend(float(default).ok_or_else(unfit)?.to_le_bytes()),
         (Shape::String, Json::String(text)) => put_bytes(out, text.as_bytes()),
         (Shape::Bytes, Json::String(text)) => {
             put_bytes(out, &characters_as_bytes(text).ok_or_else(unfit)?);
@@ -91,8 +86,14 @@ fn put(
     Ok(())
 }
 
-fn put_count(out: &mut Vec<u8>, count: usize) {
-    put_long(out, i64::try_from(count).unwrap_or(i64::MAX));
+/// JSON has no literal for NaN and the infinities, so schemas spell them as strings.
+fn float(default: &Json) -> Option<f64> {
+    match default.as_str() {
+        Some("NaN") => Some(f64::NAN),
+        Some("Infinity" | "INF") => Some(f64::INFINITY),
+        Some("-Infinity" | "-INF") => Some(f64::NEG_INFINITY),
+        _ => default.as_f64(),
+    }
 }
 
 /// An empty block ends all; where there was no item, the count has said so.

@@ -1,11 +1,8 @@
 //! A schema, with what is worked out from it once.
 
-use std::sync::atomic::AtomicBool;
-
 use apache_avro::Schema;
-use serde::de::IgnoredAny;
 
-use super::{layout::Layout, misfit};
+use super::{default, layout::Layout, lenient, misfit, variants::MatchCache};
 use crate::error::{Error, ErrorKind, Result};
 
 #[derive(Debug)]
@@ -14,21 +11,40 @@ pub(super) struct Definition {
     pub(super) text: String,
     pub(super) schema: Schema,
     pub(super) layout: Layout,
-    /// Whether apache-avro has refused a payload by itself that was written then: the next one is
-    /// likely to be of the same type.
-    pub(super) widens: AtomicBool,
+    pub(super) matches: MatchCache,
 }
 
 impl Definition {
     /// # Errors
     /// [`ErrorKind::Config`] for text that is no Avro schema.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let fault =
-            |fault: String| Error::new(ErrorKind::Config, format!("read an Avro schema: {fault}"));
-        let schema = Schema::parse_str(text).map_err(|cause| fault(why(text, &cause)))?;
-        let layout = Layout::of(&schema)
-            .ok_or_else(|| fault("it names a type that it does not define".to_owned()))?;
-        Ok(Self { text: text.to_owned(), schema, layout, widens: AtomicBool::new(false) })
+        if let Ok(schema) = Schema::parse_str(text) {
+            return Self::new(text, schema);
+        }
+        let definition = Self::parse_writer(text)?;
+        for field in definition.layout.fields() {
+            if let Some(json) = &field.default {
+                default::bytes(&definition.layout, field.of_type, json)
+                    .map_err(|fault| not_a_schema(&format!("field `{}`: {fault}", field.name)))?;
+            }
+        }
+        Ok(definition)
+    }
+
+    /// Parses a schema without validating its defaults: decoding never uses the writer's.
+    pub(super) fn parse_writer(text: &str) -> Result<Self> {
+        let mut json = serde_json::from_str(text).map_err(|cause| {
+            invalid(&format!(
+                "invalid JSON: {cause}; pass the schema text, with type names in double quotes"
+            ))
+        })?;
+        lenient::relax(&mut json);
+        Self::new(text, Schema::parse(&json).map_err(|cause| not_a_schema(&cause.to_string()))?)
+    }
+
+    fn new(text: &str, schema: Schema) -> Result<Self> {
+        let layout = Layout::of(&schema).ok_or_else(|| not_a_schema("undefined type name"))?;
+        Ok(Self { text: text.to_owned(), schema, layout, matches: MatchCache::default() })
     }
 
     /// The schema of a Rust type.
@@ -48,18 +64,10 @@ impl Definition {
     }
 }
 
-/// Why a text is no schema, and where, if that can be told.
-fn why(text: &str, cause: &apache_avro::Error) -> String {
-    match serde_json::from_str::<IgnoredAny>(text) {
-        Err(place) => format!(
-            "it is not JSON: {place}; give the schema's own text, in which the name of a type \
-             stands in double quotes"
-        ),
-        Ok(_) => {
-            let cause = misfit::shortened(&cause.to_string());
-            format!(
-                "it is JSON and not a schema: {cause}; put it right as Avro's specification says"
-            )
-        }
-    }
+fn invalid(fault: &str) -> Error {
+    Error::new(ErrorKind::Config, format!("read an Avro schema: {fault}"))
+}
+
+fn not_a_schema(cause: &str) -> Error {
+    invalid(&format!("invalid schema: {}; see the Avro specification", misfit::shortened(cause)))
 }

@@ -1,11 +1,13 @@
 //! What a schema says about the bytes: its types with their names looked up.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::LazyLock};
 
 use apache_avro::schema::{
     Aliases, DecimalSchema, FixedSchema, InnerDecimalSchema, Name, NamespaceRef, Schema, UuidSchema,
 };
 use serde_json::Value as Json;
+
+use super::lenient;
 
 /// A schema's types, each once, so that one that contains itself is no endless tree. The first is
 /// the schema itself.
@@ -43,6 +45,33 @@ pub(super) enum Shape {
     Record(Record),
 }
 
+impl Shape {
+    pub(super) fn names(&self) -> Option<&Names> {
+        match self {
+            Self::Fixed { names, .. }
+            | Self::Enum { names, .. }
+            | Self::Record(Record { names, .. }) => Some(names),
+            _ => None,
+        }
+    }
+
+    /// The symbols of an enum; empty for other types.
+    pub(super) fn symbols(&self) -> &[String] {
+        match self {
+            Self::Enum { symbols, .. } => symbols,
+            _ => &[],
+        }
+    }
+
+    /// Whether this is null or a record without fields.
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Record(record) => record.fields.is_empty(),
+            shape => matches!(shape, Self::Null),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     Decimal { precision: usize, scale: usize },
@@ -72,11 +101,6 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Whether that is its name, without the namespace.
-    pub(super) fn is_called(&self, name: &str) -> bool {
-        self.names.name.rsplit('.').next() == Some(name)
-    }
-
     /// The field of a name, and its place.
     pub(super) fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
@@ -88,6 +112,17 @@ impl Record {
 pub(super) struct Names {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
+}
+
+impl Names {
+    /// Whether `name` is this type's name, with or without the namespace.
+    pub(super) fn is(&self, name: &str) -> bool {
+        self.name == name || unqualified(&self.name) == name
+    }
+}
+
+pub(super) fn unqualified(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(_namespace, name)| name)
 }
 
 #[derive(Debug)]
@@ -104,6 +139,21 @@ impl Layout {
         let mut builder = Builder { types: Vec::new(), named: HashMap::new() };
         builder.add(schema, None)?;
         Some(Self(builder.types))
+    }
+
+    /// The layout of a map key.
+    pub(super) fn string() -> &'static Self {
+        static STRING: LazyLock<Layout> =
+            LazyLock::new(|| Layout(vec![Type { shape: Shape::String, meaning: None }]));
+        &STRING
+    }
+
+    /// The fields of all records.
+    pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
+        self.0.iter().flat_map(|it| match &it.shape {
+            Shape::Record(record) => record.fields.as_slice(),
+            _ => &[],
+        })
     }
 
     pub(super) fn get(&self, id: TypeId) -> &Type {
@@ -212,7 +262,11 @@ impl Builder {
                     fields.push(Field {
                         name: field.name.clone(),
                         aliases: field.aliases.clone(),
-                        default: field.default.clone(),
+                        default: field
+                            .default
+                            .as_ref()
+                            .or_else(|| field.custom_attributes.get(lenient::DEFAULT))
+                            .cloned(),
                         of_type: self.add(&field.schema, inner.namespace())?,
                     });
                 }
@@ -238,10 +292,11 @@ impl Builder {
     ) -> Names {
         let full = name.fully_qualified_name(namespace);
         let aliases = aliases.iter().flatten();
-        let aliases = aliases.map(|alias| alias.fullname(full.namespace())).collect();
+        let aliases =
+            aliases.map(|alias| lenient::restore(&alias.fullname(full.namespace()))).collect();
         let name = full.fullname(None);
         self.named.insert(name.clone(), id);
-        Names { name, aliases }
+        Names { name: lenient::restore(&name), aliases }
     }
 }
 

@@ -4,10 +4,7 @@
 
 use std::fmt::{self, Display};
 
-use apache_avro::{
-    error::Details,
-    types::{Value, ValueKind},
-};
+use apache_avro::types::{Value, ValueKind};
 
 use super::{
     data::Fault,
@@ -44,7 +41,7 @@ impl Display for Path<'_> {
 }
 
 /// A part of a payload, for people. Of a long way its end.
-fn part(path: Path<'_>) -> String {
+pub(super) fn part(path: Path<'_>) -> String {
     if matches!(path, Path::Root) {
         return "the payload".to_owned();
     }
@@ -59,14 +56,10 @@ fn part(path: Path<'_>) -> String {
 pub(super) fn unlike(
     path: Path<'_>,
     layout: &Layout,
-    wanted: Option<TypeId>,
+    wanted: TypeId,
     given: impl Display,
 ) -> Fault {
-    let part = part(path);
-    match wanted {
-        Some(id) => format!("{part} is {} in the schema, and {given} here", wants(layout, id)),
-        None => format!("{part} is {given}, which the schema has no place for"),
-    }
+    format!("{}: expected {}, found {given}", part(path), wants(layout, wanted))
 }
 
 /// A field that the record does not have; without a name where that is the payload's.
@@ -104,7 +97,7 @@ pub(super) fn not_in_payload(
 pub(super) fn within(value: &Value, layout: &Layout, id: TypeId, path: Path<'_>) -> Option<Fault> {
     let not_it = || {
         let kind = format!("a `Value::{:?}`", ValueKind::from(value));
-        Some(unlike(path, layout, Some(id), kind))
+        Some(unlike(path, layout, id, kind))
     };
     match (layout.shape(id), value) {
         (Shape::Union(branches), Value::Union(place, value)) => {
@@ -191,19 +184,6 @@ fn is_leaf_of(shape: &Shape, value: &Value) -> bool {
             usize::try_from(*place).is_ok_and(|place| symbols.get(place) == Some(symbol))
         }
         _ => false,
-    }
-}
-
-/// What is to be said of an error that nothing is known about but itself.
-pub(super) fn refused(cause: &apache_avro::Error) -> Fault {
-    match cause.details() {
-        Details::SerializeValue(text) => shortened(text),
-        Details::SerializeRecordFieldWithSchema { field_name, error, .. } => {
-            shortened(&format!("field `{field_name}`: {error}"))
-        }
-        Details::FieldNameDuplicate(name) => shortened(&format!("field `{name}` is there twice")),
-        // The others may show the schema and the value.
-        _ => "it does not fit the schema".to_owned(),
     }
 }
 

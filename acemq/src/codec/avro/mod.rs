@@ -6,6 +6,7 @@ mod default;
 mod definition;
 mod frame;
 mod layout;
+mod lenient;
 mod misfit;
 mod reader;
 mod resolve;
@@ -13,12 +14,14 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod typed;
+mod union;
 mod values;
+mod variants;
 mod write;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use apache_avro::{AvroSchema, writer::datum::GenericDatumWriter};
+use apache_avro::AvroSchema;
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::OnceCell;
@@ -268,17 +271,11 @@ impl Avro {
     /// Writes a body.
     async fn write(
         &self,
-        write: impl FnOnce(&GenericDatumWriter<'_>, &mut Vec<u8>, &Definition) -> Result<(), Fault>,
+        write: impl FnOnce(&mut Vec<u8>, &Definition) -> Result<(), Fault>,
     ) -> Result<Bytes> {
         let mut body = self.frame().await?;
         let definition = &*self.definition;
-        // The setting of the process, which anybody may change, is not asked.
-        let writer = GenericDatumWriter::builder(&definition.schema).human_readable(false).build();
-        let written = match writer {
-            Ok(writer) => write(&writer, &mut body, definition),
-            Err(cause) => Err(misfit::refused(&cause)),
-        };
-        written.map_err(|fault| {
+        write(&mut body, definition).map_err(|fault| {
             let doing = format!("write the payload with schema {}", definition.name());
             Error::new(ErrorKind::Encode, format!("{doing}: {fault}"))
         })?;
@@ -307,7 +304,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Avro {
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
-        self.write(|writer, body, with| write::payload(writer, body, payload, with)).await
+        self.write(|body, with| write::payload(body, payload, &with.layout)).await
     }
 }
 

@@ -137,7 +137,7 @@ impl AvroReader {
             let fault = format!("is of format {format}; read it with a codec of that format");
             return Err(refused(fault));
         }
-        let definition = Definition::parse(definition).map_err(|cause| {
+        let definition = Definition::parse_writer(definition).map_err(|cause| {
             let fault = "cannot be read; put its definition right in the registry, restart this \
                          consumer and replay the message";
             refused(fault.to_owned()).with_source(cause)

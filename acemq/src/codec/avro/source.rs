@@ -48,7 +48,7 @@ impl Source {
 
     pub(super) fn read<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T> {
         let (definition, data) = self.resolved(body)?;
-        typed::read(&data, &definition.layout).map_err(|fault| self.broken(body, fault))
+        typed::read(&data, definition).map_err(|fault| self.broken(body, fault))
     }
 
     pub(super) fn read_value(&self, body: &[u8]) -> Result<Value> {

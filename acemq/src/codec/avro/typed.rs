@@ -3,30 +3,46 @@
 //! apache-avro's own reader believes every length, so each body would have to be walked through
 //! before. This one reads a body once, and takes from it what it holds.
 
+mod enums;
+
 use std::fmt;
 
 use serde::{
     Deserializer,
     de::{
-        self, DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess,
-        SeqAccess, VariantAccess, Visitor, value::StrDeserializer,
+        self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
+        value::StrDeserializer,
     },
     forward_to_deserialize_any,
 };
 
 use super::{
     data::{Data, Fault},
+    definition::Definition,
     layout::{Field, Layout, ROOT, Record, Shape, TypeId},
+    union::Union,
+    variants::Variants,
 };
-use crate::codec::unread::without_values;
+use crate::codec::{leaf::Leaf, unread::without_values};
 
 /// Reads a body, all of it.
-pub(super) fn read<T: DeserializeOwned>(body: &[u8], layout: &Layout) -> Result<T, Fault> {
-    let mut data = Data::new(body);
-    let typed = Typed { data: &mut data, layout, id: ROOT };
-    let value = T::deserialize(typed).map_err(|Failure(fault)| fault)?;
-    data.end()?;
-    Ok(value)
+pub(super) fn read<T: DeserializeOwned>(body: &[u8], definition: &Definition) -> Result<T, Fault> {
+    let context =
+        Context { layout: &definition.layout, variants: Variants::new(&definition.matches) };
+    loop {
+        let mut data = Data::new(body);
+        let result = T::deserialize(Typed::new(&mut data, &context, ROOT));
+        // Checked on success too: a `Deserialize` implementation may swallow the probe's error.
+        if !context.variants.must_restart() {
+            let value = result.map_err(|Failure(fault)| fault)?;
+            return data.end().map(|()| value);
+        }
+    }
+}
+
+struct Context<'a> {
+    layout: &'a Layout,
+    variants: Variants<'a>,
 }
 
 /// What is wrong with a body, or with a type for it.
@@ -56,13 +72,41 @@ impl fmt::Display for Failure {
 /// A value that is read next, of the type `id`.
 struct Typed<'a, 'de> {
     data: &'a mut Data<'de>,
-    layout: &'a Layout,
+    context: &'a Context<'a>,
     id: TypeId,
+    /// Set if `id` is a union branch that no enum variant has been matched to.
+    branch: Option<Branch<'a>>,
+}
+
+#[derive(Clone, Copy)]
+struct Branch<'a> {
+    union: Union<'a>,
+    index: usize,
+    /// Whether an enclosing `Option` takes the null branch.
+    optional: bool,
 }
 
 impl<'a, 'de> Typed<'a, 'de> {
+    fn new(data: &'a mut Data<'de>, context: &'a Context<'a>, id: TypeId) -> Self {
+        Self { data, context, id, branch: None }
+    }
+
+    /// Rejects a struct that is named after another record of the same union.
+    fn check_name(&self, name: &str) -> Result<(), Failure> {
+        match self.branch {
+            Some(Branch { union, index, .. }) if union.contradicts(index, name) => {
+                let found = self.context.layout.name(self.id);
+                Err(Failure(format!(
+                    "expected `{name}`, found union branch {found}; use an enum with a variant \
+                     for each branch"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn shape(&self) -> &'a Shape {
-        self.layout.shape(self.id)
+        self.context.layout.shape(self.id)
     }
 
     /// Reads what is chosen, where this is a union.
@@ -70,22 +114,21 @@ impl<'a, 'de> Typed<'a, 'de> {
         self,
         read: impl FnOnce(Typed<'_, 'de>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let Self { data, layout, .. } = self;
-        let Shape::Union(branches) = layout.shape(self.id) else {
-            return read(Typed { data, layout, id: self.id });
-        };
-        let id = branches[data.choice(branches.len())?];
-        data.nested(|data| read(Typed { data, layout, id }))
+        let context = self.context;
+        let Some(union) = Union::of(context.layout, self.id) else { return read(self) };
+        let index = self.data.choice(union.branches.len())?;
+        let branch = Some(Branch { union, index, optional: false });
+        self.data.nested(|data| read(Typed { data, context, id: union.branches[index], branch }))
     }
 
     fn fields<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
-        let layout = self.layout;
+        let context = self.context;
         self.data.nested(|data| {
-            let mut fields = Fields { data, layout, rest: fields.iter() };
+            let mut fields = Fields { data, context, rest: fields.iter() };
             let value = visitor.visit_map(&mut fields)?;
             let Fields { data, rest, .. } = fields;
             for field in rest {
-                data.skip(layout, field.of_type)?;
+                data.skip(context.layout, field.of_type)?;
             }
             Ok(value)
         })
@@ -93,9 +136,9 @@ impl<'a, 'de> Typed<'a, 'de> {
 
     /// The fields without their names: a tuple.
     fn places<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
-        let layout = self.layout;
+        let context = self.context;
         self.data.nested(|data| {
-            let mut places = Fields { data, layout, rest: fields.iter() };
+            let mut places = Fields { data, context, rest: fields.iter() };
             let value = visitor.visit_seq(Places(&mut places))?;
             all_read(places.rest.len())?;
             Ok(value)
@@ -103,9 +146,9 @@ impl<'a, 'de> Typed<'a, 'de> {
     }
 
     fn items<V: Visitor<'de>>(self, of_type: TypeId, visitor: V) -> Result<V::Value, Failure> {
-        let layout = self.layout;
+        let context = self.context;
         self.data.nested(|data| {
-            let mut items = Items { data, layout, of_type, block: 0, ended: false };
+            let mut items = Items { data, context, of_type, block: 0, ended: false };
             let value = visitor.visit_seq(&mut items)?;
             all_read(usize::from(items.next()?))?;
             Ok(value)
@@ -113,9 +156,9 @@ impl<'a, 'de> Typed<'a, 'de> {
     }
 
     fn entries<V: Visitor<'de>>(self, of_type: TypeId, visitor: V) -> Result<V::Value, Failure> {
-        let layout = self.layout;
+        let context = self.context;
         self.data.nested(|data| {
-            let mut entries = Items { data, layout, of_type, block: 0, ended: false };
+            let mut entries = Items { data, context, of_type, block: 0, ended: false };
             let value = visitor.visit_map(&mut entries)?;
             all_read(usize::from(entries.next()?))?;
             Ok(value)
@@ -146,7 +189,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         let Self { data, .. } = self;
-        match self.layout.shape(self.id) {
+        match self.context.layout.shape(self.id) {
             Shape::Null => visitor.visit_unit(),
             Shape::Boolean => visitor.visit_bool(data.boolean()? == 1),
             Shape::Int => visitor.visit_i32(data.int()?),
@@ -170,17 +213,23 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         self.chosen(|it| match it.shape() {
             Shape::Null => visitor.visit_none(),
-            _ => visitor.visit_some(it),
+            _ => {
+                let branch = it.branch.map(|branch| Branch { optional: true, ..branch });
+                visitor.visit_some(Typed { branch, ..it })
+            }
         })
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Failure> {
         self.chosen(|it| match it.shape() {
-            Shape::Record(record) if record.fields.is_empty() => visitor.visit_unit(),
+            Shape::Record(record) if record.fields.is_empty() => {
+                it.check_name(name)?;
+                visitor.visit_unit()
+            }
             _ => it.deserialize_any(visitor),
         })
     }
@@ -192,10 +241,10 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     ) -> Result<V::Value, Failure> {
         // apache-avro writes it as a record, whose name tells it from what is in it.
         self.chosen(|it| match it.shape() {
-            Shape::Record(record) if record.fields.len() == 1 && record.is_called(name) => {
+            Shape::Record(record) if record.fields.len() == 1 && record.names.is(name) => {
                 let id = record.fields[0].of_type;
-                let Typed { data, layout, .. } = it;
-                data.nested(|data| visitor.visit_newtype_struct(Typed { data, layout, id }))
+                let Typed { data, context, .. } = it;
+                data.nested(|data| visitor.visit_newtype_struct(Typed::new(data, context, id)))
             }
             _ => visitor.visit_newtype_struct(it),
         })
@@ -218,12 +267,15 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         _length: usize,
         visitor: V,
     ) -> Result<V::Value, Failure> {
         self.chosen(|it| match it.shape() {
-            Shape::Record(Record { fields, .. }) => it.places(fields, visitor),
+            Shape::Record(Record { fields, .. }) => {
+                it.check_name(name)?;
+                it.places(fields, visitor)
+            }
             _ => it.deserialize_any(visitor),
         })
     }
@@ -237,64 +289,59 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         _fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.deserialize_map(visitor)
+        self.chosen(|it| {
+            it.check_name(name)?;
+            match it.shape() {
+                Shape::Record(Record { fields, .. }) => it.fields(fields, visitor),
+                _ => it.deserialize_any(visitor),
+            }
+        })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _name: &'static str,
-        _variants: &'static [&'static str],
+        name: &'static str,
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        let Self { data, layout, id } = self;
-        match layout.shape(id) {
-            Shape::Enum { symbols, .. } => {
-                let symbol = &*symbols[data.choice(symbols.len())?];
-                visitor.visit_enum(IntoDeserializer::<Failure>::into_deserializer(symbol))
-            }
-            Shape::Union(branches) => {
-                let place = data.choice(branches.len())?;
-                data.nested(|data| {
-                    let branch = Typed { data, layout, id: branches[place] };
-                    visitor.visit_enum(Branch { place, branch })
-                })
-            }
-            _ => Typed { data, layout, id }.deserialize_any(visitor),
-        }
+        self.chosen(|it| enums::read(it, name, variants, visitor))
     }
 
-    fn deserialize_u64<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Failure> {
-        match self.wide("org.apache.avro.rust.u64")? {
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        self.chosen(|mut it| match it.wide("org.apache.avro.rust.u64")? {
             Some(bytes) => visitor.visit_u64(u64::from_le_bytes(bytes)),
-            None => self.deserialize_any(visitor),
-        }
+            None => it.deserialize_any(visitor),
+        })
     }
 
-    fn deserialize_i128<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Failure> {
-        match self.wide("org.apache.avro.rust.i128")? {
+    fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        self.chosen(|mut it| match it.wide("org.apache.avro.rust.i128")? {
             Some(bytes) => visitor.visit_i128(i128::from_le_bytes(bytes)),
-            None => self.deserialize_any(visitor),
-        }
+            None => it.deserialize_any(visitor),
+        })
     }
 
-    fn deserialize_u128<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Failure> {
-        match self.wide("org.apache.avro.rust.u128")? {
+    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        self.chosen(|mut it| match it.wide("org.apache.avro.rust.u128")? {
             Some(bytes) => visitor.visit_u128(u128::from_le_bytes(bytes)),
-            None => self.deserialize_any(visitor),
-        }
+            None => it.deserialize_any(visitor),
+        })
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.data.skip(self.layout, self.id)?;
+        self.data.skip(self.context.layout, self.id)?;
         visitor.visit_unit()
     }
 
+    /// Types with two forms, such as `Uuid`, use their text form for a `string`.
     fn is_human_readable(&self) -> bool {
-        false
+        let branch = Union::of(self.context.layout, self.id)
+            .and_then(|union| Some(union.shape(self.data.peek_choice(union.branches.len())?)));
+        matches!(branch.unwrap_or_else(|| self.shape()), Shape::String)
     }
 
     forward_to_deserialize_any! {
@@ -305,7 +352,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 /// The fields of a record that have not been read.
 struct Fields<'a, 'f, 'de> {
     data: &'a mut Data<'de>,
-    layout: &'a Layout,
+    context: &'a Context<'a>,
     rest: std::slice::Iter<'f, Field>,
 }
 
@@ -315,8 +362,8 @@ impl<'de> Fields<'_, '_, 'de> {
         field: &Field,
         seed: S,
     ) -> Result<S::Value, Failure> {
-        let id = self.layout.within_wrapper(field.of_type);
-        seed.deserialize(Typed { data: self.data, layout: self.layout, id })
+        let id = self.context.layout.within_wrapper(field.of_type);
+        seed.deserialize(Typed::new(self.data, self.context, id))
     }
 }
 
@@ -377,7 +424,7 @@ impl<'de> SeqAccess<'de> for One<'_, 'de> {
 /// The items of an array, or the values of a map.
 struct Items<'a, 'de> {
     data: &'a mut Data<'de>,
-    layout: &'a Layout,
+    context: &'a Context<'a>,
     of_type: TypeId,
     /// How many are left of this block.
     block: u64,
@@ -410,7 +457,7 @@ impl<'de> SeqAccess<'de> for &mut Items<'_, 'de> {
         if !self.next()? {
             return Ok(None);
         }
-        let item = Typed { data: self.data, layout: self.layout, id: self.of_type };
+        let item = Typed::new(self.data, self.context, self.of_type);
         seed.deserialize(item).map(Some)
     }
 
@@ -429,63 +476,14 @@ impl<'de> MapAccess<'de> for &mut Items<'_, 'de> {
         if !self.next()? {
             return Ok(None);
         }
-        let key = self.data.text()?;
-        seed.deserialize(de::value::BorrowedStrDeserializer::new(key)).map(Some)
+        seed.deserialize(Leaf::new(self.data.text()?)).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
-        seed.deserialize(Typed { data: self.data, layout: self.layout, id: self.of_type })
+        seed.deserialize(Typed::new(self.data, self.context, self.of_type))
     }
 
     fn size_hint(&self) -> Option<usize> {
         self.hint()
-    }
-}
-
-/// A branch of a union, which a variant of an enum is found for by its place.
-struct Branch<'a, 'de> {
-    place: usize,
-    branch: Typed<'a, 'de>,
-}
-
-impl<'a, 'de> EnumAccess<'de> for Branch<'a, 'de> {
-    type Error = Failure;
-    type Variant = Typed<'a, 'de>;
-
-    fn variant_seed<S: DeserializeSeed<'de>>(
-        self,
-        seed: S,
-    ) -> Result<(S::Value, Self::Variant), Failure> {
-        let place = IntoDeserializer::<Failure>::into_deserializer(self.place as u64);
-        Ok((seed.deserialize(place)?, self.branch))
-    }
-}
-
-impl<'de> VariantAccess<'de> for Typed<'_, 'de> {
-    type Error = Failure;
-
-    fn unit_variant(self) -> Result<(), Failure> {
-        self.data.skip(self.layout, self.id).map_err(Failure)
-    }
-
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Failure> {
-        let id = self.layout.within_wrapper(self.id);
-        seed.deserialize(Typed { id, ..self })
-    }
-
-    fn tuple_variant<V: Visitor<'de>>(
-        self,
-        length: usize,
-        visitor: V,
-    ) -> Result<V::Value, Failure> {
-        self.deserialize_tuple(length, visitor)
-    }
-
-    fn struct_variant<V: Visitor<'de>>(
-        self,
-        _fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Failure> {
-        self.deserialize_map(visitor)
     }
 }

@@ -1,6 +1,6 @@
 //! Values of any shape.
 
-use apache_avro::types::Value;
+use apache_avro::{types::Value, writer::datum::GenericDatumWriter};
 use bytes::Bytes;
 
 use super::{
@@ -41,11 +41,13 @@ impl Encode<Value> for AvroValues<Avro> {
     }
 
     async fn encode(&self, payload: &Value) -> Result<Bytes> {
-        let write = self.0.write(|writer, body, definition| {
-            let written = writer.write_value_ref(body, payload).map(drop);
-            written.map_err(|cause| {
+        let write = self.0.write(|body, definition| {
+            let writer = GenericDatumWriter::builder(&definition.schema).build();
+            let written = writer.and_then(|it| it.write_value_ref(body, payload)).map(drop);
+            // apache-avro's error can contain the whole schema and the value.
+            written.map_err(|_| {
                 let misfit = misfit::within(payload, &definition.layout, ROOT, Path::Root);
-                misfit.unwrap_or_else(|| misfit::refused(&cause))
+                misfit.unwrap_or_else(|| "the value does not match the schema".to_owned())
             })
         });
         write.await

@@ -1,14 +1,14 @@
 mod hostile;
 mod registered;
 mod resolving;
+mod schemas;
 mod shapes;
 mod types;
+mod unions;
 mod vectors;
 mod writing;
 
-use std::sync::atomic::Ordering;
-
-use apache_avro::types::Value;
+use apache_avro::{types::Value, writer::datum::GenericDatumWriter};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 
@@ -27,12 +27,15 @@ fn one(of_type: &str) -> String {
     record(&format!(r#"{{"name": "f", "type": {of_type}}}"#))
 }
 
-/// Written by apache-avro if it can be, and with its places in every case: it comes to the same.
+/// Encodes a payload. If apache-avro's serializer accepts it too, the bytes must be equal.
 async fn write<T: Serialize + Sync>(schema: &str, payload: &T) -> Bytes {
     let avro = Avro::fixed(schema).unwrap();
     let body = avro.encode(payload).await.unwrap();
-    avro.definition.widens.store(true, Ordering::Relaxed);
-    assert_eq!(avro.encode(payload).await.unwrap(), body, "{schema}");
+    let writer = GenericDatumWriter::builder(&avro.definition.schema).build().unwrap();
+    let mut theirs = Vec::new();
+    if writer.write_ser(&mut theirs, payload).is_ok() {
+        assert_eq!(theirs, body, "{schema}");
+    }
     body
 }
 

@@ -113,57 +113,55 @@ async fn what_does_not_fit_is_named_with_what_the_schema_wants_and_what_is_there
         {"type": "record", "name": "Line", "fields": [{"name": "cents", "type": ["null", "long"]}]}}}"#);
     let (int, long, string) = (one(r#""int""#), one(r#""long""#), one(r#""string""#));
     for (said, expected) in [
-        (refused(&int, T { f: "4111" }).await, "`f` is an int in the schema, and text here"),
-        (refused(&int, T { f: 1_i64 }).await, "`f` is an int in the schema, and an i64 here"),
+        (refused(&int, T { f: "4111" }).await, "`f`: expected an int, found a string"),
+        (refused(&int, T { f: 1_i64 }).await, "`f`: expected an int, found an i64"),
         (
             refused(&long, T { f: u64::MAX }).await,
-            "`f` is a long in the schema, and a u64 beyond the largest long here",
+            "`f`: expected a long, found a u64 above `i64::MAX`",
         ),
         (
             refused(&hash, T { f: Raw(b"4") }).await,
-            "`f` is fixed shop.Hash of 4 bytes in the schema, and 1 byte here",
+            "`f`: expected fixed shop.Hash of 4 bytes, found 1 byte",
         ),
         (
             refused(&string, T { f: None::<&str> }).await,
-            "`f` is a string in the schema, and `None` (a union of null and one other) here",
+            "`f`: expected a string, found `None` (needs a union with null)",
         ),
         (
             refused(&string, T { f: Some("4111") }).await,
-            "`f` is a string in the schema, and an `Option` (a union of null and one other) here",
+            "`f`: expected a string, found an `Option` (needs a union with null)",
         ),
         (
             refused(&sizes, T { f: Size::XL }).await,
-            "`f` is enum shop.Size of S, M in the schema, and variant `XL` of `Size`, at place 0 \
-             counted from 0, here",
+            "`f`: expected enum shop.Size of S, M, found `Size::XL` (variant index 0)",
         ),
         (
             refused(&one(r#"["null"]"#), T { f: Size::Of(4111) }).await,
-            "`f` is a union of null in the schema, and variant `Of` of `Size`, at place 1 counted \
-             from 0, here",
+            "`f`: expected a union of null, found `Size::Of` (variant index 1)",
         ),
         (
             refused(&list, T { f: [1, 2] }).await,
-            "`f` is an array in the schema, and a tuple (a record; an array is a `Vec`) here",
+            "`f`: expected an array, found a tuple (needs a record; for an array, use `Vec`)",
         ),
         (
             refused(&one(r#""bytes""#), T { f: vec![4_u8] }).await,
-            "`f` is bytes in the schema, and a list (bytes are `#[serde(with = \
-             \"apache_avro::serde::bytes\")]`) here",
+            "`f`: expected bytes, found a list (for bytes, use \
+             `#[serde(with = \"apache_avro::serde::bytes\")]`)",
         ),
         (
             refused(&hash, T { f: [4_u8; 4] }).await,
-            "`f` is fixed shop.Hash of 4 bytes in the schema, and a list (bytes are `#[serde(with \
-             = \"apache_avro::serde::bytes\")]`) here",
+            "`f`: expected fixed shop.Hash of 4 bytes, found a list (for bytes, use \
+             `#[serde(with = \"apache_avro::serde::bytes\")]`)",
         ),
         (
             refused(&lines, T { f: vec![line(None), line(Some("4111"))] }).await,
-            "`f[1][…].cents` is a long in the schema, and text here",
+            "`f[1][…].cents`: expected a long, found a string",
         ),
-        (refused(&long, 7).await, "the payload is record shop.T in the schema, and an i32 here"),
+        (refused(&long, 7).await, "the payload: expected record shop.T, found an i32"),
         (
             refused(r#"["null", {"type": "record", "name": "a.R", "fields": []}]"#, T { f: 1 })
                 .await,
-            "the payload is a union of null, a.R in the schema, and the struct `T` here",
+            "the payload: expected a union of null, a.R, found the struct `T`",
         ),
     ] {
         assert_eq!(said, expected);
@@ -270,9 +268,7 @@ async fn neither_a_large_schema_nor_the_payload_is_shown_when_something_does_not
         value = serde_json::json!([value]);
     }
     let said = refused(&one(&deep), serde_json::json!({ "f": value })).await;
-    assert!(
-        said.starts_with("`…") && said.ends_with("[0]` is a long in the schema, and text here")
-    );
+    assert!(said.starts_with("`…") && said.ends_with("[0]`: expected a long, found a string"));
 }
 
 #[tokio::test]
@@ -302,14 +298,14 @@ async fn a_value_of_any_shape_that_does_not_fit_is_named_too() {
     let text = || Value::String("4111".to_owned());
     let none = || Value::Array(Vec::new());
     for (value, fault) in [
-        (Value::Int(4111), "the payload is record shop.T in the schema, and a `Value::Int` here"),
+        (Value::Int(4111), "the payload: expected record shop.T, found a `Value::Int`"),
         (
             record(vec![("id", Value::Int(4111)), ("sizes", none())]),
-            "`id` is a string in the schema, and a `Value::Int` here",
+            "`id`: expected a string, found a `Value::Int`",
         ),
         (
             record(vec![("id", text()), ("sizes", Value::Array(vec![Value::Null, text()]))]),
-            "`sizes[1]` is a union of null, long in the schema, and a `Value::String` here",
+            "`sizes[1]`: expected a union of null, long, found a `Value::String`",
         ),
         (
             record(vec![("id", text())]),
@@ -333,13 +329,13 @@ fn a_text_that_is_no_schema_says_where_and_what_to_do() {
     let no_type = record(r#"{"name": "a"}"#);
     let long = one(&format!("\"{}\"", "x".repeat(10_000)));
     for (text, parts) in [
-        ("", ["it is not JSON", "at line 1 column 0"]),
-        ("string", ["it is not JSON", "at line 1 column 1; give the schema's own text"]),
-        ("{\n \"type\": \"record\",\n}", ["it is not JSON", "at line 3 column 1"]),
-        ("{}", ["it is JSON and not a schema", "as Avro's specification says"]),
-        (&no_type, ["No `type` in record field", "as Avro's specification says"]),
-        (&twice, ["uplicate", "as Avro's specification says"]),
-        (&long, ["it is JSON and not a schema", "as Avro's specification says"]),
+        ("", ["invalid JSON", "at line 1 column 0"]),
+        ("string", ["invalid JSON", "at line 1 column 1; pass the schema text"]),
+        ("{\n \"type\": \"record\",\n}", ["invalid JSON", "at line 3 column 1"]),
+        ("{}", ["invalid schema", "see the Avro specification"]),
+        (&no_type, ["No `type` in record field", "see the Avro specification"]),
+        (&twice, ["uplicate", "see the Avro specification"]),
+        (&long, ["invalid schema", "see the Avro specification"]),
     ] {
         let error = Avro::fixed(text).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
@@ -350,5 +346,21 @@ fn a_text_that_is_no_schema_says_where_and_what_to_do() {
                 && parts.iter().all(|part| said.contains(part)),
             "{said}"
         );
+    }
+}
+
+#[tokio::test]
+async fn sequences_of_unknown_length_round_trip() {
+    struct Evens(i64);
+    impl Serialize for Evens {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq((0..self.0).filter(|n| n % 2 == 0))
+        }
+    }
+    let schema = r#"{"type": "array", "items": "long"}"#;
+    for end in [0, 1, 300] {
+        let body = Avro::fixed(schema).unwrap().encode(&Evens(end)).await.unwrap();
+        let expected: Vec<_> = (0..end).step_by(2).collect();
+        assert_eq!(read::<Vec<i64>>(schema, body).await.unwrap(), expected);
     }
 }

@@ -1,340 +1,381 @@
-//! From a type of serde's to apache-avro's writer.
+//! Encodes serde types as Avro.
 //!
-//! That one says of a value that does not fit what the schema is, and not where the value was; and
-//! it writes a number only as the type of that very width. So what it refuses is written once more,
-//! and what comes after that in the same way: [`Placed`] goes with each value into the writer. It knows
-//! its place in the payload and in the schema, notes what does not fit, and widens numbers as Avro's
-//! promotions do, where nothing is lost.
+//! apache-avro's serializer picks union branches by position, writes byte defaults as UTF-8, does
+//! not widen numbers and does not report where a mismatch is. This one follows its conventions
+//! otherwise, so schemas derived with `AvroSchema` work.
 
 mod parts;
-mod place;
+mod select;
 
-use std::{
-    cell::OnceCell,
-    fmt::{self, Display},
-    sync::atomic::Ordering,
-};
+use std::fmt::{self, Display};
 
-use apache_avro::writer::datum::GenericDatumWriter;
 use serde::{Serialize, Serializer};
+use uuid::Uuid;
 
 use self::{
-    parts::Parts,
-    place::{Inside, Place},
+    parts::{Block, Fields, MapOrRecord, Tuple},
+    select::{Slot, Within},
 };
 use super::{
-    data::Fault,
-    definition::Definition,
-    layout::{ROOT, Record, Shape},
+    data::{Fault, put_bytes, put_count, put_long},
+    layout::{Layout, Meaning, ROOT, Record, Shape},
     misfit::{self, Path},
 };
 use crate::counted::counted;
 
-/// Writes a payload.
+/// Appends an encoded payload to `out`.
 pub(super) fn payload<T: Serialize + ?Sized>(
-    writer: &GenericDatumWriter<'_>,
-    body: &mut Vec<u8>,
+    out: &mut Vec<u8>,
     payload: &T,
-    Definition { layout, widens, .. }: &Definition,
+    layout: &Layout,
 ) -> Result<(), Fault> {
-    let begin = body.len();
-    if !widens.load(Ordering::Relaxed) {
-        if writer.write_ser(body, &payload).is_ok() {
+    put(out, Slot::new(layout, ROOT, Path::Root), payload).map_err(|failure| failure.to_string())
+}
+
+#[inline]
+fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, slot: Slot<'_>, value: &T) -> Result<(), Failure> {
+    value.serialize(Encoder { out, slot }).map_err(|failure| match failure {
+        Failure::Custom(text) => Failure::Mismatch(format!("{}: {text}", misfit::part(slot.path))),
+        located @ Failure::Mismatch(_) => located,
+    })
+}
+
+#[derive(Debug)]
+enum Failure {
+    Mismatch(Fault),
+    /// Does not name its field yet.
+    Custom(String),
+}
+
+impl serde::ser::Error for Failure {
+    fn custom<T: Display>(message: T) -> Self {
+        Self::Custom(misfit::shortened(&message.to_string()))
+    }
+}
+
+impl std::error::Error for Failure {}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Mismatch(text) | Self::Custom(text)) = self;
+        f.write_str(text)
+    }
+}
+
+struct Encoder<'a> {
+    out: &'a mut Vec<u8>,
+    slot: Slot<'a>,
+}
+
+impl<'a> Encoder<'a> {
+    /// Writes an integer as the `fixed` that apache-avro derives for it, if the schema has that.
+    fn put_wide(&mut self, name: &str, bytes: &[u8]) -> Option<()> {
+        self.slot.select(self.out, |shape| {
+            matches!(shape, Shape::Fixed { names, size } if *size == bytes.len() && names.name == name)
+        })?;
+        self.out.extend_from_slice(bytes);
+        Some(())
+    }
+
+    /// Begins the record that has the name of a tuple or struct variant.
+    fn variant_record(self, variant: Variant) -> Result<Fields<'a>, Failure> {
+        if let Some((union, Some(branch), _)) =
+            self.slot.branches_of(variant.index, variant.variant)
+            && let Shape::Record(record) = union.shape(branch)
+        {
+            put_count(self.out, branch);
+            return Ok(Fields::new(self, record));
+        }
+        Err(self.slot.mismatch(variant))
+    }
+
+    fn record(
+        self,
+        accepts: impl Fn(&Record) -> bool,
+        given: impl Display,
+    ) -> Result<Fields<'a>, Failure> {
+        match self.slot.select_record(self.out, accepts) {
+            Some(record) => Ok(Fields::new(self, record)),
+            None => Err(self.slot.mismatch(given)),
+        }
+    }
+
+    fn list_mismatch(&self, given: &str) -> Failure {
+        match self.slot.find(|shape| matches!(shape, Shape::Bytes | Shape::Fixed { .. })) {
+            Some(_) => self.slot.mismatch(
+                "a list (for bytes, use `#[serde(with = \"apache_avro::serde::bytes\")]`)",
+            ),
+            None => self.slot.mismatch(given),
+        }
+    }
+}
+
+fn put_float(out: &mut Vec<u8>, value: f32) {
+    out.extend_from_slice(&value.to_le_bytes());
+}
+
+fn put_double(out: &mut Vec<u8>, value: f64) {
+    out.extend_from_slice(&value.to_le_bytes());
+}
+
+fn put_str(out: &mut Vec<u8>, value: &str) {
+    put_bytes(out, value.as_bytes());
+}
+
+/// Each scalar is written as the first listed type that the schema has. All are lossless.
+macro_rules! scalars {
+    ($($method:ident($type:ty) $given:literal: $($shape:ident $put:path),+;)*) => {$(
+        #[inline]
+        fn $method(self, value: $type) -> Result<(), Failure> {
+            $(if self.slot.select(self.out, |shape| matches!(shape, Shape::$shape)).is_some() {
+                $put(self.out, value.into());
+                return Ok(());
+            })+
+            Err(self.slot.mismatch($given))
+        }
+    )*};
+}
+
+impl<'a> Serializer for Encoder<'a> {
+    type Ok = ();
+    type Error = Failure;
+    type SerializeSeq = Block<'a>;
+    type SerializeTuple = Tuple<'a>;
+    type SerializeTupleStruct = Fields<'a>;
+    type SerializeTupleVariant = Fields<'a>;
+    type SerializeMap = MapOrRecord<'a>;
+    type SerializeStruct = Fields<'a>;
+    type SerializeStructVariant = Fields<'a>;
+
+    scalars! {
+        serialize_bool(bool) "a bool": Boolean Vec::push;
+        serialize_i8(i8) "an i8": Int put_long, Long put_long, Double put_double;
+        serialize_i16(i16) "an i16": Int put_long, Long put_long, Double put_double;
+        serialize_i32(i32) "an i32": Int put_long, Long put_long, Double put_double;
+        serialize_i64(i64) "an i64": Long put_long;
+        serialize_u8(u8) "a u8": Int put_long, Long put_long, Double put_double;
+        serialize_u16(u16) "a u16": Int put_long, Long put_long, Double put_double;
+        serialize_u32(u32) "a u32": Long put_long, Double put_double;
+        serialize_f32(f32) "an f32": Float put_float, Double put_double;
+        serialize_f64(f64) "an f64": Double put_double;
+        serialize_str(&str) "a string": String put_str;
+    }
+
+    fn serialize_char(self, value: char) -> Result<(), Failure> {
+        self.serialize_str(value.encode_utf8(&mut [0; 4]))
+    }
+
+    fn serialize_u64(mut self, value: u64) -> Result<(), Failure> {
+        if self.put_wide("org.apache.avro.rust.u64", &value.to_le_bytes()).is_some() {
             return Ok(());
         }
-        body.truncate(begin);
+        let slot = self.slot;
+        let long = i64::try_from(value).map_err(|_| slot.mismatch("a u64 above `i64::MAX`"))?;
+        self.serialize_i64(long).map_err(|_| slot.mismatch("a u64"))
     }
-    let noted = OnceCell::new();
-    let place = Place { layout, id: Some(ROOT), path: Path::Root, noted: &noted };
-    let written = writer.write_ser(body, &Placed { value: payload, place });
-    match written {
-        Ok(_) => {
-            widens.store(true, Ordering::Relaxed);
-            Ok(())
-        }
-        Err(cause) => Err(noted.into_inner().unwrap_or_else(|| misfit::refused(&cause))),
+
+    fn serialize_i128(mut self, value: i128) -> Result<(), Failure> {
+        self.put_wide("org.apache.avro.rust.i128", &value.to_le_bytes())
+            .ok_or_else(|| self.slot.mismatch("an i128"))
     }
-}
 
-/// A value on its way into the writer.
-struct Placed<'a, T: ?Sized> {
-    value: &'a T,
-    place: Place<'a>,
-}
-
-impl<T: Serialize + ?Sized> Serialize for Placed<'_, T> {
-    #[inline(always)]
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(Fitting { inner: serializer, place: self.place })
+    fn serialize_u128(mut self, value: u128) -> Result<(), Failure> {
+        self.put_wide("org.apache.avro.rust.u128", &value.to_le_bytes())
+            .ok_or_else(|| self.slot.mismatch("a u128"))
     }
-}
 
-/// A serializer at a place.
-struct Fitting<'a, S> {
-    inner: S,
-    place: Place<'a>,
-}
-
-/// Methods for values that are written as they are.
-macro_rules! leaves {
-    ($($method:ident($type:ty) $given:literal)*) => {$(
-        #[inline]
-        fn $method(self, value: $type) -> Result<S::Ok, S::Error> {
-            self.inner.$method(value).map_err(|error| self.place.note(error, $given))
-        }
-    )*};
-}
-
-/// Methods for numbers that are also written as wider ones, the first that the schema takes.
-macro_rules! numbers {
-    ($($method:ident($type:ty): $own:ident $(or $wider:ident $wide:ident)*, $given:literal)*) => {$(
-        #[inline]
-        fn $method(self, value: $type) -> Result<S::Ok, S::Error> {
-            let Self { inner, place } = self;
-            if !place.takes(|shape| matches!(shape, Shape::$own)) {
-                $(if place.takes(|shape| matches!(shape, Shape::$wider)) {
-                    return inner.$wide(value.into()).map_err(|error| place.note(error, $given));
-                })*
+    fn serialize_bytes(self, value: &[u8]) -> Result<(), Failure> {
+        let Self { out, slot } = self;
+        match slot.select_bytes(out, value.len()) {
+            Some(Shape::Bytes) => put_bytes(out, value),
+            Some(_) => out.extend_from_slice(value),
+            None => {
+                // With several branches to choose from, a `Uuid` arrives in its compact form.
+                let is_uuid = |id: &_| slot.layout.get(*id).meaning == Some(Meaning::Uuid);
+                let has_uuid = slot.union().is_some_and(|union| union.branches.iter().any(is_uuid));
+                return match Uuid::from_slice(value) {
+                    Ok(uuid) if has_uuid => Self { out, slot }.collect_str(&uuid),
+                    _ => Err(slot.mismatch(counted(value.len(), "byte"))),
+                };
             }
-            inner.$method(value).map_err(|error| place.note(error, $given))
         }
-    )*};
-}
-
-impl<'a, S: Serializer> Serializer for Fitting<'a, S> {
-    type Ok = S::Ok;
-    type Error = S::Error;
-    type SerializeSeq = Parts<'a, S::SerializeSeq>;
-    type SerializeTuple = Parts<'a, S::SerializeTuple>;
-    type SerializeTupleStruct = Parts<'a, S::SerializeTupleStruct>;
-    type SerializeTupleVariant = Parts<'a, S::SerializeTupleVariant>;
-    type SerializeMap = Parts<'a, S::SerializeMap>;
-    type SerializeStruct = Parts<'a, S::SerializeStruct>;
-    type SerializeStructVariant = Parts<'a, S::SerializeStructVariant>;
-
-    leaves! {
-        serialize_bool(bool) "a bool"
-        serialize_i64(i64) "an i64"
-        serialize_i128(i128) "an i128"
-        serialize_u128(u128) "a u128"
-        serialize_f64(f64) "an f64"
-        serialize_char(char) "a char"
-        serialize_str(&str) "text"
+        Ok(())
     }
 
-    numbers! {
-        serialize_i8(i8): Int or Long serialize_i64 or Double serialize_f64, "an i8"
-        serialize_i16(i16): Int or Long serialize_i64 or Double serialize_f64, "an i16"
-        serialize_i32(i32): Int or Long serialize_i64 or Double serialize_f64, "an i32"
-        serialize_u8(u8): Int or Long serialize_i64 or Double serialize_f64, "a u8"
-        serialize_u16(u16): Int or Long serialize_i64 or Double serialize_f64, "a u16"
-        serialize_u32(u32): Long or Double serialize_f64, "a u32"
-        serialize_f32(f32): Float or Double serialize_f64, "an f32"
+    fn serialize_none(self) -> Result<(), Failure> {
+        let null = self.slot.select(self.out, |shape| matches!(shape, Shape::Null));
+        null.map(drop).ok_or_else(|| self.slot.mismatch("`None` (needs a union with null)"))
     }
 
-    fn serialize_u64(self, value: u64) -> Result<S::Ok, S::Error> {
-        let Self { inner, place } = self;
-        // The type that apache-avro derives for it has room for all of them.
-        let has_its_own = place.takes(|shape| matches!(shape, Shape::Fixed { size: 8, .. }));
-        match i64::try_from(value) {
-            Ok(long) if !has_its_own && place.takes(|shape| matches!(shape, Shape::Long)) => {
-                inner.serialize_i64(long)
-            }
-            _ => inner.serialize_u64(value),
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Result<(), Failure> {
+        let nullable = self.slot.union().is_some_and(|union| union.null().is_some());
+        if !nullable || self.slot.within != Within::Nothing {
+            return Err(self.slot.mismatch("an `Option` (needs a union with null)"));
         }
-        .map_err(|error| match i64::try_from(value) {
-            Ok(_) => place.note(error, "a u64"),
-            Err(_) => place.note(error, "a u64 beyond the largest long"),
-        })
+        self.slot.within = Within::Some;
+        value.serialize(self)
     }
 
-    fn serialize_bytes(self, value: &[u8]) -> Result<S::Ok, S::Error> {
-        let given = || counted(value.len(), "byte");
-        self.inner.serialize_bytes(value).map_err(|error| self.place.note(error, given()))
+    fn serialize_unit(self) -> Result<(), Failure> {
+        let null = self.slot.select(self.out, |shape| matches!(shape, Shape::Null));
+        null.map(drop).ok_or_else(|| self.slot.mismatch("`()`"))
     }
 
-    fn serialize_none(self) -> Result<S::Ok, S::Error> {
-        self.inner
-            .serialize_none()
-            .map_err(|error| self.place.note(error, "`None` (a union of null and one other)"))
-    }
-
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
-        let Self { inner, place } = self;
-        let id = place.optional();
-        if place.id.is_some() && id.is_none() {
-            place.note((), "an `Option` (a union of null and one other)");
-        }
-        inner.serialize_some(&Placed { value, place: place.at(place.path, id) })
-    }
-
-    fn serialize_unit(self) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_unit().map_err(|error| self.place.note(error, "`()`"))
-    }
-
-    fn serialize_unit_struct(self, name: &'static str) -> Result<S::Ok, S::Error> {
-        let given = format_args!("the empty struct `{name}`");
-        self.inner.serialize_unit_struct(name).map_err(|error| self.place.note(error, given))
+    fn serialize_unit_struct(self, name: &'static str) -> Result<(), Failure> {
+        let accepts = |record: &Record| record.fields.is_empty() && record.names.is(name);
+        self.record(accepts, format_args!("the unit struct `{name}`")).map(drop)
     }
 
     fn serialize_unit_variant(
         self,
         name: &'static str,
-        number: u32,
+        index: u32,
         variant: &'static str,
-    ) -> Result<S::Ok, S::Error> {
-        self.inner
-            .serialize_unit_variant(name, number, variant)
-            .map_err(|error| self.place.note(error, Variant { name, number, variant }))
+    ) -> Result<(), Failure> {
+        self.slot
+            .put_unit_variant(self.out, name, index, variant)
+            .ok_or_else(|| self.slot.mismatch(Variant { name, index, variant }))
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
-        self,
+        mut self,
         name: &'static str,
         value: &T,
-    ) -> Result<S::Ok, S::Error> {
-        let Self { inner, place } = self;
-        let around_one = |record: &Record| record.fields.len() == 1 && record.is_called(name);
-        match place.record(around_one) {
-            Inside::Fields(record) => {
-                let place = place.at(place.path, Some(record.fields[0].of_type));
-                inner.serialize_newtype_struct(name, &Placed { value, place })
-            }
-            Inside::Each(_) | Inside::Unknown if place.id.is_none() => {
-                inner.serialize_newtype_struct(name, &Placed { value, place })
-            }
-            // As it is read: what is in it.
-            Inside::Each(_) | Inside::Unknown => value.serialize(Fitting { inner, place }),
+    ) -> Result<(), Failure> {
+        let slot = self.slot;
+        if slot.contradicts(name) {
+            return Err(slot.mismatch(OtherBranch(name)));
         }
+        let accepts = |record: &Record| record.fields.len() == 1 && record.names.is(name);
+        if let Some(record) = slot.select_record(self.out, accepts) {
+            self.slot = Slot::new(slot.layout, record.fields[0].of_type, slot.path);
+        }
+        value.serialize(self)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
-        self,
+        mut self,
         name: &'static str,
-        number: u32,
+        index: u32,
         variant: &'static str,
         value: &T,
-    ) -> Result<S::Ok, S::Error> {
-        let Self { inner, place } = self;
-        let id = place.variant(number).map(|id| place.layout.within_wrapper(id));
-        if place.id.is_some() && id.is_none() {
-            place.note((), Variant { name, number, variant });
+    ) -> Result<(), Failure> {
+        let slot = self.slot;
+        let mismatch = || slot.mismatch(Variant { name, index, variant });
+        let (union, named, position) = slot.branches_of(index, variant).ok_or_else(mismatch)?;
+        let branch = named.or(position).ok_or_else(mismatch)?;
+        let inner = slot.layout.within_wrapper(union.branches[branch]);
+        if named.is_some() && inner != union.branches[branch] {
+            put_count(self.out, branch);
+            self.slot = Slot::new(slot.layout, inner, slot.path);
+        } else {
+            // `Card(String)` may still mean the string at its position, but never another record.
+            let position =
+                position.filter(|&it| named.is_none() || union.shape(it).names().is_none());
+            self.slot.within = Within::Variant { named, position };
         }
-        let placed = Placed { value, place: place.at(place.path, id) };
-        inner.serialize_newtype_variant(name, number, variant, &placed)
+        value.serialize(self)
     }
 
-    fn serialize_seq(self, length: Option<usize>) -> Result<Self::SerializeSeq, S::Error> {
-        let Self { inner, place } = self;
-        let items = match place.find(|shape| matches!(shape, Shape::Array(_))) {
-            Some(Shape::Array(of)) => Inside::Each(*of),
-            _ => Inside::Unknown,
-        };
-        Parts::new(inner.serialize_seq(length), place, items, List(place, "a list"))
+    fn serialize_seq(self, length: Option<usize>) -> Result<Block<'a>, Failure> {
+        match self.slot.select(self.out, |shape| matches!(shape, Shape::Array(_))) {
+            Some(Shape::Array(items)) => Ok(Block::new(self, *items, length)),
+            _ => Err(self.list_mismatch("a list")),
+        }
     }
 
-    fn serialize_tuple(self, length: usize) -> Result<Self::SerializeTuple, S::Error> {
-        let Self { inner, place } = self;
-        let items = match (length, place.id) {
-            // What is in it, and nothing around it.
-            (1, Some(id)) => Inside::Each(id),
-            _ => place.record(|record| record.fields.len() == length),
-        };
-        let given = List(place, "a tuple (a record; an array is a `Vec`)");
-        Parts::new(inner.serialize_tuple(length), place, items, given)
+    fn serialize_tuple(self, length: usize) -> Result<Tuple<'a>, Failure> {
+        let is_null = |shape: &Shape| matches!(shape, Shape::Null);
+        if length == 1 || (length == 0 && self.slot.select(self.out, is_null).is_some()) {
+            return Ok(Tuple::Transparent(self));
+        }
+        match self.slot.select_record(self.out, |record| record.fields.len() == length) {
+            Some(record) => Ok(Tuple::Record(Fields::new(self, record))),
+            None => Err(self.list_mismatch("a tuple (needs a record; for an array, use `Vec`)")),
+        }
     }
 
     fn serialize_tuple_struct(
         self,
         name: &'static str,
         length: usize,
-    ) -> Result<Self::SerializeTupleStruct, S::Error> {
-        let Self { inner, place } = self;
-        let items = place.record(|record| record.fields.len() == length && record.is_called(name));
-        let given = format_args!("the tuple struct `{name}` of {length}");
-        Parts::new(inner.serialize_tuple_struct(name, length), place, items, given)
+    ) -> Result<Fields<'a>, Failure> {
+        let accepts = |record: &Record| record.fields.len() == length && record.names.is(name);
+        self.record(accepts, format_args!("the tuple struct `{name}` of length {length}"))
     }
 
     fn serialize_tuple_variant(
         self,
         name: &'static str,
-        number: u32,
+        index: u32,
         variant: &'static str,
-        length: usize,
-    ) -> Result<Self::SerializeTupleVariant, S::Error> {
-        let Self { inner, place } = self;
-        let items = place.variant_record(number);
-        let begun = inner.serialize_tuple_variant(name, number, variant, length);
-        Parts::new(begun, place, items, Variant { name, number, variant })
+        _length: usize,
+    ) -> Result<Fields<'a>, Failure> {
+        self.variant_record(Variant { name, index, variant })
     }
 
-    fn serialize_map(self, length: Option<usize>) -> Result<Self::SerializeMap, S::Error> {
-        let Self { inner, place } = self;
-        let entries = match place.find(|shape| matches!(shape, Shape::Map(_))) {
-            Some(Shape::Map(of)) => Inside::Each(*of),
-            // A struct with flattened fields. Of a union's records one is chosen by its length.
-            _ => match place.id.map(|id| place.layout.shape(id)) {
-                Some(Shape::Record(record)) => Inside::Fields(record),
-                _ => Inside::Unknown,
-            },
+    fn serialize_map(self, length: Option<usize>) -> Result<MapOrRecord<'a>, Failure> {
+        // A struct with flattened fields arrives as a map, without its name.
+        let accepts = |shape: &Shape| match shape {
+            Shape::Record(record) => self.slot.is_decided() || Some(record.fields.len()) == length,
+            shape => matches!(shape, Shape::Map(_)),
         };
-        Parts::new(inner.serialize_map(length), place, entries, "a map or a flattened struct")
+        match self.slot.select(self.out, accepts) {
+            Some(Shape::Map(values)) => Ok(MapOrRecord::Map(Block::new(self, *values, length))),
+            Some(Shape::Record(record)) => Ok(MapOrRecord::Record(Fields::new(self, record), 0)),
+            _ => Err(self.slot.mismatch("a map or a flattened struct")),
+        }
     }
 
-    fn serialize_struct(
-        self,
-        name: &'static str,
-        length: usize,
-    ) -> Result<Self::SerializeStruct, S::Error> {
-        let Self { inner, place } = self;
-        let is_union = matches!(place.id.map(|id| place.layout.shape(id)), Some(Shape::Union(_)));
-        let fields = place.record(|record| !is_union || record.is_called(name));
-        let given = format_args!("the struct `{name}`");
-        Parts::new(inner.serialize_struct(name, length), place, fields, given)
+    fn serialize_struct(self, name: &'static str, _length: usize) -> Result<Fields<'a>, Failure> {
+        if self.slot.contradicts(name) {
+            return Err(self.slot.mismatch(OtherBranch(name)));
+        }
+        let decided = self.slot.is_decided();
+        self.record(|record| decided || record.names.is(name), format_args!("the struct `{name}`"))
     }
 
     fn serialize_struct_variant(
         self,
         name: &'static str,
-        number: u32,
+        index: u32,
         variant: &'static str,
-        length: usize,
-    ) -> Result<Self::SerializeStructVariant, S::Error> {
-        let Self { inner, place } = self;
-        let fields = place.variant_record(number);
-        let begun = inner.serialize_struct_variant(name, number, variant, length);
-        Parts::new(begun, place, fields, Variant { name, number, variant })
+        _length: usize,
+    ) -> Result<Fields<'a>, Failure> {
+        self.variant_record(Variant { name, index, variant })
     }
 
+    /// Types with two forms, such as `Uuid`, use their text form for a `string`.
     fn is_human_readable(&self) -> bool {
-        self.inner.is_human_readable()
+        matches!(self.slot.layout.shape(self.slot.narrowed()), Shape::String)
     }
 }
 
-/// A list or tuple, for people, who may have wanted bytes.
-struct List<'a>(Place<'a>, &'static str);
-
-impl Display for List<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(place, list) = self;
-        if place.takes(|shape| matches!(shape, Shape::Bytes | Shape::Fixed { .. })) {
-            f.write_str("a list (bytes are `#[serde(with = \"apache_avro::serde::bytes\")]`)")
-        } else {
-            f.write_str(list)
-        }
-    }
-}
-
-/// A variant of an enum, for people.
+/// Describes an enum variant in an error.
+#[derive(Clone, Copy)]
 struct Variant {
     name: &'static str,
-    number: u32,
+    index: u32,
     variant: &'static str,
 }
 
 impl Display for Variant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, number, variant } = self;
-        write!(f, "variant `{variant}` of `{name}`, at place {number} counted from 0,")
+        let Self { name, index, variant } = self;
+        write!(f, "`{name}::{variant}` (variant index {index})")
+    }
+}
+
+/// Describes a struct whose name contradicts the position of its variant.
+struct OtherBranch(&'static str);
+
+impl Display for OtherBranch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the struct `{}`, which names another union branch; name the enum variant after its \
+             record with `#[serde(rename)]`",
+            self.0
+        )
     }
 }

@@ -1,184 +1,244 @@
-//! The parts of a value, each at its place.
+//! Encodes arrays, maps and records.
 
-use std::fmt::Display;
+use std::{collections::BTreeMap, ops::Range};
 
 use serde::ser::{
-    Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
-    SerializeTupleStruct, SerializeTupleVariant,
+    Error as _, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
+    SerializeTuple, SerializeTupleStruct, SerializeTupleVariant,
 };
 
 use super::{
     super::{
-        layout::TypeId,
+        data::put_count,
+        default,
+        layout::{Layout, ROOT, Record, TypeId},
         misfit::{self, Path},
     },
-    Placed,
-    place::{Inside, Place, TOLD_APART},
+    Encoder, Failure, put,
+    select::Slot,
 };
 use crate::codec::{guard::is_field, leaf};
 
-/// The parts of a list, map or struct.
-pub(super) struct Parts<'a, S> {
-    inner: S,
-    place: Place<'a>,
-    inside: Inside<'a>,
-    /// How many parts there were, or behind which field of the record the last one was.
-    next: usize,
-    /// Which fields of the record there were, a bit each.
-    written: u128,
-    /// The field of the key before this value.
-    key: Option<usize>,
+/// An array or map, written as one block.
+pub(super) struct Block<'a> {
+    encoder: Encoder<'a>,
+    of_type: TypeId,
+    /// The count that was written, and where. It is corrected if the length was not known.
+    announced: (usize, Range<usize>),
+    count: usize,
 }
 
-impl<'a, S> Parts<'a, S> {
-    /// The parts of a value that the writer has begun, or a note of why it has not.
-    pub(super) fn new<E>(
-        begun: Result<S, E>,
-        place: Place<'a>,
-        inside: Inside<'a>,
-        given: impl Display,
-    ) -> Result<Self, E> {
-        let inner = begun.map_err(|error| place.note(error, given))?;
-        Ok(Self { inner, place, inside, next: 0, written: 0, key: None })
+impl<'a> Block<'a> {
+    pub(super) fn new(encoder: Encoder<'a>, of_type: TypeId, length: Option<usize>) -> Self {
+        let (start, length) = (encoder.out.len(), length.unwrap_or(0));
+        put_count(encoder.out, length);
+        Self { announced: (length, start..encoder.out.len()), encoder, of_type, count: 0 }
+    }
+}
+
+impl SerializeSeq for Block<'_> {
+    type Ok = ();
+    type Error = Failure;
+
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+        let Encoder { out, slot } = &mut self.encoder;
+        let path = Path::Item(&slot.path, self.count);
+        self.count += 1;
+        put(out, Slot::new(slot.layout, self.of_type, path), value)
     }
 
-    /// The type of the next item.
-    fn item(&mut self) -> Option<TypeId> {
-        let at = self.next;
-        self.next += 1;
-        match self.inside {
-            Inside::Each(id) => Some(id),
-            Inside::Fields(record) => record.fields.get(at).map(|field| field.of_type),
-            Inside::Unknown => None,
+    fn end(self) -> Result<(), Failure> {
+        let (announced, at) = self.announced;
+        if announced != self.count {
+            let mut count = Vec::new();
+            put_count(&mut count, self.count);
+            self.encoder.out.splice(at, count);
         }
+        if self.count > 0 {
+            put_count(self.encoder.out, 0);
+        }
+        Ok(())
+    }
+}
+
+/// A record. Fields arrive in any order and are written in the schema's.
+pub(super) struct Fields<'a> {
+    encoder: Encoder<'a>,
+    record: &'a Record,
+    /// The number of fields in the output.
+    written: usize,
+    /// Encoded fields that arrived out of order, by index.
+    pending: BTreeMap<usize, Vec<u8>>,
+}
+
+impl<'a> Fields<'a> {
+    pub(super) fn new(encoder: Encoder<'a>, record: &'a Record) -> Self {
+        Self { encoder, record, written: 0, pending: BTreeMap::new() }
     }
 
-    /// Which field of the record has a name; a note where none has, with the name if it is the
-    /// type's and not the payload's.
+    /// Finds a field by name or alias. Map keys are payload data, so errors must not show them.
     #[inline]
-    fn field(&mut self, name: &str, is_the_types: bool) -> Option<usize> {
-        let Inside::Fields(record) = self.inside else { return None };
-        // Most types have their fields in the schema's order.
-        let at = match record.fields.get(self.next) {
-            Some(field) if field.name == name => Some(self.next),
-            _ => record.field(name).map(|(at, _)| at),
-        };
-        match at {
-            Some(at) => {
-                self.next = at + 1;
-                if at < TOLD_APART {
-                    self.written |= 1 << at;
+    fn index_of(&self, name: &str, may_show: bool) -> Result<usize, Failure> {
+        let fields = &self.record.fields;
+        if fields.get(self.written).is_some_and(|field| field.name == name) {
+            return Ok(self.written);
+        }
+        let by_alias = || fields.iter().position(|field| field.aliases.iter().any(|it| it == name));
+        self.record.field(name).map(|(index, _)| index).or_else(by_alias).ok_or_else(|| {
+            let path = self.encoder.slot.path;
+            Failure::Mismatch(misfit::not_in_schema(path, self.record, may_show.then_some(name)))
+        })
+    }
+
+    #[inline]
+    fn put<T: Serialize + ?Sized>(&mut self, index: usize, value: &T) -> Result<(), Failure> {
+        let Encoder { out, slot } = &mut self.encoder;
+        let field =
+            self.record.fields.get(index).ok_or_else(|| slot.mismatch("too many fields"))?;
+        let slot = Slot::new(slot.layout, field.of_type, Path::Field(&slot.path, &field.name));
+        if index < self.written || self.pending.contains_key(&index) {
+            return Err(Failure::custom(format_args!("duplicate field `{}`", field.name)));
+        }
+        if index > self.written {
+            return put(self.pending.entry(index).or_default(), slot, value);
+        }
+        self.written += 1;
+        put(out, slot, value)
+    }
+
+    /// Writes the pending fields, and defaults for the omitted ones.
+    fn finish(self) -> Result<(), Failure> {
+        let Encoder { out, slot: Slot { layout, path, .. } } = self.encoder;
+        for (index, field) in self.record.fields.iter().enumerate().skip(self.written) {
+            match (self.pending.get(&index), &field.default) {
+                (Some(bytes), _) => out.extend_from_slice(bytes),
+                (None, Some(json)) => {
+                    let invalid =
+                        |fault| Failure::custom(format!("field `{}`: {fault}", field.name));
+                    out.extend(default::bytes(layout, field.of_type, json).map_err(invalid)?);
+                }
+                (None, None) => {
+                    return Err(Failure::Mismatch(misfit::not_in_payload(
+                        path,
+                        layout,
+                        self.record,
+                        field,
+                    )));
                 }
             }
-            None => {
-                let name = is_the_types.then_some(name);
-                let note = || misfit::not_in_schema(self.place.path, record, name);
-                self.place.noted.get_or_init(note);
-            }
         }
-        at
+        Ok(())
     }
-
-    fn type_of(&self, field: Option<usize>) -> Option<TypeId> {
-        match (self.inside, field) {
-            (Inside::Fields(record), Some(at)) => Some(record.fields[at].of_type),
-            _ => None,
-        }
-    }
-}
-
-macro_rules! items {
-    ($($trait:ident::$method:ident)*) => {$(
-        impl<S: $trait> $trait for Parts<'_, S> {
-            type Ok = S::Ok;
-            type Error = S::Error;
-
-            #[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
-                let (at, id) = (self.next, self.item());
-                let place = self.place.at(Path::Item(&self.place.path, at), id);
-                self.inner.$method(&Placed { value, place })
-            }
-
-            #[inline]
-            fn end(self) -> Result<S::Ok, S::Error> {
-                self.inner.end()
-            }
-        }
-    )*};
-}
-
-items! {
-    SerializeSeq::serialize_element
-    SerializeTuple::serialize_element
-    SerializeTupleStruct::serialize_field
-    SerializeTupleVariant::serialize_field
 }
 
 macro_rules! fields {
-    ($($trait:ident)*) => {$(
-        impl<S: $trait> $trait for Parts<'_, S> {
-            type Ok = S::Ok;
-            type Error = S::Error;
+    ($($named:ident $unnamed:ident;)*) => {$(
+        impl $named for Fields<'_> {
+            type Ok = ();
+            type Error = Failure;
 
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(
                 &mut self,
                 name: &'static str,
                 value: &T,
-            ) -> Result<(), S::Error> {
-                let field = self.field(name, true);
-                let id = self.type_of(field);
-                let place = self.place.at(Path::Field(&self.place.path, name), id);
-                self.inner.serialize_field(name, &Placed { value, place })
+            ) -> Result<(), Failure> {
+                self.put(self.index_of(name, true)?, value)
             }
 
-            fn skip_field(&mut self, name: &'static str) -> Result<(), S::Error> {
-                let written = self.written;
-                self.field(name, true);
-                let skipped = self.inner.skip_field(name);
-                skipped.map_err(|error| self.place.note_missing(error, self.inside, written))
+            fn skip_field(&mut self, name: &'static str) -> Result<(), Failure> {
+                self.index_of(name, true).map(drop)
             }
 
-            #[inline]
-            fn end(self) -> Result<S::Ok, S::Error> {
-                let Self { inner, place, inside, written, .. } = self;
-                inner.end().map_err(|error| place.note_missing(error, inside, written))
+            fn end(self) -> Result<(), Failure> {
+                self.finish()
+            }
+        }
+
+        impl $unnamed for Fields<'_> {
+            type Ok = ();
+            type Error = Failure;
+
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+                self.put(self.written, value)
+            }
+
+            fn end(self) -> Result<(), Failure> {
+                self.finish()
             }
         }
     )*};
 }
 
-fields! { SerializeStruct SerializeStructVariant }
+fields! {
+    SerializeStruct SerializeTupleStruct;
+    SerializeStructVariant SerializeTupleVariant;
+}
 
-impl<S: SerializeMap> SerializeMap for Parts<'_, S> {
-    type Ok = S::Ok;
-    type Error = S::Error;
+pub(super) enum Tuple<'a> {
+    /// At most one element, which has no record around it.
+    Transparent(Encoder<'a>),
+    Record(Fields<'a>),
+}
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), S::Error> {
-        self.key = None;
-        if matches!(self.inside, Inside::Fields(_))
-            && let Some(name) = leaf::text(key)
-        {
-            self.key = self.field(&name, is_field::<T>());
+impl SerializeTuple for Tuple<'_> {
+    type Ok = ();
+    type Error = Failure;
+
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+        match self {
+            Self::Transparent(Encoder { out, slot }) => put(out, *slot, value),
+            Self::Record(fields) => fields.put(fields.written, value),
         }
-        self.inner.serialize_key(key)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
-        let (path, id) = match (self.inside, self.key) {
-            (Inside::Fields(record), Some(at)) => {
-                let field = &record.fields[at];
-                (Path::Field(&self.place.path, &field.name), Some(field.of_type))
+    fn end(self) -> Result<(), Failure> {
+        match self {
+            Self::Transparent(_) => Ok(()),
+            Self::Record(fields) => fields.finish(),
+        }
+    }
+}
+
+pub(super) enum MapOrRecord<'a> {
+    Map(Block<'a>),
+    /// With the index of the field that the last key named.
+    Record(Fields<'a>, usize),
+}
+
+impl SerializeMap for MapOrRecord<'_> {
+    type Ok = ();
+    type Error = Failure;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Failure> {
+        let not_a_string = || Failure::custom("map keys must be strings");
+        match self {
+            Self::Map(block) => {
+                block.count += 1;
+                put(block.encoder.out, Slot::new(Layout::string(), ROOT, Path::Root), key)
+                    .map_err(|_| not_a_string())
             }
-            (Inside::Each(id), _) => (Path::Entry(&self.place.path), Some(id)),
-            _ => (Path::Entry(&self.place.path), None),
-        };
-        self.inner.serialize_value(&Placed { value, place: self.place.at(path, id) })
+            Self::Record(fields, index) => {
+                let name = leaf::text(key).ok_or_else(not_a_string)?;
+                *index = fields.index_of(&name, is_field::<T>())?;
+                Ok(())
+            }
+        }
     }
 
-    fn end(self) -> Result<S::Ok, S::Error> {
-        let Self { inner, place, inside, written, .. } = self;
-        inner.end().map_err(|error| place.note_missing(error, inside, written))
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Failure> {
+        match self {
+            Self::Map(Block { encoder: Encoder { out, slot }, of_type, .. }) => {
+                put(out, Slot::new(slot.layout, *of_type, Path::Entry(&slot.path)), value)
+            }
+            Self::Record(fields, index) => fields.put(*index, value),
+        }
+    }
+
+    fn end(self) -> Result<(), Failure> {
+        match self {
+            Self::Map(block) => block.end(),
+            Self::Record(fields, _) => fields.finish(),
+        }
     }
 }

@@ -1,0 +1,46 @@
+//! Field defaults, and schemas that apache-avro's parser rejects.
+
+use serde_json::json;
+
+use super::*;
+
+#[tokio::test]
+async fn omitted_fields_get_their_defaults() {
+    let duration = json!({"type": "fixed", "name": "D", "size": 12, "logicalType": "duration"});
+    let decimal = json!({"type": "bytes", "logicalType": "decimal", "precision": 10, "scale": 2});
+    for (of_type, default, expected) in [
+        (decimal, "\0\u{c8}", &[4, 0, 200][..]),
+        (json!(["bytes", "null"]), "\u{ff}", &[0, 2, 255]),
+        (json!({"type": "fixed", "name": "F", "size": 1}), "\u{ff}", &[255]),
+        (duration, &"\u{80}".repeat(12), &[128; 12]),
+        (json!({"type": "string", "logicalType": "uuid"}), "", &[0]),
+        (json!("double"), "NaN", &f64::NAN.to_le_bytes()),
+        (json!("float"), "-Infinity", &f32::NEG_INFINITY.to_le_bytes()),
+    ] {
+        let schema = record(&json!({"name": "f", "type": of_type, "default": default}).to_string());
+        let body = Avro::fixed(&schema).unwrap().encode(&json!({})).await.unwrap();
+        assert_eq!(body, expected, "{schema}");
+    }
+}
+
+#[tokio::test]
+async fn hyphens_are_allowed_in_namespaces_and_aliases() {
+    let writer = r#"{"type": "record", "name": "Old", "namespace": "my-shop.v1", "fields": [
+        {"name": "next", "type": ["null", "my-shop.v1.Old"]}]}"#;
+    let reader = r#"{"type": "record", "name": "New", "aliases": ["old-name", "my-shop.v1.Old"],
+        "fields": [{"name": "next", "type": ["null", "New"], "aliases": ["the-next"]}]}"#;
+    assert_eq!(Avro::fixed(writer).unwrap().definition.name(), "my-shop.v1.Old");
+    let resolved = resolve_json(writer, reader, vec![2, 0]).await.unwrap();
+    assert_eq!(resolved, json!({"next": {"next": null}}));
+}
+
+#[tokio::test]
+async fn invalid_defaults_are_ignored_only_in_a_registry() {
+    let schema = record(r#"{"name": "f", "type": "long", "default": null}"#);
+    assert_eq!(Avro::fixed(&schema).unwrap_err().kind(), ErrorKind::Config);
+    let registry = crate::MemorySchemaRegistry::new();
+    let id = registry.register("shop.T", &SchemaFormat::Avro, &schema).await.unwrap();
+    let body = [&frame::of_schema(id.get())[..], &[2]].concat();
+    let value = as_json(&AvroReader::new(registry).values(), body, REGISTERED).await.unwrap();
+    assert_eq!(value, json!({"f": 1}));
+}
