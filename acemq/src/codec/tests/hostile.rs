@@ -239,7 +239,7 @@ mod xml {
             "<a>&</a>",
             "<a>&#0;</a>",
             "<a>&#xD800;</a>",
-            "<?xml version='1.0' encoding='ISO-8859-1'?><a/>",
+            "<?xml version='1.0' encoding='UTF-7'?><a/>",
         ] {
             refused::<BTreeMap<String, String>>("xml", body);
         }

@@ -14,6 +14,8 @@ mod shapes;
 mod values;
 #[cfg(feature = "xml")]
 mod xml;
+#[cfg(feature = "xml")]
+mod xml_interop;
 
 use ::bytes::Bytes;
 

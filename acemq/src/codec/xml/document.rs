@@ -1,6 +1,6 @@
 //! A document in memory.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use quick_xml::{
     events::{BytesRef, Event, attributes::Attributes},
@@ -9,12 +9,16 @@ use quick_xml::{
 
 use super::{DEPTH, Fault};
 
+const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
+
 /// A document: its elements and their attributes, in the order in which they begin.
 ///
 /// One list, and no tree of boxes: a body of nothing but `<a/>` grows by a small factor, and
 /// nothing recurses.
 pub(super) struct Document<'a> {
     nodes: Vec<Node<'a>>,
+    /// The prefixes bound to [`SCHEMA_INSTANCE`] so far. .NET also uses `i` and generated ones.
+    xsi_prefixes: BTreeSet<&'a str>,
 }
 
 /// An element or an attribute.
@@ -25,7 +29,9 @@ pub(super) struct Node<'a> {
     pub(super) text: Cow<'a, str>,
     pub(super) attribute: bool,
     /// An element without a closing tag, which has neither text nor elements in it.
-    pub(super) closed: bool,
+    closed: bool,
+    /// Whether the element has `xsi:nil="true"`.
+    pub(super) nil: bool,
     /// Where the node after everything in this one is.
     end: usize,
 }
@@ -34,8 +40,10 @@ impl<'a> Document<'a> {
     /// # Errors
     /// What is not well-formed; a document type definition; too many levels.
     pub(super) fn parse(text: &'a str) -> Result<Self, Fault> {
+        // quick-xml would skip a repeated byte order mark without counting it in its offsets.
+        let text = text.trim_start_matches('\u{feff}');
         let mut reader = Reader::from_str(text);
-        let mut document = Self { nodes: Vec::new() };
+        let mut document = Self { nodes: Vec::new(), xsi_prefixes: BTreeSet::new() };
         let mut open = Vec::new();
         loop {
             let start = offset(&reader);
@@ -64,12 +72,7 @@ impl<'a> Document<'a> {
                 Event::DocType(_) => {
                     return Err(Fault::new("it has a document type definition, which is not read"));
                 }
-                Event::Decl(declaration) => match declaration.encoding() {
-                    None => {}
-                    Some(Ok(encoding)) if is_utf8(&encoding) => {}
-                    Some(_) => return Err(Fault::new("it declares an encoding other than UTF-8")),
-                },
-                Event::Comment(_) | Event::PI(_) => {}
+                Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
                 Event::Eof => break,
             }
         }
@@ -97,6 +100,20 @@ impl<'a> Document<'a> {
         })
     }
 
+    /// The elements directly in an element.
+    pub(super) fn elements(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
+        self.children(parent).filter(|&child| !self.nodes[child].attribute)
+    }
+
+    /// Whether an element is `<name/>`, or is marked nil and has no content.
+    pub(super) fn is_null(&self, element: usize) -> bool {
+        let node = &self.nodes[element];
+        if node.nil {
+            return is_blank(&node.text) && self.elements(element).next().is_none();
+        }
+        node.closed && self.children(element).next().is_none()
+    }
+
     /// Begins an element with its attributes; `tag` is what is between its brackets.
     fn begin(&mut self, tag: &'a str, open: &[usize]) -> Result<usize, Fault> {
         match open.last() {
@@ -114,14 +131,28 @@ impl<'a> Document<'a> {
         }
         let name_end = tag.find(|c: char| c.is_ascii_whitespace()).unwrap_or(tag.len());
         let element = self.push(&tag[..name_end], Cow::default(), false);
+        let mut nil_prefix = None;
         for attribute in Attributes::new(tag, name_end) {
             let attribute = attribute.map_err(malformed)?;
             let name = attribute.key.0;
-            if name != "xmlns" && !name.starts_with("xmlns:") {
-                let value = attribute.normalized_value(Default::default()).map_err(malformed)?;
-                self.push(name, value, true);
+            if name == "xmlns" {
+                continue;
             }
+            let value = attribute.normalized_value(Default::default()).map_err(malformed)?;
+            if let Some(prefix) = name.strip_prefix("xmlns:") {
+                if value == SCHEMA_INSTANCE {
+                    self.xsi_prefixes.insert(prefix);
+                }
+                continue;
+            }
+            if matches!(value.trim(), "true" | "1") {
+                nil_prefix = name.strip_suffix(":nil").or(nil_prefix);
+            }
+            self.push(name, value, true);
         }
+        // The prefix may be declared after the attribute that uses it.
+        self.nodes[element].nil =
+            nil_prefix.is_some_and(|prefix| prefix == "xsi" || self.xsi_prefixes.contains(prefix));
         self.nodes[element].end = self.nodes.len();
         Ok(element)
     }
@@ -129,7 +160,7 @@ impl<'a> Document<'a> {
     fn push(&mut self, name: &'a str, text: Cow<'a, str>, attribute: bool) -> usize {
         let name = name.rsplit_once(':').map_or(name, |(_prefix, local)| local);
         let index = self.nodes.len();
-        self.nodes.push(Node { name, text, attribute, closed: false, end: index + 1 });
+        self.nodes.push(Node { name, text, attribute, closed: false, nil: false, end: index + 1 });
         index
     }
 
@@ -172,10 +203,6 @@ fn offset(reader: &Reader<&[u8]>) -> usize {
 
 fn is_blank(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
-}
-
-fn is_utf8(encoding: &str) -> bool {
-    ["utf-8", "utf8", "us-ascii"].iter().any(|known| encoding.eq_ignore_ascii_case(known))
 }
 
 fn malformed(cause: impl std::fmt::Display) -> Fault {

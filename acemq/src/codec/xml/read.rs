@@ -1,6 +1,6 @@
 //! From a document to a value.
 
-use std::any::type_name;
+use std::{any::type_name, cell::RefCell, collections::BTreeMap};
 
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess,
@@ -8,9 +8,10 @@ use serde::de::{
 };
 
 use super::{
-    super::leaf::Leaf,
+    super::{leaf::Leaf, probe::Target},
     Fault,
     document::{Document, Node},
+    list,
 };
 
 /// The key of text beside attributes or elements.
@@ -19,16 +20,24 @@ const TEXT: &str = "$text";
 /// Fields that are empty lists if they are not there, each with the type that has it.
 type EmptyLists = Vec<(&'static str, &'static str)>;
 
+/// The item types of lists, by the type name of the list's visitor.
+type ItemTypes = RefCell<BTreeMap<&'static str, Target>>;
+
 /// Reads the value of a document.
 ///
 /// An empty list leaves nothing in a document, and serde asks for a field that is not there only
 /// whether it can do without. So a value that lacks fields is read again with those as empty
-/// lists, once more at most for each field that its types have.
+/// lists, once more at most for each field that its types have. Probing the item type of a list
+/// also restarts, once per list type.
 pub(super) fn value<T: DeserializeOwned>(document: &Document<'_>) -> Result<T, Fault> {
     let mut lists = EmptyLists::new();
+    let item_types = ItemTypes::default();
     loop {
-        let root = Content { document, lists: &lists, nodes: &[0], item: false };
+        let known = item_types.borrow().len();
+        let root =
+            Content { document, lists: &lists, item_types: &item_types, nodes: &[0], item: false };
         match T::deserialize(root) {
+            _ if item_types.borrow().len() > known => {}
             Err(Fault::Missing { of: Some(of), field }) if !lists.contains(&(of, field)) => {
                 lists.push((of, field));
             }
@@ -42,6 +51,7 @@ pub(super) fn value<T: DeserializeOwned>(document: &Document<'_>) -> Result<T, F
 struct Content<'d> {
     document: &'d Document<'d>,
     lists: &'d EmptyLists,
+    item_types: &'d ItemTypes,
     nodes: &'d [usize],
     /// Whether it is one of a list's.
     item: bool,
@@ -63,9 +73,19 @@ impl<'d> Content<'d> {
         }
     }
 
+    /// Keeps an explicit null from being read as an empty string or a blank struct.
+    fn reject_nil(&self) -> Result<(), Fault> {
+        let (_, Node { name, nil, .. }) = self.only()?;
+        if *nil && self.is_nothing() {
+            return Err(Fault::new(format!("element `{name}` is nil; use an `Option`")));
+        }
+        Ok(())
+    }
+
     fn leaf(&self) -> Result<Leaf<'d, Fault>, Fault> {
+        self.reject_nil()?;
         let (index, node) = self.only()?;
-        if self.document.children(index).any(|child| !self.document.node(child).attribute) {
+        if self.document.elements(index).next().is_some() {
             let name = node.name;
             return Err(Fault::new(format!(
                 "the element `{name}` has elements in it, not a value"
@@ -74,13 +94,11 @@ impl<'d> Content<'d> {
         Ok(Leaf::new(&node.text))
     }
 
-    /// Whether it is `<name/>`.
+    /// Whether it is absent, `<name/>` or nil.
     fn is_nothing(&self) -> bool {
         match *self.nodes {
             [] => true,
-            [node] => {
-                self.document.node(node).closed && self.document.children(node).next().is_none()
-            }
+            [node] => self.document.is_null(node),
             _ => false,
         }
     }
@@ -100,6 +118,24 @@ impl<'d> Content<'d> {
         }
         visitor.visit_seq(Items(self))
     }
+
+    /// Reads a list in either form: repeated elements, or items inside a wrapper element.
+    fn repeated_or_wrapped<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        let element = match *self.nodes {
+            [element] if !self.item && list::may_wrap(self.document, element) => element,
+            _ => return self.list(visitor),
+        };
+        let known = self.item_types.borrow().get(type_name::<V>()).copied();
+        let Some(item) = known else {
+            self.item_types.borrow_mut().insert(type_name::<V>(), list::item_type(visitor));
+            return Err(Fault::new("type probe"));
+        };
+        if !list::wraps(self.document, element, item) {
+            return self.list(visitor);
+        }
+        let items: Vec<_> = self.document.elements(element).collect();
+        self.of(&items, false).list(visitor)
+    }
 }
 
 macro_rules! leaves {
@@ -118,7 +154,16 @@ impl<'de> Deserializer<'de> for Content<'_> {
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
         deserialize_f32 deserialize_f64 deserialize_char deserialize_str deserialize_string
-        deserialize_unit deserialize_identifier
+        deserialize_identifier
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        self.only()?;
+        if self.is_nothing() {
+            visitor.visit_unit()
+        } else {
+            self.leaf()?.deserialize_unit(visitor)
+        }
     }
 
     /// What it looks like, for those who have to know it before they know the type.
@@ -163,15 +208,15 @@ impl<'de> Deserializer<'de> for Content<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        self.list(visitor)
+        self.repeated_or_wrapped(visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(
         self,
-        _length: usize,
+        length: usize,
         visitor: V,
     ) -> Result<V::Value, Fault> {
-        self.list(visitor)
+        if length > 1 { self.repeated_or_wrapped(visitor) } else { self.list(visitor) }
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -184,15 +229,20 @@ impl<'de> Deserializer<'de> for Content<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+        self.reject_nil()?;
         self.fields(visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _name: &'static str,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
+        // A struct may read the attribute itself.
+        if !fields.contains(&"nil") {
+            self.reject_nil()?;
+        }
         self.fields(visitor)
     }
 
@@ -204,7 +254,12 @@ impl<'de> Deserializer<'de> for Content<'_> {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         let (index, node) = self.only()?;
-        let inside: Vec<usize> = self.document.children(index).collect();
+        self.reject_nil()?;
+        let mut inside: Vec<usize> = self.document.elements(index).collect();
+        // An attribute names the variant only if nothing else does.
+        if inside.is_empty() && node.text.trim().is_empty() {
+            inside.extend(self.document.children(index));
+        }
         let Some(&first) = inside.first() else {
             return self.leaf()?.deserialize_enum(name, variants, visitor);
         };
