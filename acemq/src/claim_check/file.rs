@@ -1,22 +1,19 @@
 //! The claim-check store in a directory.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File, Metadata, OpenOptions},
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
-use uuid::Uuid;
 
-use super::{ClaimCheckStore, DEFAULT_LARGEST_OBJECT, buffer, key, too_large};
-use crate::{
-    counted::counted,
-    error::{Error, ErrorKind, Result},
+use super::{
+    ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum,
+    key::{self, PARTIAL},
+    too_large,
 };
-
-/// What the name of a file that is being written ends in.
-const PARTIAL: &str = ".partial";
+use crate::error::{Error, ErrorKind, Result};
 
 /// Keeps payloads as files in one directory, the way the family's other languages do: on a disk
 /// that publishers and consumers share.
@@ -68,13 +65,7 @@ impl FileClaimCheckStore {
     }
 
     fn path(&self, key: &str) -> Result<PathBuf> {
-        key::check(key)?;
-        if key.ends_with(PARTIAL) {
-            return Err(Error::new(
-                ErrorKind::Decode,
-                format!("look up a claim check: {key:?} is not a payload but the part of one"),
-            ));
-        }
+        key::check_complete(key)?;
         Ok(self.directory.join(key))
     }
 }
@@ -87,10 +78,10 @@ impl ClaimCheckStore for FileClaimCheckStore {
             return Err(too_large(&action, bytes, self.largest_object));
         }
         let directory = self.directory.clone();
-        let key = Uuid::new_v4().to_string();
-        blocking(action, move |action| match write(&directory, &key, &payload) {
-            Ok(()) => Ok(key),
-            Err(cause) => Err(failed(action, cause)),
+        blocking(action, move |action| {
+            let key = checksum::new_key(&payload);
+            write(&directory, &key, &payload).map_err(|cause| failed(action, cause))?;
+            Ok(key)
         })
         .await
     }
@@ -99,7 +90,13 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let path = self.path(key)?;
         let largest = self.largest_object;
         let action = format!("read {}", path.display());
-        blocking(action, move |action| read(action, &path, largest)).await
+        let key = key.to_owned();
+        blocking(action, move |action| {
+            let payload = read(action, &path, largest)?;
+            checksum::verify(action, &key, &payload)?;
+            Ok(payload)
+        })
+        .await
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
@@ -110,21 +107,6 @@ impl ClaimCheckStore for FileClaimCheckStore {
             Ok(()) | Err(_) => Ok(()),
         })
         .await
-    }
-}
-
-/// Runs file work where it blocks nobody.
-async fn blocking<T: Send + 'static>(
-    action: String,
-    work: impl FnOnce(&str) -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let doing = action.clone();
-    match tokio::task::spawn_blocking(move || work(&doing)).await {
-        Ok(result) => result,
-        Err(cause) => {
-            Err(Error::new(ErrorKind::Store, format!("{action}: it was stopped"))
-                .with_source(cause))
-        }
     }
 }
 
@@ -187,23 +169,40 @@ fn sync(_directory: &Path) -> io::Result<()> {
 
 fn read(action: &str, path: &Path, largest: u64) -> Result<Bytes> {
     let unread = |cause| unread(action, path, cause);
-    // Before it is opened, which would wait for the other end of a named pipe.
-    let about = fs::metadata(path).map_err(unread)?;
-    if !about.is_file() {
-        return Err(Error::new(ErrorKind::NotFound, format!("{action}: it is not a file")));
+    // Checked before opening: a named pipe would block, and a link could lead out of the store.
+    let entry = fs::symlink_metadata(path).map_err(unread)?;
+    if !entry.is_file() {
+        let text = format!("{action}: not a regular file (symbolic links are not followed)");
+        return Err(Error::new(ErrorKind::NotFound, text));
+    }
+    let changed =
+        || Error::new(ErrorKind::Store, format!("{action}: the file changed during the read"));
+    let file = File::open(path).map_err(unread)?;
+    let about = file.metadata().map_err(unread)?;
+    if !same_file(&entry, &about) {
+        return Err(changed());
     }
     if about.len() > largest {
         return Err(too_large(action, about.len(), largest));
     }
     let mut payload = buffer(action, about.len())?;
-    let file = File::open(path).map_err(unread)?;
-    file.take(about.len()).read_to_end(&mut payload).map_err(unread)?;
-    if (payload.len() as u64) < about.len() {
-        let size = counted(about.len(), "byte");
-        let cut = format!("{action}: it ended after {} of {size}", payload.len());
-        return Err(Error::new(ErrorKind::Store, cut));
+    (&file).take(about.len()).read_to_end(&mut payload).map_err(unread)?;
+    if (payload.len() as u64) < about.len() || (&file).read(&mut [0]).map_err(unread)? > 0 {
+        return Err(changed());
     }
     Ok(payload.into())
+}
+
+/// Detects a directory entry that was replaced between checking and opening it.
+#[cfg(unix)]
+fn same_file(checked: &Metadata, opened: &Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    (checked.dev(), checked.ino()) == (opened.dev(), opened.ino())
+}
+
+#[cfg(not(unix))]
+fn same_file(checked: &Metadata, opened: &Metadata) -> bool {
+    (checked.len(), checked.modified().ok()) == (opened.len(), opened.modified().ok())
 }
 
 /// Tells a payload that is gone from one that cannot be read now.

@@ -4,6 +4,9 @@ use crate::error::{Error, ErrorKind, Result};
 
 const LONGEST: usize = 128;
 
+/// The suffix of a file that is still being written.
+pub(super) const PARTIAL: &str = ".partial";
+
 /// Whether a text is a key: no path, no empty text, nothing that a file system or a store's
 /// address would read in a way of its own.
 pub(super) fn is_key(text: &str) -> bool {
@@ -26,6 +29,17 @@ pub(super) fn check(text: &str) -> Result<()> {
             shown(text)
         ),
     ))
+}
+
+/// Like [`check`], and also rejects the name of an incomplete file.
+pub(super) fn check_complete(key: &str) -> Result<()> {
+    check(key)?;
+    // Some file systems ignore case and trailing dots.
+    if key.trim_end_matches('.').to_ascii_lowercase().ends_with(PARTIAL) {
+        let text = format!("look up a claim check: {key:?} names an incomplete write");
+        return Err(Error::new(ErrorKind::Decode, text));
+    }
+    Ok(())
 }
 
 /// A text that may be anything, safe to print: quoted, escaped and cut.

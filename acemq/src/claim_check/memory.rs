@@ -7,9 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use uuid::Uuid;
 
-use super::{ClaimCheckStore, key};
+use super::{ClaimCheckStore, checksum, key};
 use crate::error::{Error, ErrorKind, Result};
 
 /// Keeps payloads in this process: for tests and for trying things out, since no other process
@@ -65,7 +64,8 @@ impl fmt::Debug for MemoryClaimCheckStore {
 
 impl ClaimCheckStore for MemoryClaimCheckStore {
     async fn put(&self, payload: Bytes) -> Result<String> {
-        let key = Uuid::new_v4().to_string();
+        // `get` need not verify the checksum: `Bytes` is immutable.
+        let key = checksum::new_key(&payload);
         self.lock().insert(key.clone(), payload);
         Ok(key)
     }

@@ -9,6 +9,7 @@
 //! a message, also one that waits among the dead letters. See [`ClaimCheck`] for what to do about
 //! it.
 
+mod checksum;
 mod codec;
 mod erased;
 mod file;
@@ -123,4 +124,16 @@ fn buffer(action: &str, bytes: u64) -> Result<Vec<u8>> {
             format!("{action}: there is no memory for its {}", counted(bytes, "byte")),
         )),
     }
+}
+
+/// Runs file I/O or hashing on tokio's blocking pool.
+async fn blocking<T: Send + 'static>(
+    action: String,
+    work: impl FnOnce(&str) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let doing = action.clone();
+    tokio::task::spawn_blocking(move || work(&doing)).await.map_err(|cause| {
+        Error::new(ErrorKind::Store, format!("{action}: the blocking task failed"))
+            .with_source(cause)
+    })?
 }

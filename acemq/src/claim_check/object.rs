@@ -7,9 +7,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{
     GetOptions, ObjectStore, ObjectStoreExt as _, PutMultipartOptions, PutOptions, path::Path,
 };
-use uuid::Uuid;
 
-use super::{ClaimCheckStore, DEFAULT_LARGEST_OBJECT, buffer, key, too_large};
+use super::{ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum, key, too_large};
 use crate::{
     counted::counted,
     error::{Error, ErrorKind, Result},
@@ -81,7 +80,7 @@ impl ObjectClaimCheckStore {
     }
 
     fn path(&self, key: &str) -> Result<Path> {
-        key::check(key)?;
+        key::check_complete(key)?;
         Ok(self.prefix.clone().join(key))
     }
 
@@ -159,13 +158,14 @@ impl fmt::Debug for ObjectClaimCheckStore {
 
 impl ClaimCheckStore for ObjectClaimCheckStore {
     async fn put(&self, payload: Bytes) -> Result<String> {
-        let key = Uuid::new_v4().to_string();
-        let path = self.path(&key)?;
         let action = format!("put a payload into {}", self.objects);
         let bytes = payload.len() as u64;
         if bytes > self.largest_object {
             return Err(too_large(&action, bytes, self.largest_object));
         }
+        let hashed = payload.clone();
+        let key = blocking(action.clone(), move |_| Ok(checksum::new_key(&hashed))).await?;
+        let path = self.path(&key)?;
         self.upload(&path, &payload).await.map_err(|cause| failed(&action, cause))?;
         Ok(key)
     }
@@ -173,13 +173,16 @@ impl ClaimCheckStore for ObjectClaimCheckStore {
     async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key)?;
         let action = format!("get {path} from {}", self.objects);
-        match self.download(&action, &path).await {
+        let payload = match self.download(&action, &path).await {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 self.is_there(&action).await?;
-                Err(error)
+                return Err(error);
             }
-            got => got,
-        }
+            got => got?,
+        };
+        let key = key.to_owned();
+        blocking(action, move |action| checksum::verify(action, &key, &payload).map(|()| payload))
+            .await
     }
 
     async fn delete(&self, key: &str) -> Result<()> {

@@ -95,7 +95,7 @@ on_every_store! {
         assert_ne!(first, second);
         for key in [first, second] {
             let id = uuid::Uuid::try_parse(&key).unwrap();
-            assert_eq!((id.get_version_num(), id.to_string()), (4, key));
+            assert_eq!((id.get_version_num(), id.to_string()), (8, key));
         }
     }
 
