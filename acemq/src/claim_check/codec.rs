@@ -1,4 +1,4 @@
-//! The codec that checks large bodies in.
+//! The claim-check codec.
 
 use std::time::Duration;
 
@@ -21,14 +21,12 @@ const DEFAULT_THRESHOLD: usize = 64 * 1024;
 /// How long one call of the store may take, unless set otherwise.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A codec whose large bodies are kept in a store, while their key travels.
+/// A codec wrapper that puts large bodies in a store and publishes their keys.
 ///
-/// It wraps any codec, and publisher and consumer need the same store. What is encoded to
-/// [`threshold`](Self::threshold) bytes or more is put into the store first, and the message that
-/// goes out carries its key; a smaller body travels in the message. Reading tells both apart, and
-/// reads bodies that were written without a claim check, so a consumer can have it before any
-/// publisher does, and thresholds may differ or change at any time. The content type is the
-/// wrapped codec's.
+/// Bodies of at least [`threshold`](Self::threshold) bytes are stored; smaller ones are sent
+/// inline. Publishers and consumers must use the same store. Decoding also accepts bodies without a
+/// claim check, so consumers can adopt it first, and thresholds may differ or change. The content
+/// type is the inner codec's.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -58,32 +56,28 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Ok(()) }
 /// ```
 ///
-/// Around an encrypting codec, the store holds what is encrypted. Inside of one, the store holds
-/// the payload as it is, and it is the key that travels encrypted.
+/// To encrypt stored payloads, put `ClaimCheck` around the encrypting codec. In the opposite order,
+/// only the key is encrypted.
 ///
-/// # What can go wrong
+/// # Errors
 ///
-/// Each call of the store is bounded by [`timeout`](Self::timeout) and made up to three times
-/// while its errors are transient. Then, when sending, the error is the send's (or that of
-/// [`Publisher::record`](crate::Publisher::record)), and nothing was published. When receiving, a
-/// store that cannot be read counts as a failed handler: the message goes the way of the retry
-/// policy. An object that the store no longer has, one over the store's limit and a key that is
-/// none are beyond help: the message is parked with that reason.
+/// Store calls are limited by [`timeout`](Self::timeout) and get up to three attempts on transient
+/// errors. After that, a send or [`Publisher::record`](crate::Publisher::record) returns the error
+/// and publishes nothing, and a consumer applies its retry policy. A message is parked if its key
+/// is invalid or its object is missing, corrupt or too large.
 ///
-/// # Cleaning up
+/// # Cleanup
 ///
-/// Nothing is ever deleted here: a message may be in several queues, wait for a retry or lie among
-/// the dead letters, and its object has to be there for as long. Let the store expire objects by
-/// their age (a lifecycle rule of the bucket, a job over the directory), after the longest time
-/// that a message can wait and be replayed: rather months than days. Where exactly one consumer
-/// reads a message, its handler may [`delete`](ClaimCheckStore::delete) the object of
-/// [`key_of`](Self::key_of) as its last deed; a message that comes again after that is parked.
+/// The codec never deletes objects, because a message may still be in another queue, awaiting a
+/// retry or dead-lettered. Expire objects by age, with a bucket lifecycle rule or a cleanup job.
+/// Allow for the latest possible replay: usually months. If a message has exactly one consumer, its
+/// handler may finish by passing [`key_of`](Self::key_of) to [`delete`](ClaimCheckStore::delete). A
+/// redelivery is then parked.
 ///
 /// # Cancel safety
 ///
-/// The object is in the store before the message is published, so there is no message without
-/// its object. A send that is dropped or fails in between leaves an object that nothing refers to,
-/// and so does an outbox record whose transaction is rolled back.
+/// The object is stored before the message is published. A cancelled or failed send, or a
+/// rolled-back outbox record, can leave an orphaned object.
 #[derive(Clone, Debug)]
 pub struct ClaimCheck<C, S> {
     codec: C,
@@ -99,16 +93,16 @@ impl<C, S> ClaimCheck<C, S> {
         Self { codec, store, threshold: DEFAULT_THRESHOLD, timeout: DEFAULT_TIMEOUT }
     }
 
-    /// From how many bytes on a body goes to the store. 65,536 unless set; 0 puts every body
-    /// there, also an empty one.
+    /// Sets the minimum size of a stored body, in bytes. Defaults to 65,536. Zero stores every
+    /// body.
     #[must_use]
     pub fn threshold(mut self, bytes: usize) -> Self {
         self.threshold = bytes;
         self
     }
 
-    /// How long one call of the store may take: 30 seconds unless set. There are up to three, with
-    /// pauses of less than a second. Give it the time that the largest payload needs.
+    /// Sets the timeout of each store call. Defaults to 30 seconds; allow for the largest payload.
+    /// Up to three attempts are made, less than a second apart.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -117,10 +111,10 @@ impl<C, S> ClaimCheck<C, S> {
 }
 
 impl ClaimCheck<(), ()> {
-    /// The key that a body stands for, without fetching anything; `None` where the body carries
-    /// its payload. For whoever looks at dead letters, or cleans up.
+    /// Returns the key in a body, or `None` if the body contains its payload. Useful for cleanup
+    /// and for inspecting dead letters.
     ///
-    /// It is what the body says: a key that is none is given as well.
+    /// The key is neither validated nor fetched.
     ///
     /// ```
     /// use acemq::ClaimCheck;
@@ -138,8 +132,7 @@ impl ClaimCheck<(), ()> {
         }
     }
 
-    /// The payload in a body that a claim check wrote and that was small enough to carry it; `None`
-    /// for every other body.
+    /// Returns the payload of an inline claim-check frame, or `None` for any other body.
     ///
     /// ```
     /// use acemq::ClaimCheck;
@@ -164,10 +157,7 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
         if !key::is_key(&key) {
             return Err(Error::new(
                 ErrorKind::Encode,
-                format!(
-                    "{action}: it gave {} as the key, which no consumer would look up",
-                    key::shown(&key)
-                ),
+                format!("{action}: the store returned the invalid key {}", key::shown(&key)),
             ));
         }
         Ok(frame::stored(&key))
@@ -192,15 +182,15 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::new(
                 ErrorKind::NotFound,
                 format!(
-                    "{action}: it no longer holds it; it was deleted or has expired before this \
-                     message was read, or this is not the store that the publisher put it into"
+                    "{action}: the store no longer holds it; it was deleted or has expired, or \
+                     the publisher uses a different store"
                 ),
             )
             .with_source(error)),
             Err(error) if beyond_help(&error) || error.is_transient() => Err(error),
             // A login or a permission that is refused says nothing about the object.
             Err(error) => {
-                Err(Error::new(ErrorKind::Store, format!("{action}: it could not be read now"))
+                Err(Error::new(ErrorKind::Store, format!("{action}: the store is unavailable"))
                     .with_source(error))
             }
         }

@@ -1,4 +1,4 @@
-//! The object-safe twin of [`ClaimCheckStore`], and the wrapper for a store chosen at run time.
+//! Type erasure for [`ClaimCheckStore`].
 
 use std::{fmt, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The claim-check store in a directory.
+//! The file system store.
 
 use std::{
     fs::{self, File, Metadata, OpenOptions},
@@ -15,20 +15,20 @@ use super::{
 };
 use crate::error::{Error, ErrorKind, Result};
 
-/// Keeps payloads as files in one directory, the way the family's other languages do: on a disk
-/// that publishers and consumers share.
+/// Stores payloads as files in a directory that publishers and consumers share. The other AceMQ
+/// libraries use the same layout.
 ///
-/// A file is named by its key, a random UUID. It is written under a name that ends in `.partial`
-/// and that no key leads to, flushed to the disk and then renamed, so there is no half a payload
-/// to read, whatever crashes. A `.partial` file that is older than the longest write is left over
-/// from a crash and can be deleted.
+/// Each file is named after its key. It is written with a `.partial` suffix, synced and renamed, so
+/// a crash cannot expose an incomplete payload. Old `.partial` files can be deleted.
 ///
-/// The directory is made when the first payload is put. Its permissions and those of the files are
-/// what the process's umask makes them: whoever can read the directory reads the payloads.
+/// Reads verify the [checksum](ClaimCheckStore#integrity) in the key. Symbolic links and other
+/// non-regular files are reported as [`ErrorKind::NotFound`]. The directory itself may be a link.
 ///
-/// The work is done on tokio's threads for blocking work, and dropping a call does not stop it:
-/// what was being put may be there afterwards, with nothing referring to it, and a disk that hangs
-/// keeps one thread for each call.
+/// The first `put` creates the directory. Permissions follow the process umask; anyone with read
+/// access can read the payloads.
+///
+/// I/O runs on tokio's blocking pool and continues if the future is dropped. A cancelled `put` can
+/// leave an orphaned file, and a hung disk occupies one thread per call.
 ///
 /// ```
 /// use acemq::{ClaimCheckStore as _, FileClaimCheckStore};
@@ -50,14 +50,14 @@ pub struct FileClaimCheckStore {
 }
 
 impl FileClaimCheckStore {
-    /// A store in that directory.
+    /// Creates a store in `directory`.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into(), largest_object: DEFAULT_LARGEST_OBJECT }
     }
 
-    /// How many bytes a payload may have, on the way in and out: 1 GiB unless set. A larger one is
-    /// refused, since it has to be in memory as a whole.
+    /// Sets the maximum payload size for `put` and `get`, in bytes. Defaults to 1 GiB. Payloads are
+    /// held in memory in full.
     #[must_use]
     pub fn largest_object(mut self, bytes: u64) -> Self {
         self.largest_object = bytes;
@@ -213,9 +213,9 @@ fn unread(action: &str, path: &Path, cause: io::Error) -> Error {
     // A disk that is not mounted says nothing about what is on it.
     let (kind, what) = match path.parent() {
         Some(directory) if !directory.as_os_str().is_empty() && !directory.is_dir() => {
-            (ErrorKind::Store, "there is no such directory; is the disk mounted?")
+            (ErrorKind::Store, "no such directory; is the disk mounted?")
         }
-        Some(_) | None => (ErrorKind::NotFound, "it is not there"),
+        Some(_) | None => (ErrorKind::NotFound, "not found"),
     };
     Error::new(kind, format!("{action}: {what}")).with_source(cause)
 }

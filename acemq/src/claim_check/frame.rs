@@ -1,7 +1,6 @@
-//! How a body says whether it is the payload or stands for one in a store.
+//! The claim-check frame, shared by all AceMQ libraries.
 //!
-//! The frames are the family's: `AC 01 00` and the payload, or `AC 01 01` and the key in UTF-8.
-//! Every other body was written without a claim check.
+//! `AC 01 00` precedes an inline payload, and `AC 01 01` a UTF-8 key. Any other body is unframed.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 

@@ -1,4 +1,4 @@
-//! Which texts are keys.
+//! Key validation.
 
 use crate::error::{Error, ErrorKind, Result};
 
@@ -24,8 +24,8 @@ pub(super) fn check(text: &str) -> Result<()> {
     Err(Error::new(
         ErrorKind::Decode,
         format!(
-            "look up a claim check: {} is no key; a key has 1 to {LONGEST} letters, digits, '.', \
-             '_' or '-' and begins with a letter or digit",
+            "look up a claim check: invalid key {}; expected 1 to {LONGEST} letters, digits, \
+             '.', '_' or '-', starting with a letter or digit",
             shown(text)
         ),
     ))

@@ -1,4 +1,4 @@
-//! The claim-check store of one process.
+//! The in-memory store.
 
 use std::{
     collections::HashMap,
@@ -11,9 +11,8 @@ use bytes::Bytes;
 use super::{ClaimCheckStore, checksum, key};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Keeps payloads in this process: for tests and for trying things out, since no other process
-/// can read them and they are gone when this one ends. Cheap to clone; clones share what they
-/// hold, which grows until it is deleted.
+/// Stores payloads in memory, for tests. They are visible only to this process and kept until
+/// deleted or the process exits. Cheap to clone; clones share their contents.
 ///
 /// ```
 /// use acemq::{ClaimCheckStore as _, ErrorKind, MemoryClaimCheckStore};
@@ -33,19 +32,19 @@ pub struct MemoryClaimCheckStore {
 }
 
 impl MemoryClaimCheckStore {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many payloads it holds.
+    /// Returns the number of payloads.
     #[must_use]
     pub fn len(&self) -> usize {
         self.lock().len()
     }
 
-    /// Whether it holds none.
+    /// Returns whether the store is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
@@ -73,7 +72,10 @@ impl ClaimCheckStore for MemoryClaimCheckStore {
     async fn get(&self, key: &str) -> Result<Bytes> {
         key::check(key)?;
         self.lock().get(key).cloned().ok_or_else(|| {
-            Error::new(ErrorKind::NotFound, format!("get {key:?} out of memory: it is not there"))
+            Error::new(
+                ErrorKind::NotFound,
+                format!("get {key:?} from the in-memory store: not found"),
+            )
         })
     }
 

@@ -1,13 +1,23 @@
-//! Claim check: large payloads go to a store, and a key travels in their place.
+//! The claim-check pattern: store a large payload and publish its key.
 //!
-//! A broker keeps every message in memory or in its journal, copies it to each bound queue and
-//! refuses what is too large. [`ClaimCheck`] wraps a codec: a body that is large is put into a
-//! [`ClaimCheckStore`] and the message carries its key; a small one travels as it is. A consumer
-//! with the same codec and store reads both, and messages from before there was a claim check.
+//! Brokers limit message size and copy each message to every bound queue. [`ClaimCheck`] wraps a
+//! codec and moves large bodies to a [`ClaimCheckStore`]. A consumer with the same codec and store
+//! fetches them transparently, and still decodes ordinary messages.
 //!
-//! Nothing here deletes what was put: only the application knows when the last consumer has read
-//! a message, also one that waits among the dead letters. See [`ClaimCheck`] for what to do about
-//! it.
+//! Stored payloads are never deleted automatically; see [cleanup](ClaimCheck#cleanup).
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
+//! use acemq::{ClaimCheck, Json, MemoryClaimCheckStore, Queue};
+//!
+//! let mq = acemq::connect("memory://claim-check-module").await?;
+//! mq.declare_queue(&Queue::new("notes")).await?;
+//! let codec = ClaimCheck::new(Json, MemoryClaimCheckStore::new()).threshold(4);
+//! let publisher = mq.publisher::<String>("", "notes").codec(codec);
+//! publisher.send(&"hello".to_owned()).await?;
+//! # mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod checksum;
 mod codec;
@@ -40,14 +50,23 @@ use crate::{
 /// held in memory as a whole.
 const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 
-/// Keeps payloads for [`ClaimCheck`].
+/// Payload storage for [`ClaimCheck`].
 ///
-/// Implementors may write the methods as `async fn`. What is put is never changed, and must be
-/// readable by every consumer from the moment on that `put` returns.
+/// The methods can be implemented as `async fn`. A payload is immutable and must be readable by
+/// every consumer once `put` returns.
 ///
-/// A key has 1 to 128 ASCII letters, digits, `.`, `_` or `-` and begins with a letter or digit: it
-/// comes back in messages, which anybody may have written, and must not be able to lead out of
-/// the place that objects are in. [`ClaimCheck`] refuses all others before it asks the store.
+/// A key has 1 to 128 ASCII letters, digits, `.`, `_` or `-` and starts with a letter or digit.
+/// Keys arrive in untrusted messages, so [`ClaimCheck`] rejects all others before calling the
+/// store.
+///
+/// # Integrity
+///
+/// The built-in stores issue random version 8 UUIDs that contain a 62-bit checksum of the payload,
+/// so reading a truncated or modified payload fails. Other keys, including those from other AceMQ
+/// libraries, are read without verification. The checksum is not a signature; use encryption to
+/// authenticate payloads.
+///
+/// # Examples
 ///
 /// ```
 /// use acemq::{ClaimCheckStore, Error, ErrorKind, Result};
@@ -77,27 +96,27 @@ const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 /// }
 /// ```
 pub trait ClaimCheckStore: Send + Sync + 'static {
-    /// Keeps a payload and gives the key that [`get`](Self::get) finds it by: a new one each time.
+    /// Stores a payload and returns a new key for [`get`](Self::get).
     ///
     /// # Errors
-    /// A transient one is tried again, which may leave an object that nothing refers to.
+    /// Transient errors are retried, which can leave an orphaned object.
     ///
     /// # Cancel safety
-    /// Dropping the future may leave an object, or part of one, that nothing refers to.
+    /// Dropping the future can leave an orphaned or partial object.
     fn put(&self, payload: Bytes) -> impl Future<Output = Result<String>> + Send;
 
-    /// Gives what was put under a key.
+    /// Returns exactly the bytes stored under `key`.
     ///
     /// # Errors
-    /// [`ErrorKind::NotFound`] where the store can tell that it does not hold the object: the
-    /// message that refers to it is parked. [`ErrorKind::TooLarge`] where it is larger than the
-    /// store gives. Anything else means that it could not be read now, and is tried again.
+    /// [`ErrorKind::NotFound`] if the object is known to be missing, [`ErrorKind::TooLarge`] if it
+    /// exceeds the limit, and [`ErrorKind::Decode`] if it is corrupt. These park the message. Other
+    /// errors are retried.
     fn get(&self, key: &str) -> impl Future<Output = Result<Bytes>> + Send;
 
-    /// Removes an object. Removing one that is not there is no error.
+    /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
-    /// Where the store could not be asked or refused.
+    /// If the store is unavailable or refuses.
     fn delete(&self, key: &str) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -106,8 +125,8 @@ fn too_large(action: &str, bytes: u64, limit: u64) -> Error {
     Error::new(
         ErrorKind::TooLarge,
         format!(
-            "{action}: it has {}, and this store is set to take and give {limit}; raise \
-             `largest_object` if the memory is there",
+            "{action}: the payload has {}, over the limit of {limit}; raise `largest_object` if \
+             memory allows",
             counted(bytes, "byte")
         ),
     )
@@ -121,7 +140,7 @@ fn buffer(action: &str, bytes: u64) -> Result<Vec<u8>> {
         Some(Ok(())) => Ok(buffer),
         Some(Err(_)) | None => Err(Error::new(
             ErrorKind::TooLarge,
-            format!("{action}: there is no memory for its {}", counted(bytes, "byte")),
+            format!("{action}: cannot allocate {}", counted(bytes, "byte")),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! The claim-check store in object storage: S3, Azure, Google and what speaks like them.
+//! The store for S3, Azure, Google Cloud and compatible object storage.
 
 use std::{fmt, sync::Arc};
 
@@ -21,20 +21,21 @@ const PART: usize = 8 * 1024 * 1024;
 /// How many parts are under way at once.
 const PARTS_AT_ONCE: usize = 4;
 
-/// Keeps payloads in object storage, through the crate `object_store`. Needs the feature
-/// `object-store`.
+/// Stores payloads through the `object_store` crate. Requires the `object-store` feature.
 ///
-/// Bring a store of that crate's, made with the features, login and settings that you need; it is
-/// re-exported as [`acemq::object_store`](crate::object_store), and its version is this one's. An
-/// object's name is a random UUID, behind a [`prefix`](Self::prefix) where there is one.
+/// Pass a configured store from the version re-exported as
+/// [`acemq::object_store`](crate::object_store). An object's name is the [`prefix`](Self::prefix)
+/// and the key. Reads verify the [checksum](ClaimCheckStore#integrity) in the key.
 ///
-/// A payload of more than 8 MiB goes up in parts, out of the memory it is in, and shows when all
-/// are there. A call that is dropped in the middle can leave parts behind, which cost money and
-/// do not show in a listing: give the bucket a rule that ends unfinished uploads after a day,
-/// beside the one that expires objects.
+/// Payloads over 8 MiB use a multipart upload, without copying, and appear once complete. A
+/// cancelled upload can leave parts that are billed but not listed. Add a lifecycle rule that
+/// aborts incomplete uploads after a day.
 ///
-/// Let the login list the bucket too: without that right, S3 answers for an object which is gone
-/// that access is denied, and its message is tried again instead of being parked.
+/// Grant permission to list the bucket. Without it, S3 reports a missing object as access denied,
+/// and the message is retried instead of parked.
+///
+/// For a directory, use [`FileClaimCheckStore`](crate::FileClaimCheckStore): `object_store`'s
+/// `LocalFileSystem` follows symbolic links out of its root.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -58,21 +59,21 @@ pub struct ObjectClaimCheckStore {
 }
 
 impl ObjectClaimCheckStore {
-    /// A store in that bucket, container or directory.
+    /// Creates a store in a bucket or container.
     pub fn new(objects: Arc<dyn ObjectStore>) -> Self {
         Self { objects, prefix: Path::default(), largest_object: DEFAULT_LARGEST_OBJECT }
     }
 
-    /// What stands before the key in an object's name, with `/` between its parts. Nothing unless
-    /// set. It is not part of the key that travels: publisher and consumer need the same.
+    /// Sets the `/`-separated prefix of object names. Empty by default. It is not part of the key,
+    /// so publishers and consumers must agree on it.
     #[must_use]
     pub fn prefix(mut self, prefix: impl AsRef<str>) -> Self {
         self.prefix = Path::from(prefix.as_ref());
         self
     }
 
-    /// How many bytes a payload may have, on the way in and out: 1 GiB unless set. A larger one is
-    /// refused, since it has to be in memory as a whole.
+    /// Sets the maximum payload size for `put` and `get`, in bytes. Defaults to 1 GiB. Payloads are
+    /// held in memory in full.
     #[must_use]
     pub fn largest_object(mut self, bytes: u64) -> Self {
         self.largest_object = bytes;
@@ -114,8 +115,8 @@ impl ObjectClaimCheckStore {
         match self.objects.list(Some(&self.prefix)).next().await {
             Some(Err(cause)) => {
                 let text = format!(
-                    "{action}: it is not there, and what it would be in cannot be listed; does the \
-                     bucket exist, and may this login list it?"
+                    "{action}: not found, and listing failed; does the bucket exist, and do the \
+                     credentials allow listing it?"
                 );
                 Err(Error::new(ErrorKind::Store, text).with_source(cause))
             }
@@ -134,12 +135,12 @@ impl ObjectClaimCheckStore {
         let mut pieces = found.into_stream();
         while let Some(piece) = pieces.try_next().await.map_err(failed)? {
             if (payload.len() + piece.len()) as u64 > size {
-                return Err(torn(action, "it goes on", size));
+                return Err(torn(action, "longer", size));
             }
             payload.extend_from_slice(&piece);
         }
         if (payload.len() as u64) < size {
-            return Err(torn(action, "it ended before", size));
+            return Err(torn(action, "shorter", size));
         }
         Ok(payload.into())
     }
@@ -195,22 +196,27 @@ impl ClaimCheckStore for ObjectClaimCheckStore {
 }
 
 fn torn(action: &str, what: &str, size: u64) -> Error {
-    Error::new(ErrorKind::Store, format!("{action}: {what} its {}", counted(size, "byte")))
+    Error::new(
+        ErrorKind::Store,
+        format!("{action}: the download is {what} than the reported {}", counted(size, "byte")),
+    )
 }
 
 fn failed(action: &str, cause: object_store::Error) -> Error {
     use object_store::Error as Cause;
     let (kind, what) = match &cause {
-        Cause::NotFound { .. } => (ErrorKind::NotFound, "it is not there"),
+        Cause::NotFound { .. } => (ErrorKind::NotFound, "not found"),
         Cause::PermissionDenied { .. } => (ErrorKind::Refused, "access was denied"),
-        Cause::Unauthenticated { .. } => (ErrorKind::Authentication, "the login was refused"),
+        Cause::Unauthenticated { .. } => {
+            (ErrorKind::Authentication, "the credentials were rejected")
+        }
         Cause::NotSupported { .. } | Cause::NotImplemented { .. } => {
-            (ErrorKind::Unsupported, "this store does not do that")
+            (ErrorKind::Unsupported, "the store does not support this operation")
         }
         Cause::InvalidPath { .. } | Cause::UnknownConfigurationKey { .. } => {
-            (ErrorKind::Config, "it is not set up for this")
+            (ErrorKind::Config, "invalid path or configuration")
         }
-        _ => (ErrorKind::Store, "it failed"),
+        _ => (ErrorKind::Store, "the request failed"),
     };
     Error::new(kind, format!("{action}: {what}")).with_source(cause)
 }

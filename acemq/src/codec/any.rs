@@ -1,4 +1,4 @@
-//! Every format that is known here.
+//! Decoding by content type.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -6,19 +6,18 @@ use serde::de::DeserializeOwned;
 use super::{Decode, Format, no_codec_reads};
 use crate::error::Result;
 
-/// Reads a message in the format that its content type names: what a consumer does unless it is given
-/// another codec.
+/// Decodes a message in the format named by its content type. This is the default consumer codec.
 ///
-/// | content type | read as |
+/// | content type | decoded as |
 /// |---|---|
-/// | none, or what [`Json`](crate::Json) reads | JSON |
-/// | `application/xml`, `text/xml`, `…+xml` | XML, with the feature `xml` |
-/// | `application/yaml`, `application/x-yaml`, `text/yaml`, `text/x-yaml`, `…+yaml` | YAML, with the feature `yaml` |
-/// | `application/toml`, `text/toml`, `…+toml` | TOML, with the feature `toml` |
-/// | `text/plain` | a `String`, a number, a truth value, an enum by a variant's name, and newtypes of them |
-/// | `application/octet-stream` | a `Vec<u8>` or what else serde reads from bytes |
+/// | none, or any that [`Json`](crate::Json) accepts | JSON |
+/// | `application/xml`, `text/xml`, `…+xml` | XML (feature `xml`) |
+/// | `application/yaml`, `application/x-yaml`, `text/yaml`, `text/x-yaml`, `…+yaml` | YAML (feature `yaml`) |
+/// | `application/toml`, `text/toml`, `…+toml` | TOML (feature `toml`) |
+/// | `text/plain` | a `String`, number, boolean, unit variant, or a newtype of these |
+/// | `application/octet-stream` | a `Vec<u8>` or another type that deserializes from bytes |
 ///
-/// A message of another content type is parked, as is one whose body is not what it says.
+/// Messages with another content type or an invalid body are parked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AnyFormat;
 

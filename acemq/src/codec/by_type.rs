@@ -1,4 +1,4 @@
-//! Several types of message on one queue.
+//! Multiple message types on one queue.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,8 +15,8 @@ use crate::{
     transport::BoxFuture,
 };
 
-/// Reads each message as what its type and version say it is, for a consumer whose queue has
-/// several: the payload is an enum, or whatever else holds them all.
+/// Selects the payload type by message type and version, for queues that carry several. `T` is
+/// usually an enum.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -58,9 +58,9 @@ use crate::{
 /// # }
 /// ```
 ///
-/// Type and version are the publisher's [`message_type`](crate::Publisher::message_type) and
-/// [`version`](crate::Publisher::version). A message of a type that is not named here is parked,
-/// unless [`otherwise`](Self::otherwise) says what it is.
+/// Publishers set [`message_type`](crate::Publisher::message_type) and
+/// [`version`](crate::Publisher::version). Messages of an unregistered type are parked, unless
+/// [`otherwise`](Self::otherwise) is set.
 pub struct ByType<T, C> {
     codec: C,
     types: HashMap<String, Readers<T, C>>,
@@ -78,13 +78,13 @@ struct Readers<T, C> {
 }
 
 impl<T, C> ByType<T, C> {
-    /// Reads bodies with that codec.
+    /// Decodes bodies with `codec`.
     pub fn new(codec: C) -> Self {
         Self { codec, types: HashMap::new(), otherwise: None, native_type: None }
     }
 
-    /// Messages of that type are a `P`, whatever version is not [read](Self::read_version) apart,
-    /// newer ones included. Naming a type again replaces what was said before.
+    /// Decodes this message type as `P`, in every version that has no
+    /// [`read_version`](Self::read_version) entry. Replaces an earlier entry for the type.
     #[must_use]
     pub fn read<P>(
         mut self,
@@ -101,7 +101,7 @@ impl<T, C> ByType<T, C> {
         self
     }
 
-    /// Messages of that type in that version are a `P`.
+    /// Decodes one version of this message type as `P`.
     #[must_use]
     pub fn read_version<P>(
         mut self,
@@ -119,8 +119,8 @@ impl<T, C> ByType<T, C> {
         self
     }
 
-    /// What a message is whose type or version is not named here: made of its envelope and its
-    /// body as it came. Without it, such messages are parked.
+    /// Sets a fallback that builds the payload of an unregistered type or version from its envelope
+    /// and raw body. By default, such messages are parked.
     #[must_use]
     pub fn otherwise(
         mut self,
@@ -145,7 +145,7 @@ impl<T, C> ByType<T, C> {
         let mut known: Vec<_> = self.types.keys().map(String::as_str).collect();
         known.sort_unstable();
         let text = format!(
-            "no type is named for messages of type '{}' in version {}; known are: {}",
+            "no decoder for message type '{}' in version {}; registered: {}",
             envelope.message_type().escape_debug(),
             envelope.version(),
             known.join(", ")
@@ -187,8 +187,8 @@ impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
     }
 
     async fn decode(&self, _body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        let text = "read the body by its message's type: it is not known here; the codec around \
-                    `ByType` has to hand on `decode_message`";
+        let text = "read the body by message type: the envelope is unavailable; the codec around `ByType` \
+         must forward `decode_message`";
         Err(Error::new(ErrorKind::Decode, text))
     }
 

@@ -1,4 +1,4 @@
-//! Bytes as they are.
+//! The raw bytes codec.
 
 use std::borrow::Cow;
 
@@ -7,15 +7,15 @@ use bytes::Bytes;
 use super::{Decode, Encode, is_type};
 use crate::error::Result;
 
-/// Bytes as they are: writes and reads `application/octet-stream`, or another content type with
-/// [`RawBytes::of_type`]. A payload of `Bytes` is the [body](crate::Message::body) itself.
+/// Passes bytes through unchanged, as `application/octet-stream` or the type set with
+/// [`RawBytes::of_type`]. A `Bytes` payload is the [body](crate::Message::body) itself.
 #[derive(Clone, Debug)]
 pub struct RawBytes {
     content_type: String,
 }
 
 impl RawBytes {
-    /// Ready bytes of that content type, such as `application/pdf`.
+    /// Uses the given content type, such as `application/pdf`.
     #[must_use]
     pub fn of_type(content_type: impl Into<String>) -> Self {
         Self { content_type: content_type.into() }

@@ -1,4 +1,4 @@
-//! A format that is chosen by its name.
+//! Format selection by name.
 
 use std::{borrow::Cow, fmt, str::FromStr};
 
@@ -16,8 +16,7 @@ use super::{Xml, xml};
 use super::{Yaml, yaml};
 use crate::error::{Error, ErrorKind, Result};
 
-/// A format that a program chooses while it runs, by a name in its configuration: a codec for
-/// every payload that serde can write and read.
+/// A serde codec selected at run time by name, for example from a config file.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -32,9 +31,9 @@ use crate::error::{Error, ErrorKind, Result};
 /// # }
 /// ```
 ///
-/// `text` takes a payload that is text, a number or an enum without anything in its variant, and
-/// `bytes` one that is a byte string or a list of bytes; others are an error when they are sent.
-/// Names are read in any letter case; `string` is `text`.
+/// `text` encodes strings, numbers and unit variants. `bytes` encodes byte strings and byte
+/// sequences. Other payloads fail to encode. Names are case-insensitive, and `string` is an alias
+/// of `text`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Format {
@@ -47,7 +46,7 @@ pub enum Format {
     /// `toml`: as [`Toml`].
     #[cfg(feature = "toml")]
     Toml,
-    /// `xml`: as [`Xml`], with the payload's name for the root.
+    /// `xml`: as [`Xml`], with the default root name.
     #[cfg(feature = "xml")]
     Xml,
     /// `yaml`: as [`Yaml`].
@@ -143,7 +142,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Format {
             Self::Json => Json.encode(payload).await,
             Self::Text => leaf::text(payload)
                 .map(Bytes::from)
-                .ok_or_else(|| unwritable("text", "it is neither text nor a number")),
+                .ok_or_else(|| unwritable("text", "expected a string or a number")),
             #[cfg(feature = "toml")]
             Self::Toml => Toml.encode(payload).await,
             #[cfg(feature = "xml")]
@@ -172,16 +171,16 @@ impl<T: DeserializeOwned + Send> Decode<T> for Format {
     }
 }
 
-/// Its name: `bytes`, `json`, `text`, `toml`, `xml`, `yaml`.
+/// Writes `bytes`, `json`, `text`, `toml`, `xml` or `yaml`.
 impl fmt::Display for Format {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// From its name.
+/// Parses a format name.
 ///
-/// [`ErrorKind::Config`] for a name that is none, or whose feature is not enabled.
+/// Returns [`ErrorKind::Config`] if the name is unknown or its feature is disabled.
 impl FromStr for Format {
     type Err = Error;
 
@@ -195,8 +194,8 @@ impl FromStr for Format {
             Error::new(
                 ErrorKind::Config,
                 format!(
-                    "choose the format '{name}': it is none of {}; toml, xml and yaml are features \
-                     of acemq",
+                    "choose the format '{name}': expected one of {}; toml, xml and yaml require \
+                     their acemq features",
                     names.join(", ")
                 ),
             )

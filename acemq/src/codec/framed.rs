@@ -1,5 +1,4 @@
-//! Bodies with something around them, known by their first bytes to those who cannot read them
-//! for it.
+//! Recognizes claim-check and encryption frames, so that decode errors can name the missing codec.
 
 #[cfg(feature = "encryption")]
 use crate::error::Error;
@@ -12,10 +11,10 @@ pub(crate) const ENCRYPTED: [u8; 2] = [0xAE, 0x01];
 /// The nonce and the tag of an encrypted body.
 const SEALED: usize = 12 + 16;
 
-const CLAIM_CHECK_HINT: &str = "it begins with the frame of a claim check: read it with \
-    `ClaimCheck` around this codec, and with the store that its publisher has";
-const ENCRYPTED_HINT: &str = "it begins with the frame of an encrypted body: read it with \
-    `Encrypted` around this codec, and with the keys that its publisher has";
+const CLAIM_CHECK_HINT: &str =
+    "the body has a claim-check frame: wrap this codec in `ClaimCheck` with the publisher's store";
+const ENCRYPTED_HINT: &str =
+    "the body is encrypted: wrap this codec in `Encrypted` with the publisher's keys";
 
 /// What is around a body that could not be read, and what takes it off. Asked once reading has
 /// failed: a body of another kind may begin so by chance, and then it is read.

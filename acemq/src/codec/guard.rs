@@ -1,8 +1,7 @@
-//! What a format cannot say, found while it is being written.
+//! Rejects values that a format cannot represent.
 //!
-//! A serializer of most formats writes some values as others: JSON makes `null` of NaN, TOML leaves
-//! out what is `None`. [`Guarded`] stands between a payload and such a serializer and makes errors of
-//! them, so that a message is never sent that will not be read as what it was.
+//! Some serializers change values silently: JSON writes NaN as `null`, and TOML omits `None`.
+//! [`Guarded`] wraps a payload and turns these cases into encode errors.
 
 use std::marker::PhantomData;
 
@@ -64,7 +63,7 @@ impl<L: Limits> Place<L> {
         if finite || L::NON_FINITE {
             Ok(())
         } else {
-            Err(no_form("a number in it is NaN or infinite, for which the format has no form"))
+            Err(no_form("the format cannot represent NaN or infinite numbers"))
         }
     }
 
@@ -73,10 +72,7 @@ impl<L: Limits> Place<L> {
         if L::WIDE_INTEGERS || value.try_into().is_ok() {
             Ok(())
         } else {
-            Err(no_form(
-                "an integer in it has more than 64 bits with a sign, for which the format has no form: \
-                 make it text",
-            ))
+            Err(no_form("the format cannot represent an integer outside i64; use a string"))
         }
     }
 
@@ -86,8 +82,8 @@ impl<L: Limits> Place<L> {
             Ok(())
         } else {
             Err(no_form(
-                "there is a `None` or unit in it that is no field of a struct, and the format has no \
-                 form for nothing: leave it out",
+                "the format cannot represent `None` or unit outside a struct field; omit the \
+                 value",
             ))
         }
     }
@@ -95,9 +91,7 @@ impl<L: Limits> Place<L> {
 
 #[cold]
 fn too_deep<E: Error>(limit: u8) -> E {
-    E::custom(format_args!(
-        "it is nested more than {limit} levels deep, which could not be read back"
-    ))
+    E::custom(format_args!("nested more than {limit} levels deep, which could not be decoded"))
 }
 
 #[cold]
@@ -175,9 +169,7 @@ impl<S: Serializer, L: Limits> Serializer for Guard<S, L> {
     #[inline]
     fn serialize_none(self) -> Result<S::Ok, S::Error> {
         if self.place.some {
-            return Err(no_form(
-                "there is a `Some(None)` in it, which would be read back as `None`",
-            ));
+            return Err(no_form("`Some(None)` would be decoded as `None`"));
         }
         self.place.nothing()?;
         self.inner.serialize_none()

@@ -21,13 +21,12 @@ impl Limits for Form {
     const NONE: bool = true;
 }
 
-/// JSON through serde: writes `application/json`; reads that, `text/json`, every `…+json`, and a
-/// message without a content type.
+/// A JSON codec for serde types. Encodes as `application/json`. Also accepts `text/json`, `…+json`
+/// and messages without a content type.
 ///
-/// NaN and the infinities, for which JSON has no form, are an error and not `null`, and so are
-/// `Some(None)`, which would be read back as `None`, maps whose keys are no text, numbers or truth
-/// values, and what is nested more than 127 levels deep. Integers of any width are written as they
-/// are.
+/// Encoding fails for values that would not round-trip: NaN, infinities, `Some(None)`, map keys
+/// other than strings, numbers and booleans, and nesting deeper than 127 levels. Integers of any
+/// width are exact.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Json;
 

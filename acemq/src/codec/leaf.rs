@@ -1,4 +1,4 @@
-//! A value that is a piece of text.
+//! Converts scalars to and from text.
 
 use std::{
     fmt::{self, Write as _},
@@ -63,16 +63,16 @@ impl<'de, E: Error> Deserializer<'de> for Leaf<'_, E> {
     type Error = E;
 
     numbers! {
-        deserialize_i8 visit_i8 "an integer of 8 bits"
-        deserialize_i16 visit_i16 "an integer of 16 bits"
-        deserialize_i32 visit_i32 "an integer of 32 bits"
-        deserialize_i64 visit_i64 "an integer of 64 bits"
-        deserialize_i128 visit_i128 "an integer of 128 bits"
-        deserialize_u8 visit_u8 "an unsigned integer of 8 bits"
-        deserialize_u16 visit_u16 "an unsigned integer of 16 bits"
-        deserialize_u32 visit_u32 "an unsigned integer of 32 bits"
-        deserialize_u64 visit_u64 "an unsigned integer of 64 bits"
-        deserialize_u128 visit_u128 "an unsigned integer of 128 bits"
+        deserialize_i8 visit_i8 "an i8"
+        deserialize_i16 visit_i16 "an i16"
+        deserialize_i32 visit_i32 "an i32"
+        deserialize_i64 visit_i64 "an i64"
+        deserialize_i128 visit_i128 "an i128"
+        deserialize_u8 visit_u8 "a u8"
+        deserialize_u16 visit_u16 "a u16"
+        deserialize_u32 visit_u32 "a u32"
+        deserialize_u64 visit_u64 "a u64"
+        deserialize_u128 visit_u128 "a u128"
         deserialize_f32 visit_f32 "a number"
         deserialize_f64 visit_f64 "a number"
     }

@@ -1,8 +1,23 @@
-//! Codecs: from a payload to bytes and back.
+//! Codecs convert payloads to message bodies and back.
 //!
-//! A publisher's codec writes ([`Encode`]), a consumer's reads ([`Decode`]); the content type on
-//! the message says which format the bytes are in. The traits are apart so that a publisher needs
-//! no `Deserialize` and a consumer no `Serialize`.
+//! Publishers use [`Json`] by default. Consumers use [`AnyFormat`], which selects a format by
+//! content type. Call `.codec(…)` on either to change that. Avro, Protobuf, XML, YAML and TOML each
+//! require the feature of that name.
+//!
+//! For a custom format, implement [`Encode`] and [`Decode`]. The traits are separate, so publishers
+//! do not need `Deserialize` and consumers do not need `Serialize`.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
+//! use acemq::{Queue, Text};
+//!
+//! let mq = acemq::connect("memory://codec-module").await?;
+//! mq.declare_queue(&Queue::new("notes")).await?;
+//! let publisher = mq.publisher::<String>("", "notes").codec(Text);
+//! publisher.send(&"hello".to_owned()).await?;
+//! # mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod any;
 #[cfg(feature = "avro")]
@@ -60,31 +75,30 @@ use crate::{
 /// Room for many a body, in bytes: one that grows into its length is copied each time it doubles.
 pub(crate) const USUAL_LENGTH: usize = 512;
 
-/// Writes payloads of type `T`.
+/// Encodes payloads of type `T`.
 ///
-/// Encoding is async so that a codec may wait for something, such as an object store. A tuple of
-/// codecs writes with its first.
+/// Encoding is async so that a codec can do I/O, such as writing to an object store. A tuple of
+/// codecs encodes with its first element.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot write `{T}`",
     label = "this publisher's codec cannot write `{T}`",
     note = "for JSON derive `serde::Serialize` for `{T}`, or choose another codec with `.codec(…)`"
 )]
 pub trait Encode<T: ?Sized>: Send + Sync + 'static {
-    /// The content type that goes on the message.
+    /// Returns the content type to publish.
     fn content_type(&self) -> &str;
 
-    /// Writes a payload.
+    /// Encodes a payload.
     ///
     /// # Errors
-    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) where the format cannot say the value.
+    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) if the format cannot represent the value.
     fn encode(&self, payload: &T) -> impl Future<Output = Result<::bytes::Bytes>> + Send;
 
-    /// Writes a payload behind what `buffer` has, and gives the buffer back. For codecs around other
-    /// ones, which put something before the body; where a codec writes into buffers anyway, doing it
-    /// here spares them a copy. Unless said otherwise it is one.
+    /// Appends an encoded payload to `buffer` and returns the buffer. Wrapping codecs use this to
+    /// add a prefix. The default implementation copies the body; override it to avoid the copy.
     ///
     /// # Errors
-    /// As [`encode`](Self::encode).
+    /// See [`encode`](Self::encode).
     fn encode_onto(
         &self,
         mut buffer: Vec<u8>,
@@ -98,12 +112,11 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
     }
 }
 
-/// Reads payloads of type `T`.
+/// Decodes payloads of type `T`.
 ///
-/// A tuple of two to eight codecs reads whatever one of them accepts. They are asked in their order,
-/// and the first that can read the body has it; if none can, the error is that of the first. An error
-/// that is transient is the answer at once, since the next codec might make something else of a
-/// body that is not its own.
+/// A tuple of two to eight codecs tries those that accept the content type, in order. It returns
+/// the first success, or else the first error. A transient error is returned immediately, because a
+/// later codec could misread the body.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -122,36 +135,36 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
     note = "for JSON and other formats derive `serde::Deserialize` for `{T}`, or choose another codec with `.codec(…)`"
 )]
 pub trait Decode<T>: Send + Sync + 'static {
-    /// Whether this codec reads bodies of that content type; `None` is a message without one.
+    /// Returns whether this codec accepts the content type. `None` means that the message has none.
     fn accepts(&self, content_type: Option<&str>) -> bool;
 
-    /// The content type of what this codec reads, where a codec around it has none to hand on, as
-    /// `Encrypted` has none. Unless said otherwise there is none.
+    /// Returns the content type to assume inside a wrapper that hides it, such as `Encrypted`.
+    /// Defaults to `None`.
     fn native_type(&self) -> Option<&str> {
         None
     }
 
-    /// What an error calls this codec. Unless said otherwise the name of its type.
+    /// Returns the name used in errors. Defaults to the type name.
     fn codec_name(&self) -> Cow<'_, str> {
         unaccepted::short_name::<Self>().into()
     }
 
-    /// Reads a body.
+    /// Decodes a body.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) where the bytes are not what this codec
-    /// reads: the message is parked. A transient error is handled as a failed handler instead.
+    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the body is invalid; the message is
+    /// parked. A transient error counts as a handler failure instead.
     fn decode(
         &self,
         body: ::bytes::Bytes,
         content_type: Option<&str>,
     ) -> impl Future<Output = Result<T>> + Send;
 
-    /// Reads the body of a message whose envelope is known. A consumer calls this; a codec for
-    /// which only the body matters leaves it as it is, and one that is around another hands it on.
+    /// Decodes a body with access to its envelope. Consumers call this method, so wrapping codecs
+    /// must forward it. By default, the envelope is ignored.
     ///
     /// # Errors
-    /// As [`decode`](Self::decode).
+    /// See [`decode`](Self::decode).
     fn decode_message(
         &self,
         body: ::bytes::Bytes,
@@ -212,5 +225,5 @@ fn unreadable(format: &str, body: &[u8], cause: impl Display) -> Error {
 
 /// What is wrong with bytes that should be text.
 fn not_utf8(cause: Utf8Error) -> String {
-    format!("it is not valid UTF-8 after {}", counted(cause.valid_up_to(), "byte"))
+    format!("not valid UTF-8 after {}", counted(cause.valid_up_to(), "byte"))
 }

@@ -6,21 +6,18 @@ use prost::Message;
 use super::{Decode, Encode, framed, has_suffix, is_type};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Messages of the crate `prost`, as plain Protobuf: writes `application/x-protobuf`; reads that,
-/// `application/protobuf`, `application/vnd.google.protobuf` and every `…+protobuf`.
+/// A Protobuf codec for `prost` 0.14 messages. Requires the `protobuf` feature.
 ///
-/// The body is the message and nothing else: no frame and no schema id, as in the whole family.
-/// The types are prost's, made by `prost-build` from `.proto` files or derived by hand; with the
-/// feature `protobuf`, which is on prost 0.14.
+/// Encodes as `application/x-protobuf`. Also accepts `application/protobuf`,
+/// `application/vnd.google.protobuf` and `…+protobuf`. As in the other AceMQ libraries, the body
+/// has no frame or schema ID. Generate the types with `prost-build`, or derive them.
 ///
-/// - **Unknown fields are dropped.** prost keeps none: what a newer publisher has added is gone
-///   from a message that is decoded and sent on. A queue that is only copied should be read with
-///   [`RawBytes`](crate::RawBytes).
-/// - Fields that are absent have their default, so any bytes of another message that happen to fit
-///   decode as well. An empty body is a message of defaults.
-/// - Nesting deeper than 100 is refused, and no length that a body claims is believed before the
-///   bytes are there.
-/// - Fields of type `bytes::Bytes` share the body where that is 16 KiB long or longer.
+/// - **Unknown fields are dropped** when a message is decoded and republished. To forward messages
+///   intact, use [`RawBytes`](crate::RawBytes).
+/// - Absent fields get their defaults, so an empty body or a compatible message of another type
+///   also decodes.
+/// - Lengths are validated, and nesting is limited to 100 levels.
+/// - `bytes::Bytes` fields share the body's memory if the body is at least 16 KiB.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

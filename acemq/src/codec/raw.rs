@@ -1,4 +1,4 @@
-//! A value that is bytes.
+//! Converts serde values to and from raw bytes.
 
 use serde::{
     Serialize,
@@ -23,7 +23,7 @@ struct Sink<'a> {
 }
 
 fn no_bytes<T>() -> Result<T, Error> {
-    Err(Error::custom("it is neither a byte string nor a list of bytes"))
+    Err(Error::custom("expected a byte string or a list of bytes"))
 }
 
 /// Methods for values that are no bytes.

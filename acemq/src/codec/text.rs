@@ -5,8 +5,7 @@ use bytes::Bytes;
 use super::{Decode, Encode, is_type, not_utf8, unreadable};
 use crate::error::Result;
 
-/// Plain text in UTF-8: writes and reads `text/plain`. Bytes that are not UTF-8 are refused, so
-/// such a message is parked and not delivered garbled.
+/// A codec for UTF-8 `text/plain`. Messages with invalid UTF-8 are parked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Text;
 

@@ -21,12 +21,12 @@ impl Limits for Form {
     const NONE: bool = false;
 }
 
-/// TOML through serde: writes `application/toml`; reads that, `text/toml` and every `…+toml`.
+/// A TOML codec for serde types. Encodes as `application/toml`. Also accepts `text/toml` and
+/// `…+toml`.
 ///
-/// The payload has to be a struct, a map or another table. A field that is `None` is left out.
-/// What TOML has no form for is an error when it is sent: `None` elsewhere, integers beyond
-/// [`i64`], maps whose keys are no text, numbers or truth values, more than 40 levels. A date of the `toml`
-/// crate's is one here.
+/// The payload must be a table, such as a struct or map. `None` fields are omitted. Encoding fails
+/// for `None` elsewhere, integers outside [`i64`], map keys other than strings, numbers and
+/// booleans, and nesting deeper than 40 levels. The `toml` crate's dates are supported.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Toml;
 

@@ -1,4 +1,4 @@
-//! Several codecs as one.
+//! Tuples of codecs.
 
 use bytes::Bytes;
 

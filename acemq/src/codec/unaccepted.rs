@@ -1,4 +1,4 @@
-//! What is said of a content type that no codec accepts.
+//! The error for a content type that no codec accepts.
 
 use std::any::type_name;
 
@@ -18,15 +18,14 @@ pub(super) fn short_name<C: ?Sized>() -> String {
 pub(crate) fn no_codec_reads(content_type: Option<&str>, codec: &str) -> Error {
     let text = match content_type {
         Some(content_type) => format!(
-            "no codec here reads '{}': there is `{codec}`, and this takes {}; set it with \
+            "no codec here reads '{}': the codec is `{codec}`, but this needs {}; set it with \
              `.codec(…)`, or several as a tuple",
             content_type.escape_debug(),
-            reader_of(content_type).unwrap_or("one of your own, or `RawBytes::of_type(…)`")
+            reader_of(content_type).unwrap_or("a custom codec or `RawBytes::of_type(…)`")
         ),
         None => format!(
-            "no codec here reads a message without a content type: there is `{codec}`, and this \
-             takes `Json`, where it is JSON; set it with `.codec(…)`, or have the publisher say \
-             the type"
+            "no codec here reads a message without a content type: the codec is `{codec}`; for \
+             JSON, set `Json` with `.codec(…)`, or publish with a content type"
         ),
     };
     Error::new(ErrorKind::Decode, text)

@@ -1,7 +1,7 @@
-//! What is said of a body that cannot be read, without showing any of it.
+//! Removes payload values from decode errors.
 //!
-//! serde's errors quote the value that they stumbled over, and the text of an error goes into logs and
-//! onto dead letters, which more people see than may see the payload.
+//! serde's errors quote the offending value. Error text reaches logs and dead-letter headers, which
+//! have a wider audience than the payload.
 
 /// The text of an error of serde's, without the values that it quotes.
 pub(super) fn without_values(text: &str) -> String {

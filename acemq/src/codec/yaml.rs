@@ -42,11 +42,11 @@ impl Limits for Form {
     const NONE: bool = true;
 }
 
-/// YAML through serde: writes `application/yaml`; reads that, `application/x-yaml`, `text/yaml`,
-/// `text/x-yaml` and every `…+yaml`.
+/// A YAML codec for serde types. Encodes as `application/yaml`. Also accepts `application/x-yaml`,
+/// `text/yaml`, `text/x-yaml` and `…+yaml`.
 ///
-/// A body is one document. It cannot name types of a language. It has at most 48 levels, which is also
-/// an error when it is sent, and its aliases stand for at most 100,000 lists, maps and values.
+/// A body is one document and cannot name language-specific types. Nesting is limited to 48 levels
+/// in both directions. Aliases may expand to at most 100,000 nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Yaml;
 
@@ -91,30 +91,30 @@ fn fault(cause: &Cause) -> String {
     let limit = match innermost(cause) {
         Cause::Budget { breach, .. } => match breach {
             BudgetBreach::Depth { .. } => too_deep(),
-            BudgetBreach::Documents { .. } => "it is more than one document".to_owned(),
+            BudgetBreach::Documents { .. } => "more than one document".to_owned(),
             BudgetBreach::ScalarBytes { .. } => {
-                format!("with what its aliases stand for it has more than {MEBIBYTES} MiB of text")
+                format!("more than {MEBIBYTES} MiB of text after alias expansion")
             }
-            BudgetBreach::Aliases { .. } => format!("it has more than {ANCHORS} aliases"),
-            BudgetBreach::Anchors { .. } => format!("it has more than {ANCHORS} anchors"),
+            BudgetBreach::Aliases { .. } => format!("more than {ANCHORS} aliases"),
+            BudgetBreach::Anchors { .. } => format!("more than {ANCHORS} anchors"),
             BudgetBreach::RecordedAnchorEvents { .. } => {
-                format!("its anchors hold more than {ANCHORED} lists, maps and values")
+                format!("anchors contain more than {ANCHORED} nodes")
             }
             BudgetBreach::RecordedAnchorBytes { .. } => {
-                format!("its anchors hold more than {ANCHORED_MEBIBYTES} MiB of text")
+                format!("anchors contain more than {ANCHORED_MEBIBYTES} MiB of text")
             }
-            BudgetBreach::MergeKeys { .. } => format!("it merges more than {MERGES} maps"),
+            BudgetBreach::MergeKeys { .. } => format!("more than {MERGES} merge keys"),
             _ => return cause.to_string(),
         },
-        Cause::MultipleDocuments { .. } => "it is more than one document".to_owned(),
+        Cause::MultipleDocuments { .. } => "more than one document".to_owned(),
         Cause::AliasReplayLimitExceeded { .. } => {
-            format!("its aliases stand for more than {ALIASED} lists, maps and values")
+            format!("aliases expand to more than {ALIASED} nodes")
         }
         Cause::AliasReplayStackDepthExceeded { .. } => {
-            format!("its aliases are more than {ALIAS_DEPTH} levels within one another")
+            format!("aliases are nested more than {ALIAS_DEPTH} levels deep")
         }
         Cause::RecursiveReferencesRequireWeakTypes { .. } => {
-            "an anchor in it has an alias of its own inside".to_owned()
+            "an anchor refers to itself".to_owned()
         }
         Cause::ExternalMessage { source, .. } => match &**source {
             ExternalMessageSource::Parser(fault)
@@ -133,7 +133,7 @@ fn fault(cause: &Cause) -> String {
 }
 
 fn too_deep() -> String {
-    format!("it is nested more than {DEPTH} levels deep")
+    format!("nested more than {DEPTH} levels deep")
 }
 
 /// An error without those around it that say in which alias it was met.

@@ -1,4 +1,4 @@
-//! The codec around another one.
+//! The encrypting codec.
 
 use bytes::Bytes;
 
@@ -11,14 +11,13 @@ use crate::{
 
 const CONTENT_TYPE: &str = "application/vnd.acemq.encrypted";
 
-/// Encrypts what another codec writes: writes and reads `application/vnd.acemq.encrypted`.
+/// A codec wrapper that encrypts bodies, with content type `application/vnd.acemq.encrypted`.
 ///
-/// What the broker, its disks and its operators see is the frame, with the key's id; what the
-/// message says beside its body (headers, routing key, message type) stays readable. A body that
-/// was changed, or whose key id was, is refused and parked, as is one whose key is not held.
+/// The key ID, headers, routing key and message type are not encrypted. A message is parked if its
+/// body or key ID was modified, or if its key is unknown.
 ///
-/// The format inside is not on the message: writer and reader are made with the same codec inside,
-/// which is told its own content type ([`Decode::native_type`]) when it reads.
+/// The inner format is not recorded, so publishers and consumers must use the same inner codec. It
+/// decodes with its [`Decode::native_type`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -49,7 +48,7 @@ pub struct Encrypted<C> {
 }
 
 impl<C> Encrypted<C> {
-    /// Encrypts what `inner` writes with the keyring's current key, and reads with all of its keys.
+    /// Wraps `inner`. Encrypts with the keyring's current key and decrypts with any of its keys.
     pub fn new(inner: C, keys: Keyring) -> Self {
         Self { inner, keys }
     }
@@ -58,14 +57,16 @@ impl<C> Encrypted<C> {
         let frame = frame::read(body)?;
         let key = self.keys.reading(frame.key_id)?;
         key.open(frame.nonce, frame.head, &body[frame.sealed_from..]).ok_or_else(|| {
-            frame::refused("it was changed on its way, or encrypted with another key of that id")
+            frame::refused(
+                "the body was modified, or encrypted with a different key that has the same ID",
+            )
         })
     }
 }
 
 impl Encrypted<()> {
-    /// The id of the key that a body is encrypted with, without decrypting it; nothing for a body
-    /// that is no frame. For whoever looks at dead letters, or leaves a key out.
+    /// Returns the key ID of a body without decrypting it, or `None` if it is not a valid frame.
+    /// Useful for inspecting dead letters before retiring a key.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -89,12 +90,10 @@ impl Encrypted<()> {
 fn concealed(error: Error) -> Error {
     match error.kind() {
         ErrorKind::Decode => frame::refused(&match framed::hint_of(&error) {
-            Some(hint) => format!("it was opened, and what was in it cannot be read: {hint}"),
-            None => {
-                "it was opened, and the codec inside cannot read what was in it; what that said \
-                     is not shown, for it may quote the body"
-                    .to_owned()
-            }
+            Some(hint) => format!("decrypted, but cannot be decoded: {hint}"),
+            None => "decrypted, but the inner codec failed; its error is withheld because it may \
+                 quote the plaintext"
+                .to_owned(),
         }),
         _ => error,
     }

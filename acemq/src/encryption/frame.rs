@@ -4,7 +4,7 @@
 //! AE 01 | length of the key id, 1 byte | key id, UTF-8 | nonce, 12 bytes | ciphertext | tag, 16 bytes
 //! ```
 //!
-//! What stands before the nonce is authenticated with the body.
+//! The bytes before the nonce are authenticated as associated data.
 
 use aws_lc_rs::aead::NONCE_LEN;
 
@@ -47,33 +47,33 @@ pub(super) fn read(body: &[u8]) -> Result<Frame<'_>> {
         Some(nonce) if body.len() >= sealed_from + TAG_LEN => {
             Ok(Frame { key_id, head: &body[..id_end], nonce, sealed_from })
         }
-        _ => Err(refused("it ends before its tag; it was cut short")),
+        _ => Err(refused("the frame is truncated before its tag")),
     }
 }
 
 /// The key id, and where it ends.
 pub(super) fn read_key_id(body: &[u8]) -> Result<(&str, usize)> {
     let [magic, version, length, ..] = *body else {
-        return Err(refused("it is too short to be an encrypted frame"));
+        return Err(refused("too short for an encrypted frame"));
     };
     if magic != MAGIC {
         return Err(refused(
-            framed::hint(body).unwrap_or(
-                "it does not begin as an encrypted frame does; was it encrypted at all?",
-            ),
+            framed::hint(body)
+                .unwrap_or("not an encrypted frame; check that the publisher encrypts"),
         ));
     }
     if version != VERSION {
         return Err(refused(&format!(
-            "its frame has version {version}, and this library reads version {VERSION}; update it"
+            "unsupported frame version {version}, expected version {VERSION}; update acemq"
         )));
     }
     if length == 0 {
-        return Err(refused("its key id is empty"));
+        return Err(refused("the key ID is empty"));
     }
     let end = PREFIX + usize::from(length);
-    let id = body.get(PREFIX..end).ok_or_else(|| refused("it ends within its key id"))?;
-    let id = std::str::from_utf8(id).map_err(|_| refused("its key id is not valid UTF-8"))?;
+    let id =
+        body.get(PREFIX..end).ok_or_else(|| refused("the frame is truncated in its key ID"))?;
+    let id = std::str::from_utf8(id).map_err(|_| refused("the key ID is not valid UTF-8"))?;
     Ok((id, end))
 }
 

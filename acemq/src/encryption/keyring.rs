@@ -1,4 +1,4 @@
-//! The keys, and which one writes.
+//! Key storage and rotation.
 
 use std::{
     fmt,
@@ -22,10 +22,10 @@ use crate::{
 /// Of every algorithm that a key can have.
 pub(super) const TAG_LEN: usize = 16;
 
-/// The keys that bodies are encrypted and decrypted with (AES-GCM), each under an id that travels
-/// with the message. One of them writes; all of them read.
+/// A set of AES-GCM keys, each with an ID that is sent in the message. The current key encrypts,
+/// and all keys decrypt.
 ///
-/// A clone is the same keyring: a key that is added reaches every codec that has one.
+/// Clones share their keys, so an added key reaches every codec.
 ///
 /// ```
 /// # fn main() -> acemq::Result<()> {
@@ -39,13 +39,13 @@ pub(super) const TAG_LEN: usize = 16;
 /// # }
 /// ```
 ///
-/// To rotate, add the new key to every reader, then [`use_key`](Self::use_key) it where messages
-/// are written, and leave the old one out when no message that it sealed is left, also in
-/// dead-letter queues and outboxes. Nonces are random, so let a key seal at most 2^32 messages
-/// ([NIST SP 800-38D, 8.3](https://doi.org/10.6028/NIST.SP.800-38D)).
+/// To rotate, add the new key to every consumer, then call [`use_key`](Self::use_key) on the
+/// publishers. Keep the old key until no message uses it, including in dead-letter queues and
+/// outboxes. Nonces are random, so encrypt at most 2^32 messages per key ([NIST SP 800-38D,
+/// 8.3](https://doi.org/10.6028/NIST.SP.800-38D)).
 ///
-/// Keys are wiped from memory when the last clone is dropped, and never shown: `Debug` has their
-/// ids. The bytes that a key is made from are the caller's to wipe.
+/// Keys are zeroized when the last clone is dropped, and `Debug` shows only their IDs. The caller
+/// must zeroize its own copy.
 #[derive(Clone)]
 pub struct Keyring(Arc<RwLock<Keys>>);
 
@@ -63,36 +63,36 @@ pub(super) struct Key {
 }
 
 impl Keyring {
-    /// A keyring with one key, which writes.
+    /// Creates a keyring with its current key.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a key that is not 16, 24 or 32 bytes long, and for an id that is
-    /// empty, longer than 255 bytes or has a NUL.
+    /// [`ErrorKind::Config`] if the key is not 16, 24 or 32 bytes long, or the ID is empty, exceeds
+    /// 255 bytes or contains NUL.
     pub fn new(id: impl Into<String>, key: impl AsRef<[u8]>) -> Result<Self> {
         let key = Arc::new(Key::new(id.into(), key.as_ref())?);
         Ok(Self(Arc::new(RwLock::new(Keys { all: vec![Arc::clone(&key)], current: key }))))
     }
 
-    /// Adds a key that reads, until it is [used](Self::use_key).
+    /// Adds a decryption key. Call [`use_key`](Self::use_key) to encrypt with it.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and [`ErrorKind::Config`] for an id that is there already: messages
-    /// that the key under it has sealed could not be read any more.
+    /// See [`new`](Self::new). A duplicate ID is also [`ErrorKind::Config`]: replacing a key would
+    /// make its messages unreadable.
     pub fn add(&self, id: impl Into<String>, key: impl AsRef<[u8]>) -> Result<()> {
         let key = Key::new(id.into(), key.as_ref())?;
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if keys.find(&key.id).is_some() {
-            let text = format!("add the key '{}': the keyring has one of that id", key.id);
+            let text = format!("add the key '{}': the keyring already has this ID", key.id);
             return Err(Error::new(ErrorKind::Config, text));
         }
         keys.all.push(Arc::new(key));
         Ok(())
     }
 
-    /// Makes the key of that id the one that writes.
+    /// Selects the encryption key.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for an id that the keyring does not have.
+    /// [`ErrorKind::Config`] if the ID is unknown.
     pub fn use_key(&self, id: &str) -> Result<()> {
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let Some(key) = keys.find(id) else {
@@ -103,23 +103,23 @@ impl Keyring {
         Ok(())
     }
 
-    /// The id of the key that writes.
+    /// Returns the ID of the encryption key.
     #[must_use]
     pub fn current(&self) -> String {
         self.writing().id.clone()
     }
 
-    /// The ids of all keys, in the order in which they were added.
+    /// Returns all key IDs in insertion order.
     #[must_use]
     pub fn ids(&self) -> Vec<String> {
         let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
         keys.all.iter().map(|key| key.id.clone()).collect()
     }
 
-    /// A new random key of 32 bytes, which is wiped when it is dropped.
+    /// Generates a random 32-byte key that is zeroized on drop.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] where the system has no randomness to give.
+    /// [`ErrorKind::Config`] if the system's random number generator fails.
     pub fn generate_key() -> Result<Zeroizing<[u8; 32]>> {
         let mut key = Zeroizing::new([0; 32]);
         fill(&mut *key)?;
@@ -134,7 +134,7 @@ impl Keyring {
         let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
         keys.find(id).ok_or_else(|| {
             let id = id.escape_debug();
-            frame::refused(&format!("it is encrypted with the key '{id}', and {}", keys.holds()))
+            frame::refused(&format!("unknown key '{id}'; {}", keys.holds()))
         })
     }
 }
@@ -153,13 +153,13 @@ impl Keys {
 impl Key {
     fn new(id: String, key: &[u8]) -> Result<Self> {
         let fault = match id.len() {
-            0 => Some("it is empty"),
-            1..=255 if id.contains('\0') => Some("it has a NUL"),
+            0 => Some("is empty"),
+            1..=255 if id.contains('\0') => Some("contains NUL"),
             1..=255 => None,
-            _ => Some("it is longer than 255 bytes"),
+            _ => Some("is longer than 255 bytes"),
         };
         if let Some(fault) = fault {
-            let text = format!("make an encryption key: its id cannot be used: {fault}");
+            let text = format!("create an encryption key: the ID {fault}");
             return Err(Error::new(ErrorKind::Config, text));
         }
         let algorithm = match key.len() {
@@ -168,15 +168,18 @@ impl Key {
             32 => &AES_256_GCM,
             length => {
                 let text = format!(
-                    "make the encryption key '{id}': it has {}, and must have 16, 24 or 32; a text is \
-                     no key, derive one from it",
+                    "create the encryption key '{id}': found {}, expected 16, 24 or 32; to use a \
+                     passphrase, derive a key from it",
                     counted(length, "byte")
                 );
                 return Err(Error::new(ErrorKind::Config, text));
             }
         };
         let cipher = UnboundKey::new(algorithm, key).map_err(|_| {
-            Error::new(ErrorKind::Config, format!("make the encryption key '{id}': it was refused"))
+            Error::new(
+                ErrorKind::Config,
+                format!("create the encryption key '{id}': the cipher rejected it"),
+            )
         })?;
         Ok(Self { head: frame::head(&id), id, cipher: LessSafeKey::new(cipher) })
     }
@@ -202,12 +205,12 @@ impl Key {
         let body = frame
             .get_mut(self.head.len() + NONCE_LEN..)
             .filter(|_| is_kept)
-            .ok_or_else(|| failed("the codec inside has not kept what was before it"))?;
+            .ok_or_else(|| failed("the inner codec's `encode_onto` did not preserve the buffer"))?;
         let nonce = Nonce::assume_unique_for_key(nonce);
         let tag = self
             .cipher
             .seal_in_place_separate_tag(nonce, Aad::from(&*self.head), body)
-            .map_err(|_| failed("it is too large"))?;
+            .map_err(|_| failed("the body is too large"))?;
         frame.extend_from_slice(tag.as_ref());
         Ok(frame.into())
     }
@@ -224,7 +227,10 @@ impl Key {
 
 fn fill(bytes: &mut [u8]) -> Result<()> {
     rand::fill(bytes).map_err(|_| {
-        Error::new(ErrorKind::Config, "make an encryption key or nonce: no randomness to be had")
+        Error::new(
+            ErrorKind::Config,
+            "generate an encryption key or nonce: the random number generator failed",
+        )
     })
 }
 

@@ -1,7 +1,21 @@
-//! Bodies that only the holders of a key can read.
+//! End-to-end encryption of message bodies with AES-GCM.
 //!
-//! A frame says which key it is sealed with, so that keys can be rotated while messages are under
-//! way: the newest key writes, older ones still read.
+//! [`Encrypted`] wraps a codec and takes its keys from a [`Keyring`]. Each body carries its key ID,
+//! so keys can be rotated while messages are in flight.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
+//! use acemq::{Encrypted, Json, Keyring, Queue};
+//!
+//! let mq = acemq::connect("memory://encryption-module").await?;
+//! mq.declare_queue(&Queue::new("notes")).await?;
+//! let key = Keyring::generate_key()?; // in production, load it from a secret store
+//! let codec = Encrypted::new(Json, Keyring::new("key-1", &key[..])?);
+//! let publisher = mq.publisher::<String>("", "notes").codec(codec);
+//! publisher.send(&"hello".to_owned()).await?;
+//! # mq.close().await?;
+//! # Ok(()) }
+//! ```
 
 mod codec;
 mod frame;

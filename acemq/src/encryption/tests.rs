@@ -166,13 +166,13 @@ async fn each_fault_of_a_frame_has_a_message_of_its_own() {
     for (body, said) in [
         (Vec::new(), "too short"),
         (frame[..2].to_vec(), "too short"),
-        (with(0, 0xAC), "does not begin as"),
+        (with(0, 0xAC), "not an encrypted frame"),
         (with(1, 2), "version 2"),
-        (with(2, 0), "key id is empty"),
-        (frame[..8].to_vec(), "ends within its key id"),
+        (with(2, 0), "key ID is empty"),
+        (frame[..8].to_vec(), "truncated in its key ID"),
         (with(3, 0xFF), "not valid UTF-8"),
-        (frame[..frame.len() - 6].to_vec(), "ends before its tag"),
-        (with(3, b'3'), "the key '3026-01', and the keyring holds '2026-01'"),
+        (frame[..frame.len() - 6].to_vec(), "truncated before its tag"),
+        (with(3, b'3'), "unknown key '3026-01'; the keyring holds '2026-01'"),
     ] {
         let error = refusal(&codec, body).await;
         assert!(error.to_string().contains(said), "{error}: {said}");
@@ -237,7 +237,7 @@ async fn an_error_of_the_codec_inside_does_not_show_what_was_sealed() {
     let error = Decode::<u64>::decode(&codec, sealed, None).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Decode);
     let shown = format!("{error} {error:?}");
-    assert!(shown.contains("it was opened") && !shown.contains("4111"), "{shown}");
+    assert!(shown.contains("decrypted, but") && !shown.contains("4111"), "{shown}");
 }
 
 #[cfg(all(feature = "avro", feature = "yaml"))]

@@ -1,26 +1,25 @@
-//! The schema registry of one process.
+//! The in-memory schema registry.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry};
 use crate::error::{Error, ErrorKind, Result};
 
-/// A schema registry in memory: **for tests**. Cheap to clone; clones are one registry.
+/// An in-memory schema registry, **for tests only**. Cheap to clone; clones share their schemas.
 ///
-/// Its ids begin at 1 in every process and are forgotten when that ends, while a message with such
-/// an id stays in its queue: another process would read it with another schema, or with none.
-/// Making one is logged as a warning that says so. Use `SqlSchemaRegistry` of the crate
-/// `acemq-sql` for messages that outlive a test.
+/// IDs restart at 1 in every process, so another process could decode a queued message with the
+/// wrong schema. Creating one logs a warning. In production, use `SqlSchemaRegistry` from
+/// `acemq-sql`.
 #[derive(Clone, Debug)]
 pub struct MemorySchemaRegistry(Arc<Mutex<Vec<RegisteredSchema>>>);
 
 impl MemorySchemaRegistry {
-    /// An empty registry.
+    /// Creates an empty registry.
     #[must_use]
     pub fn new() -> Self {
         tracing::warn!(
-            "a schema registry in memory is for tests: its ids end with this process, and messages \
-             that carry them cannot be read afterwards"
+            "the in-memory schema registry is for tests: its IDs are lost on exit, which makes \
+             queued messages unreadable"
         );
         Self(Arc::default())
     }
@@ -52,15 +51,15 @@ impl SchemaRegistry for MemorySchemaRegistry {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
-                    "register a schema of subject {subject:?} as {format}: the same text is there \
-                     as {}, with id {}",
+                    "register a schema of subject {subject:?} as {format}: already registered as \
+                     {}, with id {}",
                     known.format, known.id
                 ),
             ));
         }
         let id =
             u32::try_from(schemas.len() + 1).ok().and_then(SchemaId::new).ok_or_else(|| {
-                Error::new(ErrorKind::TooLarge, "register a schema: there are no more ids")
+                Error::new(ErrorKind::TooLarge, "register a schema: all IDs are in use")
             })?;
         let versions = schemas.iter().filter(|schema| schema.subject == subject).count();
         let version = u32::try_from(versions + 1).unwrap_or(u32::MAX);

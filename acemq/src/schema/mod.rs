@@ -1,8 +1,19 @@
-//! Schemas that have numbers.
+//! Schema registries.
 //!
-//! A [`SchemaRegistry`] gives each schema a small number that never changes, so that a message
-//! carries the number and not the schema. The number is the registry's: another registry has
-//! another schema under it.
+//! A [`SchemaRegistry`] assigns each schema a permanent ID, which messages carry instead of the
+//! schema. IDs are specific to one registry, so publishers and consumers must share it. `acemq-sql`
+//! provides persistent registries.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
+//! use acemq::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry as _};
+//!
+//! let registry = MemorySchemaRegistry::new();
+//! let schema = r#"{"type": "enum", "name": "Size", "symbols": ["S", "M"]}"#;
+//! let id = registry.register("Size", &SchemaFormat::Avro, schema).await?;
+//! assert_eq!(registry.by_id(id).await?.map(|found| found.version), Some(1));
+//! # Ok(()) }
+//! ```
 
 mod memory;
 mod once;
@@ -18,12 +29,11 @@ pub use self::{
 };
 use crate::error::Result;
 
-/// Gives schemas numbers, and schemas for numbers.
+/// Assigns IDs to schemas and looks them up.
 ///
-/// Implementors may write the methods as `async fn`. A registry that cannot be asked is an error,
-/// and one that is transient where asking again can help; an id or a subject that is not there is
-/// an answer. Dropping a future at any await leaves the registry as it was, or with the schema
-/// registered.
+/// The methods can be implemented as `async fn`. An unavailable registry is an error, transient if
+/// a retry can help. An unknown ID or subject is not an error. A cancelled call either registers
+/// the schema or changes nothing.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -38,13 +48,12 @@ use crate::error::Result;
 /// # Ok(()) }
 /// ```
 pub trait SchemaRegistry: Send + Sync + 'static {
-    /// The id of a schema, which is new only where the definition is: the same text, byte for
-    /// byte, has one id however often and by however many processes it is registered, and under
-    /// whatever subject.
+    /// Registers a schema and returns its ID. Byte-identical definitions get the same ID across
+    /// calls, processes and subjects.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`](crate::ErrorKind::Config) where the same text is there in another
-    /// format; what [`RegisteredSchema::check`] refuses; what the registry meets.
+    /// [`ErrorKind::Config`](crate::ErrorKind::Config) if the definition is registered in another
+    /// format. Also errors from [`RegisteredSchema::check`] and the backend.
     fn register(
         &self,
         subject: &str,
@@ -52,14 +61,14 @@ pub trait SchemaRegistry: Send + Sync + 'static {
         definition: &str,
     ) -> impl Future<Output = Result<SchemaId>> + Send;
 
-    /// The schema with an id; none where this registry does not have it.
+    /// Returns the schema with this ID, if any.
     fn by_id(&self, id: SchemaId) -> impl Future<Output = Result<Option<RegisteredSchema>>> + Send;
 
-    /// All schemas of a subject, the first version first; empty where there are none.
+    /// Returns a subject's schemas, oldest first. Empty for an unknown subject.
     fn versions(&self, subject: &str)
     -> impl Future<Output = Result<Vec<RegisteredSchema>>> + Send;
 
-    /// The newest schema of a subject. The default is the last of [`versions`](Self::versions).
+    /// Returns a subject's newest schema. Defaults to the last of [`versions`](Self::versions).
     fn latest(
         &self,
         subject: &str,

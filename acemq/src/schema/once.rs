@@ -1,4 +1,4 @@
-//! Answers that never change, asked for once.
+//! A single-flight cache of immutable values.
 
 use std::{
     collections::HashMap,

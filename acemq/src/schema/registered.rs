@@ -1,4 +1,4 @@
-//! A schema as a registry knows it.
+//! Schema IDs, formats and records.
 
 use std::{fmt, num::NonZeroU32};
 
@@ -11,18 +11,18 @@ use crate::{
 const MAX_SUBJECT: usize = 255;
 const MAX_FORMAT: usize = 32;
 
-/// The number of a schema: 1, 2, 3 …
+/// A schema's ID, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SchemaId(NonZeroU32);
 
 impl SchemaId {
-    /// An id from its number; none for 0, which is no schema's.
+    /// Creates an ID. Returns `None` for 0.
     #[must_use]
     pub fn new(id: u32) -> Option<Self> {
         NonZeroU32::new(id).map(Self)
     }
 
-    /// The number.
+    /// Returns the ID as a number.
     #[must_use]
     pub fn get(self) -> u32 {
         self.0.get()
@@ -83,20 +83,20 @@ impl fmt::Display for SchemaFormat {
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisteredSchema {
-    /// Its number, which never changes.
+    /// The permanent ID.
     pub id: SchemaId,
-    /// What it describes: for Avro the full name of the record.
+    /// The subject; for Avro, the record's full name.
     pub subject: String,
     /// The language of the definition.
     pub format: SchemaFormat,
     /// The schema's text, as it was registered.
     pub definition: String,
-    /// Which schema of its subject it is, from 1.
+    /// The version within the subject, from 1.
     pub version: u32,
 }
 
 impl RegisteredSchema {
-    /// A schema as a registry of your own hands it out.
+    /// Creates a record, for use in custom registries.
     #[must_use]
     pub fn new(
         id: SchemaId,
@@ -108,20 +108,20 @@ impl RegisteredSchema {
         Self { id, subject: subject.into(), format, definition: definition.into(), version }
     }
 
-    /// What tells one definition from another, in the whole family: the SHA-256 of its bytes in
-    /// lower-case hexadecimal. White space counts.
+    /// Returns the SHA-256 of a definition in lower-case hex, as all AceMQ libraries compute it.
+    /// Whitespace is significant.
     #[must_use]
     pub fn fingerprint(definition: &str) -> String {
         sha256_hex(definition.as_bytes())
     }
 
-    /// Whether a schema can be registered; a registry asks this first, so that all of them refuse
-    /// the same.
+    /// Validates a registration. Every registry calls this first, so that all apply the same
+    /// limits.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for an empty subject, format or definition; [`ErrorKind::TooLarge`]
-    /// for a subject of more than 255 characters or a format of more than 32;
-    /// [`ErrorKind::Encode`] for U+0000, which no text column holds.
+    /// [`ErrorKind::Config`] for an empty subject, format or definition. [`ErrorKind::TooLarge`]
+    /// for a subject over 255 characters or a format over 32. [`ErrorKind::Encode`] for U+0000,
+    /// which text columns cannot store.
     pub fn check(subject: &str, format: &SchemaFormat, definition: &str) -> Result<()> {
         let format = format.as_str();
         let parts = [
@@ -133,7 +133,7 @@ impl RegisteredSchema {
             let (kind, fault) = if text.is_empty() {
                 (ErrorKind::Config, "is empty".to_owned())
             } else if text.contains('\0') {
-                (ErrorKind::Encode, "holds U+0000, which no text column can".to_owned())
+                (ErrorKind::Encode, "contains U+0000, which text columns cannot store".to_owned())
             } else if text.chars().count() > most {
                 (ErrorKind::TooLarge, format!("has more than {most} characters"))
             } else {

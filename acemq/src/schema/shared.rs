@@ -1,4 +1,4 @@
-//! A registry chosen at run time, with a memory.
+//! A type-erased, caching registry.
 
 use std::{fmt, sync::Arc};
 
@@ -41,12 +41,11 @@ impl<R: SchemaRegistry> ErasedSchemaRegistry for R {
     }
 }
 
-/// A schema registry chosen at run time, or shared by several codecs, that remembers its answers.
-/// Cheap to clone; clones share what they remember.
+/// A caching wrapper for a registry that is selected at run time or shared by several codecs. Cheap
+/// to clone; clones share the cache.
 ///
-/// Ids never change, so a schema is registered once and an id is looked up once in a process,
-/// however many ask at the same time. That something is not there is never remembered, nor is a
-/// failure; and the versions of a subject, which do change, are asked for each time.
+/// Each schema is registered once and each ID looked up once, even under concurrent calls. Misses,
+/// errors and a subject's versions are not cached.
 ///
 /// ```
 /// use acemq::{MemorySchemaRegistry, SharedSchemaRegistry};

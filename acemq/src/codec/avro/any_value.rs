@@ -1,7 +1,7 @@
-//! From bytes to apache-avro's value of any shape.
+//! Decodes into apache-avro's dynamic `Value`.
 //!
-//! Its own decoder takes so much stack for each level that a few dozen of them end a thread, and
-//! makes nulls of what is not there.
+//! apache-avro's decoder overflows the stack after a few dozen levels and reads missing data as
+//! null.
 
 use apache_avro::{
     Decimal, Duration, Schema, Uuid, reader::datum::GenericDatumReader, types::Value,
@@ -105,7 +105,7 @@ fn fixed(bytes: &[u8], meaning: Option<Meaning>) -> Result<Value, Fault> {
         Some(Meaning::Duration) => {
             let twelve: [u8; 12] = bytes
                 .try_into()
-                .map_err(|_| format!("a duration has 12 bytes, and this has {}", bytes.len()))?;
+                .map_err(|_| format!("expected 12 bytes for a duration, found {}", bytes.len()))?;
             Ok(Value::Duration(Duration::from(twelve)))
         }
         _ => Ok(Value::Fixed(bytes.len(), bytes.to_vec())),
@@ -114,15 +114,15 @@ fn fixed(bytes: &[u8], meaning: Option<Meaning>) -> Result<Value, Fault> {
 
 fn text(text: &str, meaning: Option<Meaning>) -> Result<Value, Fault> {
     match meaning {
-        Some(Meaning::Uuid) => Uuid::parse_str(text)
-            .map(Value::Uuid)
-            .map_err(|fault| format!("it is no UUID: {fault}")),
+        Some(Meaning::Uuid) => {
+            Uuid::parse_str(text).map(Value::Uuid).map_err(|fault| format!("invalid UUID: {fault}"))
+        }
         _ => Ok(Value::String(text.to_owned())),
     }
 }
 
 fn uuid(bytes: &[u8]) -> Result<Value, Fault> {
-    Uuid::from_slice(bytes).map(Value::Uuid).map_err(|fault| format!("it is no UUID: {fault}"))
+    Uuid::from_slice(bytes).map(Value::Uuid).map_err(|fault| format!("invalid UUID: {fault}"))
 }
 
 /// Its layout is apache-avro's own.
@@ -131,7 +131,7 @@ fn big_decimal(bytes: &[u8]) -> Result<Value, Fault> {
     super::data::put_bytes(&mut body, bytes);
     let reader = GenericDatumReader::builder(&Schema::BigDecimal).build();
     let value = reader.and_then(|reader| reader.read_value(&mut body.as_slice()));
-    value.map_err(|fault| format!("it is no decimal: {fault}"))
+    value.map_err(|fault| format!("invalid decimal: {fault}"))
 }
 
 fn number(choice: usize) -> u32 {

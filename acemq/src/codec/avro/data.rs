@@ -1,7 +1,7 @@
-//! A body's bytes, none of which is believed before it was looked at.
+//! Bounds-checked primitives of the Avro binary encoding.
 //!
-//! apache-avro takes a length for granted, follows nesting as deep as it goes, and fills a body
-//! that ends early with nulls. So its readers get no body, and what is read is read by this.
+//! apache-avro's decoder trusts lengths, has no depth limit and pads truncated input with nulls, so
+//! it is not used for message bodies.
 
 use super::{
     super::not_utf8,
@@ -48,7 +48,7 @@ impl<'a> Data<'a> {
     pub(super) fn default(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         match self.defaults.checked_sub(bytes.len()) {
             Some(defaults) => self.defaults = defaults,
-            None => return Err("the reader's defaults would make it many times larger".to_owned()),
+            None => return Err("the reader schema's defaults exceed the size limit".to_owned()),
         }
         Ok(())
     }
@@ -57,14 +57,14 @@ impl<'a> Data<'a> {
     pub(super) fn end(&self) -> Result<(), Fault> {
         match self.rest.len() {
             0 => Ok(()),
-            1 => Err("1 byte is left after its end".to_owned()),
-            more => Err(format!("{more} bytes are left after its end")),
+            1 => Err("1 trailing byte".to_owned()),
+            more => Err(format!("{more} trailing bytes")),
         }
     }
 
     pub(super) fn take(&mut self, bytes: usize) -> Result<&'a [u8], Fault> {
         let (taken, rest) = self.rest.split_at_checked(bytes).ok_or_else(|| {
-            format!("it ends {} too early", counted(bytes - self.rest.len(), "byte"))
+            format!("unexpected end of input, {} missing", counted(bytes - self.rest.len(), "byte"))
         })?;
         self.rest = rest;
         Ok(taken)
@@ -83,31 +83,31 @@ impl<'a> Data<'a> {
                 return Ok((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed());
             }
         }
-        Err("it ends within a number".to_owned())
+        Err("unexpected end of input in a number".to_owned())
     }
 
     pub(super) fn int(&mut self) -> Result<i32, Fault> {
         let long = self.long()?;
-        i32::try_from(long).map_err(|_| format!("{long} is no int"))
+        i32::try_from(long).map_err(|_| format!("{long} is out of range for an int"))
     }
 
     pub(super) fn boolean(&mut self) -> Result<u8, Fault> {
         match self.take(1)?[0] {
             byte @ (0 | 1) => Ok(byte),
-            byte => Err(format!("{byte} is no boolean")),
+            byte => Err(format!("invalid boolean {byte}")),
         }
     }
 
     /// A length, and as many bytes.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], Fault> {
         let length = self.long()?;
-        let length = usize::try_from(length).map_err(|_| format!("{length} is no length"))?;
+        let length = usize::try_from(length).map_err(|_| format!("invalid length {length}"))?;
         self.take(length)
     }
 
     pub(super) fn text(&mut self) -> Result<&'a str, Fault> {
         std::str::from_utf8(self.bytes()?)
-            .map_err(|fault| format!("a text in it: {}", not_utf8(fault)))
+            .map_err(|fault| format!("invalid string: {}", not_utf8(fault)))
     }
 
     pub(super) fn float(&mut self) -> Result<f32, Fault> {
@@ -122,7 +122,7 @@ impl<'a> Data<'a> {
     pub(super) fn choice(&mut self, of: usize) -> Result<usize, Fault> {
         let choice = self.long()?;
         let chosen = usize::try_from(choice).ok().filter(|chosen| *chosen < of);
-        chosen.ok_or_else(|| format!("it chooses number {choice} of {of}"))
+        chosen.ok_or_else(|| format!("index {choice} is out of range for {of} branches or symbols"))
     }
 
     /// Returns the next choice without consuming it.
@@ -141,7 +141,7 @@ impl<'a> Data<'a> {
         self.items = self
             .items
             .checked_sub(count)
-            .ok_or_else(|| format!("a block of {count} items is more than the body can hold"))?;
+            .ok_or_else(|| format!("a block of {count} items exceeds the body size"))?;
         Ok(count)
     }
 
@@ -151,7 +151,7 @@ impl<'a> Data<'a> {
         read: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
         if self.depth == MAX_DEPTH {
-            return Err(format!("it is nested more than {MAX_DEPTH} deep").into());
+            return Err(format!("nested more than {MAX_DEPTH} deep").into());
         }
         self.depth += 1;
         let value = read(self)?;

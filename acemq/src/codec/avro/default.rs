@@ -1,4 +1,4 @@
-//! The default of a field, from JSON to bytes.
+//! Encodes a field's JSON default.
 
 use serde_json::Value as Json;
 
@@ -25,9 +25,9 @@ fn put(
     out: &mut Vec<u8>,
 ) -> Result<(), Fault> {
     let Some(depth) = depth.checked_sub(1) else {
-        return Err("its default contains itself".to_owned());
+        return Err("the default is recursive".to_owned());
     };
-    let unfit = || format!("its default {default} is no {}", layout.name(id));
+    let unfit = || format!("default {default} is not a valid {}", layout.name(id));
     match (layout.shape(id), default) {
         (Shape::Null, Json::Null) => {}
         (Shape::Boolean, Json::Bool(truth)) => out.push(u8::from(*truth)),

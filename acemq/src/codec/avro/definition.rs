@@ -1,4 +1,4 @@
-//! A schema, with what is worked out from it once.
+//! A parsed schema and the data derived from it.
 
 use apache_avro::Schema;
 

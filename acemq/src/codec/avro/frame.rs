@@ -1,4 +1,4 @@
-//! What goes before the data, and what the content type says about it.
+//! Avro content types and the schema ID prefix.
 
 use bytes::Bytes;
 
@@ -52,10 +52,9 @@ pub(super) fn split(body: &Bytes) -> Result<(u32, Bytes)> {
             let fault = match (framed::hint(body), body.first()) {
                 (Some(hint), _) => hint.to_owned(),
                 (None, first) => format!(
-                    "it has to begin with a zero byte and the four bytes of a schema's id, and has \
-                     {}{}",
+                    "expected a zero byte and a 4-byte schema ID, found {}{}",
                     counted(body.len(), "byte"),
-                    first.map(|first| format!(", the first {first}")).unwrap_or_default()
+                    first.map(|first| format!(" starting with {first}")).unwrap_or_default()
                 ),
             };
             let text = format!("read a registered Avro body: {fault}");
@@ -72,15 +71,15 @@ pub(super) fn split(body: &Bytes) -> Result<(u32, Bytes)> {
 pub(super) fn check_fixed(body: &Bytes, content_type: Option<&str>) -> Result<()> {
     let fault = match content_type {
         Some(content_type) if is_fixed(content_type) => return Ok(()),
-        Some(content_type) if is_registered(content_type) => "says its content type",
-        _ if body.len() >= FRAME && body[0] == MAGIC => "by its first byte",
+        Some(content_type) if is_registered(content_type) => "content type",
+        _ if body.len() >= FRAME && body[0] == MAGIC => "first byte",
         _ => return Ok(()),
     };
     Err(Error::new(
         ErrorKind::Decode,
         format!(
-            "read an Avro body with a fixed schema: it names a schema of a registry, {fault}; read \
-             it with `Avro::registered` or `AvroReader`"
+            "read an Avro body with a fixed schema: its {fault} indicates a registry schema; use \
+             `Avro::registered` or `AvroReader`"
         ),
     ))
 }

@@ -1,4 +1,4 @@
-//! What a schema says about the bytes: its types with their names looked up.
+//! A schema as a flat table of types, with references resolved.
 
 use std::{collections::HashMap, sync::LazyLock};
 

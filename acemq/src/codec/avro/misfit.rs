@@ -1,6 +1,6 @@
-//! Where a payload and its schema part ways, in a few words.
+//! Short errors for payloads that do not match their schema.
 //!
-//! What apache-avro says of it is the whole schema, and sometimes the value.
+//! apache-avro's errors contain the whole schema and sometimes the value.
 
 use std::fmt::{self, Display};
 
@@ -70,8 +70,7 @@ pub(super) fn not_in_schema(path: Path<'_>, record: &Record, name: Option<&str>)
     };
     let Record { names, fields, .. } = record;
     format!(
-        "{field} is no field of record {} in the schema, which has {}; rename one of the two, or \
-         leave it out with `#[serde(skip)]`",
+        "{field} is not a field of record {} (fields: {}); rename it or add `#[serde(skip)]`",
         names.name,
         listed(fields.iter().map(|field| &*field.name))
     )
@@ -85,8 +84,8 @@ pub(super) fn not_in_payload(
     field: &Field,
 ) -> Fault {
     format!(
-        "{} is {} of record {} in the schema, without a default, and is not here; give the type a \
-         field of that name, or the schema a default",
+        "{} is missing: expected {} in record {}; add the field to the type or a default to the \
+         schema",
         part(Path::Field(&path, &field.name)),
         wants(layout, field.of_type),
         record.names.name

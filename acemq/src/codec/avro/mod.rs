@@ -1,4 +1,4 @@
-//! Avro, with a schema that both sides have, or with one that a registry has.
+//! The Avro codec, with a fixed or registered schema.
 
 mod any_value;
 mod data;
@@ -38,37 +38,56 @@ use crate::{
 /// How long a registry may take for one question; it is asked up to three times.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Avro, for any type of serde's that fits the schema. Cheap to clone.
+/// An Avro codec for serde types. Cheap to clone.
 ///
-/// | made with | content type | body | reads |
+/// | constructor | content type | body | also accepts |
 /// |---|---|---|---|
-/// | [`fixed`](Self::fixed) | `avro/binary` | the data alone | that, `avro/*`, `application/avro`, `…+avro` |
-/// | [`registered`](Self::registered) | `application/vnd.acemq.avro` | a zero byte, the schema's id in four bytes (big end first), the data | that |
+/// | [`fixed`](Self::fixed) | `avro/binary` | the datum | `avro/*`, `application/avro`, `…+avro` |
+/// | [`registered`](Self::registered) | `application/vnd.acemq.avro` | a zero byte, a 4-byte big-endian schema ID, the datum | |
 ///
-/// Neither reads a message without a content type.
+/// Neither accepts a message without a content type. Registry calls get up to three attempts of 30
+/// seconds each. Decoding rejects truncated bodies, trailing bytes and nesting deeper than 128
+/// levels (a record in a union counts as two).
 ///
-/// A body is read with the schema that it was **written** with: the fixed one, or the one whose id
-/// it carries. With [`reader`](Self::reader) it is resolved onto another one first, by the rules of
-/// Avro's specification: by name and alias, with defaults, promotions, unions and enums' defaults.
-/// Of a record's name only the last part has to be the same. Where both sides have a logical type
-/// it has to be the same one: milliseconds are never read as microseconds. A pair that cannot be
-/// resolved is an error that names both schemas.
+/// # Schema resolution
 ///
-/// A struct's fields are those of its record by their names, in any order: one too many is an error, and
-/// so is one that is missing and has no default. A struct in a union has the name of its record too,
-/// without the namespace, or says so with `#[serde(rename = "…")]`. Numbers are **written** where
-/// nothing of their type is lost: an `int` is an `i32` or less, a `long` any integer, a `double` any
-/// float and an `i32` or less; a `u64` that is larger than the largest `long` is an error when it is sent.
-/// They are **read** wherever the value fits. Bytes are `#[serde(with = "apache_avro::serde::bytes")]`, decimals
-/// and `fixed` are bytes, dates and times are numbers, and an optional field is a union of two with
-/// `null`. For maps of whatever fields there is [`values`](Self::values).
+/// A body is decoded with its writer schema. Set a [`reader`](Self::reader) schema to apply Avro's
+/// resolution rules: names, aliases, defaults, promotions and unions. Namespaces may differ. If
+/// both sides have a logical type, it must be the same, so milliseconds are never read as
+/// microseconds. A resolution error names both schemas.
 ///
-/// A Rust enum is written as the branch of a union that has its variant's **place**, so a union's
-/// branches and the enum's variants have to be in one order. A registry is asked up to three times, for
-/// 30 seconds each.
+/// # Types
 ///
-/// Nothing that a body claims is believed before it was looked at: lengths have to be there, nesting
-/// is at most 128 deep (a record in a union counts for two), and nothing may be left over.
+/// | Avro | encoded from |
+/// |---|---|
+/// | record | a struct; fields match by name, in any order |
+/// | `int` | any integer type that fits an `i32` |
+/// | `long` | any integer type up to 64 bits; a `u64` above `i64::MAX` is an error |
+/// | `double` | any float, or any integer type up to 32 bits |
+/// | `bytes`, `fixed`, decimal | bytes, with `#[serde(with = "apache_avro::serde::bytes")]` |
+/// | date, time, timestamp | the underlying integer |
+/// | `uuid` | `Uuid`, or the underlying type |
+/// | union with `null` | `Option` |
+///
+/// Encoding fails on an extra field, or on a missing field without a default. Numbers decode into
+/// any type that holds the value. For dynamic data, use [`values`](Self::values).
+///
+/// # Unions
+///
+/// Name each struct or enum variant after its Avro type, using `#[serde(rename = "…")]` if needed.
+/// The order of the branches then does not matter. A branch is matched to a variant:
+///
+/// 1. By name, ignoring namespace, case and underscores. An Avro enum matches by exact symbol.
+/// 2. When decoding, by the type that the variant holds.
+/// 3. By position. A name that contradicts the position is an error.
+///
+/// A branch without a variant is an error, unless there is a `#[serde(other)]` variant.
+///
+/// Position cannot tell records with the same fields apart, and neither can an untagged enum. The
+/// encoder sees one variant at a time: if no branch has the name of that variant or of its payload,
+/// it uses position even if the other variants are in a different order.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -108,20 +127,20 @@ enum Form {
 }
 
 impl Avro {
-    /// A schema that both sides have, as JSON; the bodies do not say which.
+    /// Creates a codec from a JSON schema that publishers and consumers share.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for text that is no Avro schema.
+    /// [`ErrorKind::Config`] if the schema is invalid.
     pub fn fixed(schema: &str) -> Result<Self> {
         Self::with_fixed(Definition::parse(schema)?)
     }
 
-    /// [`fixed`](Self::fixed) with the schema of a type, which derives
-    /// [`AvroSchema`](apache_avro::AvroSchema): that takes the crate `apache-avro` 0.22 with its
-    /// feature `derive`.
+    /// Like [`fixed`](Self::fixed), with the schema of `T`. Deriving
+    /// [`AvroSchema`](apache_avro::AvroSchema) requires `apache-avro` 0.22 with the `derive`
+    /// feature.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] where the type's attributes make no Avro schema.
+    /// [`ErrorKind::Config`] if the derived schema is invalid.
     ///
     /// ```
     /// use apache_avro::AvroSchema;
@@ -141,12 +160,13 @@ impl Avro {
         Self::with_fixed(Definition::of::<T>()?)
     }
 
-    /// A schema, as JSON, that goes into a registry; the bodies carry its id. It is registered when
-    /// the first message is written, under the full name of its record, character for character as
-    /// it is given here: the same text has the same id in every service and language.
+    /// Creates a codec that prefixes each body with the registry ID of a JSON schema.
+    ///
+    /// The first encode registers the exact text under the schema's full name, so identical text
+    /// has the same ID in every service and language.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for text that is no Avro schema, or one without a name.
+    /// [`ErrorKind::Config`] if the schema is invalid or unnamed.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -166,35 +186,33 @@ impl Avro {
         Self::with_registered(Definition::parse(schema)?, registry)
     }
 
-    /// [`registered`](Self::registered) with the schema of a type, as
-    /// [`fixed_for`](Self::fixed_for) takes it.
+    /// Like [`registered`](Self::registered), with the schema of `T`. See
+    /// [`fixed_for`](Self::fixed_for).
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] where the type's attributes make no Avro schema, or one without a name.
+    /// [`ErrorKind::Config`] if the derived schema is invalid or unnamed.
     pub fn registered_for<T: AvroSchema>(registry: impl SchemaRegistry) -> Result<Self> {
         Self::with_registered(Definition::of::<T>()?, registry)
     }
 
-    /// The schema, as JSON, that bodies are resolved onto when they are read; unless set, they are
-    /// read as they were written.
+    /// Sets the reader schema, as JSON. By default, only the writer schema is used.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for text that is no Avro schema; [`ErrorKind::Decode`] where it cannot
-    /// be resolved with the fixed one.
+    /// [`ErrorKind::Config`] if the schema is invalid. [`ErrorKind::Decode`] if it is incompatible
+    /// with the fixed schema.
     pub fn reader(self, schema: &str) -> Result<Self> {
         self.read_onto(Definition::parse(schema)?)
     }
 
-    /// [`reader`](Self::reader) with the schema of a type, as [`fixed_for`](Self::fixed_for) takes
-    /// it.
+    /// Like [`reader`](Self::reader), with the schema of `T`.
     ///
     /// # Errors
-    /// As [`reader`](Self::reader).
+    /// See [`reader`](Self::reader).
     pub fn reader_for<T: AvroSchema>(self) -> Result<Self> {
         self.read_onto(Definition::of::<T>()?)
     }
 
-    /// The same for values whose type is not known when the program is built.
+    /// Converts this codec into one for dynamically typed values.
     #[must_use]
     pub fn values(self) -> AvroValues<Self> {
         AvroValues::new(self)
@@ -211,8 +229,8 @@ impl Avro {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
-                    "use a registered Avro schema: {} has no name to register it under; put it \
-                     into a record",
+                    "use a registered Avro schema: {} has no name to use as the subject; wrap it \
+                     in a record",
                     definition.name()
                 ),
             ));

@@ -1,4 +1,4 @@
-//! Reading with nothing but the registry.
+//! Decoding with schemas from a registry.
 
 use std::{
     collections::HashMap,
@@ -19,12 +19,11 @@ use crate::{
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
 };
 
-/// Reads registered Avro with nothing but the registry: the schema is the one whose id a body
-/// carries, looked up once for each id. Cheap to clone; clones share what they have looked up.
+/// Decodes Avro by looking up each body's schema ID in a registry. Cheap to clone; clones share the
+/// schema cache.
 ///
-/// An id that the registry does not have is an error that no retry helps, so that the message is
-/// parked; a registry that fails or cannot be reached is a transient one, and the message is tried
-/// again.
+/// An unknown ID is a permanent error, and the message is parked. A registry failure is transient,
+/// and the message is retried.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -54,14 +53,13 @@ pub struct AvroReader {
 }
 
 impl AvroReader {
-    /// A reader that asks a registry.
+    /// Creates a reader for `registry`.
     pub fn new(registry: impl SchemaRegistry) -> Self {
         Self::sharing(SharedSchemaRegistry::new(registry))
     }
 
-    /// The id of the schema that a body of registered Avro begins with: for telling what a body is
-    /// without reading it. Whether it is Avro at all, only its content type says; a body of another
-    /// kind may begin so by chance.
+    /// Returns the schema ID of a body without decoding it. Check the content type first: other
+    /// formats can start with the same bytes.
     ///
     /// ```
     /// use acemq::{AvroReader, SchemaId};
@@ -78,25 +76,23 @@ impl AvroReader {
         Self { registry, onto: None, sources: Arc::default() }
     }
 
-    /// The schema, as JSON, that bodies are resolved onto; unless set, they are read as they were
-    /// written.
+    /// Sets the reader schema, as JSON. By default, only the writer schema is used.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for text that is no Avro schema.
+    /// [`ErrorKind::Config`] if the schema is invalid.
     pub fn reader(self, schema: &str) -> Result<Self> {
         Ok(self.onto(Arc::new(Definition::parse(schema)?)))
     }
 
-    /// [`reader`](Self::reader) with the schema of a type that derives
-    /// [`AvroSchema`](apache_avro::AvroSchema).
+    /// Like [`reader`](Self::reader), with the schema of `T`.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] where the type's attributes make no Avro schema.
+    /// [`ErrorKind::Config`] if the derived schema is invalid.
     pub fn reader_for<T: AvroSchema>(self) -> Result<Self> {
         Ok(self.onto(Arc::new(Definition::of::<T>()?)))
     }
 
-    /// The same for values whose type is not known when the program is built.
+    /// Converts this codec into one for dynamically typed values.
     #[must_use]
     pub fn values(self) -> AvroValues<Self> {
         AvroValues::new(self)
@@ -118,7 +114,7 @@ impl AvroReader {
         let registered = registered.map_err(|cause| {
             // Whatever is the matter with the registry, the message is not to blame.
             let text =
-                format!("read a registered Avro body: the registry did not give schema {id}");
+                format!("read a registered Avro body: registry lookup of schema {id} failed");
             Error::new(ErrorKind::Store, text).with_source(cause)
         })?;
         let source = self.source_of(&registered.ok_or_else(|| unknown(id.get()))?)?;
@@ -134,12 +130,12 @@ impl AvroReader {
             Error::new(ErrorKind::Decode, format!("{doing}, {which}, {fault}"))
         };
         if *format != SchemaFormat::Avro {
-            let fault = format!("is of format {format}; read it with a codec of that format");
+            let fault = format!("has format {format}; use a codec for that format");
             return Err(refused(fault));
         }
         let definition = Definition::parse_writer(definition).map_err(|cause| {
-            let fault = "cannot be read; put its definition right in the registry, restart this \
-                         consumer and replay the message";
+            let fault =
+                "is invalid; fix it in the registry, restart this consumer and replay the message";
             refused(fault.to_owned()).with_source(cause)
         })?;
         Ok(Arc::new(Source::new(Arc::new(definition), self.onto.clone(), Some(*id))?))
@@ -154,8 +150,8 @@ fn unknown(id: u32) -> Error {
     Error::new(
         ErrorKind::Decode,
         format!(
-            "read a registered Avro body: this registry has no schema {id}; it may have been \
-             registered in another registry, which this consumer would have to ask"
+            "read a registered Avro body: this registry has no schema {id}; check that the \
+             publisher does not use another registry"
         ),
     )
 }

@@ -1,8 +1,7 @@
-//! From the writer's schema to the reader's, by the rules of Avro's specification.
+//! Avro schema resolution.
 //!
-//! The bytes of one are made the bytes of the other: what is read afterwards is a body of the
-//! reader's own schema. apache-avro resolves values instead, which have lost the names of their
-//! types: it mixes up records that look alike, and passes over aliases.
+//! A body is transcoded from the writer schema to the reader schema. apache-avro resolves decoded
+//! values instead, which lack type names, so it confuses similar records and ignores aliases.
 
 use std::collections::HashMap;
 
@@ -201,7 +200,7 @@ impl Plan<'_> {
             return Ok(*step);
         }
         if self.depth == MAX_DEPTH {
-            return Err(format!("no data is read that is nested more than {MAX_DEPTH} deep"));
+            return Err(format!("the schema is nested more than {MAX_DEPTH} deep"));
         }
         let id = self.steps.len();
         self.steps.push(Step::Unknown);
@@ -248,7 +247,7 @@ impl Plan<'_> {
                 mismatch()
             }
             _ if !self.means_the_same(writer, reader) => Err(format!(
-                "{} that means {:?} cannot be read as {:?}",
+                "{} with logical type {:?} cannot be read as {:?}",
                 of_writer.name(writer),
                 of_writer.get(writer).meaning,
                 of_reader.get(reader).meaning
@@ -306,7 +305,8 @@ impl Plan<'_> {
                     Filled::ByDefault(bytes.map_err(in_field)?)
                 }
                 (None, None) => {
-                    let fault = "the writer has none, and the reader no default for it";
+                    let fault =
+                        "missing from the writer schema, and the reader schema has no default";
                     return Err(in_field(fault.to_owned()));
                 }
             });
@@ -342,5 +342,5 @@ impl Names {
 
 fn find_symbol(symbol: &str, known: &[String], default: Option<usize>) -> Result<usize, Fault> {
     let found = known.iter().position(|known| known == symbol).or(default);
-    found.ok_or_else(|| format!("the reader does not know the symbol {symbol}, nor has a default"))
+    found.ok_or_else(|| format!("the reader schema has no symbol {symbol} and no default"))
 }

@@ -1,4 +1,4 @@
-//! How the bodies of one writer are read.
+//! Decodes bodies of one writer schema.
 
 use std::{borrow::Cow, sync::Arc};
 

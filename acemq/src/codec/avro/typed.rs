@@ -1,7 +1,7 @@
-//! From bytes to a type of serde's.
+//! Decodes Avro into serde types.
 //!
-//! apache-avro's own reader believes every length, so each body would have to be walked through
-//! before. This one reads a body once, and takes from it what it holds.
+//! apache-avro's deserializer trusts lengths and would need a validation pass. This one validates
+//! as it decodes.
 
 mod enums;
 
@@ -180,7 +180,7 @@ impl<'a, 'de> Typed<'a, 'de> {
 fn all_read(left: usize) -> Result<(), Failure> {
     match left {
         0 => Ok(()),
-        _ => Err(Failure("it has more items than the type".to_owned())),
+        _ => Err(Failure("too many items for the target type".to_owned())),
     }
 }
 
@@ -381,7 +381,7 @@ impl<'de> MapAccess<'de> for &mut Fields<'_, '_, 'de> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
         match self.rest.next() {
             Some(field) => self.value(field, seed),
-            None => Err(de::Error::custom("a value was asked for after the last field")),
+            None => Err(de::Error::custom("value requested after the last field")),
         }
     }
 

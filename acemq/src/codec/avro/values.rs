@@ -1,4 +1,4 @@
-//! Values of any shape.
+//! Dynamically typed values.
 
 use apache_avro::{types::Value, writer::datum::GenericDatumWriter};
 use bytes::Bytes;
@@ -10,8 +10,8 @@ use super::{
 };
 use crate::error::Result;
 
-/// Avro for values whose type is not known when the program is built: apache-avro's
-/// [`Value`](apache_avro::types::Value). Made by [`Avro::values`] and [`AvroReader::values`].
+/// An Avro codec for apache-avro's dynamic [`Value`](apache_avro::types::Value). Created by
+/// [`Avro::values`] and [`AvroReader::values`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

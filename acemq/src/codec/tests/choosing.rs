@@ -94,8 +94,9 @@ fn an_unknown_content_type_is_not_read() {
     for content_type in ["application/pdf", "text/html", "json", "application/xmlx", "yaml"] {
         assert!(!Decode::<String>::accepts(&AnyFormat, Some(content_type)));
         let error = read::<String>(b"", Some(content_type)).unwrap_err();
-        let text =
-            format!("no codec here reads '{content_type}': there is `AnyFormat`, and this takes");
+        let text = format!(
+            "no codec here reads '{content_type}': the codec is `AnyFormat`, but this needs"
+        );
         assert!(error.to_string().starts_with(&text), "{error}");
     }
 }
@@ -105,12 +106,12 @@ fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
     fn refusal<T: Send>(codec: &impl Decode<T>, content_type: Option<&str>) -> String {
         no_codec_reads(content_type, &codec.codec_name()).to_string()
     }
-    let there = |codec: &str| format!("there is `{codec}`, and this takes ");
+    let there = |codec: &str| format!("the codec is `{codec}`, but this needs ");
     let plain = Some("text/plain; charset=utf-8");
     let ours = refusal::<String>(&Named("a", None), plain);
     assert_eq!(
         ours,
-        "no codec here reads 'text/plain; charset=utf-8': there is `Named`, and this takes `Text`; \
+        "no codec here reads 'text/plain; charset=utf-8': the codec is `Named`, but this needs `Text`; \
          set it with `.codec(…)`, or several as a tuple"
     );
     assert!(refusal::<String>(&(Json, Text), plain).contains(&there("(Json, Text)")));
@@ -122,7 +123,7 @@ fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
     let around = there("ClaimCheck<Json, MemoryClaimCheckStore>");
     assert!(refusal::<String>(&checked, plain).contains(&around));
     let none = refusal::<String>(&Text, None);
-    assert!(none.contains(&there("Text")) && none.contains("`Json`"), "{none}");
+    assert!(none.contains("the codec is `Text`;") && none.contains("`Json`"), "{none}");
     // What is in a content type is somebody's, and stays on its line.
     assert!(refusal::<String>(&Text, Some("a\nb")).contains(r"'a\nb'"));
 }
@@ -133,7 +134,7 @@ fn the_codec_that_is_advised_reads_it() {
         for content_type in content_types {
             assert!(codec.accepts(Some(content_type)), "{content_type}");
             let text = no_codec_reads(Some(content_type), "Other").to_string();
-            assert!(text.contains(&format!("this takes `{name}")), "{text}");
+            assert!(text.contains(&format!("this needs `{name}")), "{text}");
         }
     }
     advised::<String>(&Json, "Json`", &["application/json", "text/json", "a/b+json"]);
@@ -189,7 +190,7 @@ fn a_format_is_chosen_by_its_name() {
     assert_eq!(error.kind(), ErrorKind::Config);
     let text = error.to_string();
     assert!(
-        text.starts_with("choose the format 'protobuf': it is none of json, text, bytes"),
+        text.starts_with("choose the format 'protobuf': expected one of json, text, bytes"),
         "{text}"
     );
 }
@@ -265,7 +266,7 @@ fn several_codecs_write_with_the_first() {
     assert_eq!(inner.encode("a").now_or_never().unwrap().unwrap(), "\"a\"");
     let error = Decode::<String>::decode(&codec, Bytes::new(), Some("text/html"));
     let error = error.now_or_never().unwrap().unwrap_err();
-    let text =
-        "no codec here reads 'text/html': there is `(Text, Json)`, and this takes one of your own";
+    let text = "no codec here reads 'text/html': the codec is `(Text, Json)`, but this needs \
+        a custom codec";
     assert!(error.to_string().starts_with(text), "{error}");
 }

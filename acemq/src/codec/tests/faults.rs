@@ -18,10 +18,10 @@ fn read<T: Send>(codec: &impl Decode<T>, body: &'static [u8]) -> Result<T, Error
     codec.decode(Bytes::from_static(body), None).now_or_never().unwrap()
 }
 
-const CHECKED: &str = "it begins with the frame of a claim check: read it with `ClaimCheck` around this \
-    codec, and with the store that its publisher has";
-const SEALED: &str = "it begins with the frame of an encrypted body: read it with `Encrypted` around \
-    this codec, and with the keys that its publisher has";
+const CHECKED: &str =
+    "the body has a claim-check frame: wrap this codec in `ClaimCheck` with the publisher's store";
+const SEALED: &str =
+    "the body is encrypted: wrap this codec in `Encrypted` with the publisher's keys";
 /// The frames, with what is said of each. The last has room for an id of one byte, a nonce and a tag.
 const FRAMES: [(&[u8], &str); 3] = [
     (b"\xac\x01\x00{\"f\": 1}", CHECKED),
@@ -52,7 +52,7 @@ fn a_frame_that_nobody_has_taken_off_is_named() {
             // Its own fault stays: data may begin like that by chance.
             let avro = crate::Avro::fixed(r#"["null", "string"]"#).unwrap();
             let error = read::<String>(&avro, body).unwrap_err().to_string();
-            let start = "read the body with schema union: it chooses number ";
+            let start = "read the body with schema union: index ";
             assert!(error.starts_with(start) && error.ends_with(hint), "{error}");
             let reader = crate::AvroReader::new(crate::MemorySchemaRegistry::new());
             let error = read::<String>(&reader, body).unwrap_err().to_string();
@@ -78,7 +78,7 @@ fn what_only_resembles_a_frame_is_no_such_body() {
         [b"\xac", b"\xac\x01", b"\xac\x01\x02{}", b"\xae\x01\x00", b"\xae\x01\x05kkkkk"];
     for body in bodies {
         let error = read::<u64>(&Json, body).unwrap_err().to_string();
-        assert!(!error.contains("frame"), "{error}");
+        assert!(!error.contains("wrap this codec"), "{error}");
     }
 }
 
@@ -97,7 +97,7 @@ fn a_frame_around_or_inside_of_an_encrypted_body_is_named() {
     assert!(error.unwrap_err().to_string().ends_with(CHECKED));
     // Where it is taken off, what is under it is concealed as ever.
     let error = Decode::<String>::decode(&inside, body, None).now_or_never().unwrap().unwrap_err();
-    assert!(!error.to_string().contains("frame"), "{error}");
+    assert!(!error.to_string().contains("wrap this codec"), "{error}");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn text_that_is_none_says_where_and_its_error_does_not_hold_it() {
         read::<String>(&Format::Text, body).unwrap_err(),
     ];
     for error in errors {
-        assert_eq!(error.to_string(), "read the body as text: it is not valid UTF-8 after 6 bytes");
+        assert_eq!(error.to_string(), "read the body as text: not valid UTF-8 after 6 bytes");
         // 115 is the `s`: a cause of the standard library's would show the bytes.
         assert!(error.source().is_none() && !format!("{error:?}").contains("115"), "{error:?}");
     }
@@ -158,12 +158,12 @@ fn a_limit_of_yaml_is_said_in_words_of_ours() {
     }
     let block: String = (0..50).map(|level| format!("{}a:\n", " ".repeat(level))).collect();
     for (body, fault) in [
-        ("[".repeat(100), "it is nested more than 48 levels deep at line 1 column 49"),
-        (block, "it is nested more than 48 levels deep at line 49"),
-        (bomb, "its aliases stand for more than 100000 lists, maps and values at line "),
-        ("a: &a [*a]".to_owned(), "an anchor in it has an alias of its own inside at line 1"),
-        ("a: 1\n---\na: 2\n".to_owned(), "it is more than one document"),
-        (format!("- &a x\n{}", "- *a\n".repeat(50_001)), "it has more than 50000 aliases at line "),
+        ("[".repeat(100), "nested more than 48 levels deep at line 1 column 49"),
+        (block, "nested more than 48 levels deep at line 49"),
+        (bomb, "aliases expand to more than 100000 nodes at line "),
+        ("a: &a [*a]".to_owned(), "an anchor refers to itself at line 1"),
+        ("a: 1\n---\na: 2\n".to_owned(), "more than one document"),
+        (format!("- &a x\n{}", "- *a\n".repeat(50_001)), "more than 50000 aliases at line "),
     ] {
         let said = read(body);
         assert!(said.starts_with(fault), "{said}");

@@ -192,7 +192,7 @@ mod xml {
             ["<a>".repeat(100_000), format!("{}{}", "<a>".repeat(100_000), "</a>".repeat(100_000))]
         {
             let error = refused::<Recursive>("xml", body);
-            assert!(error.ends_with("its elements are more than 128 levels deep"), "{error}");
+            assert!(error.ends_with("elements are nested more than 128 levels deep"), "{error}");
         }
     }
 
@@ -205,10 +205,10 @@ mod xml {
             "<!DOCTYPE a [<!ENTITY b SYSTEM \"http://127.0.0.1:1/\">]><a>&b;</a>",
         ] {
             let error = refused::<BTreeMap<String, String>>("xml", body);
-            assert!(error.ends_with("document type definition, which is not read"), "{error}");
+            assert!(error.ends_with("document type definition is not allowed"), "{error}");
         }
         let error = refused::<BTreeMap<String, String>>("xml", "<a><b>&file;</b></a>");
-        assert!(error.ends_with("it refers to an entity of its own"), "{error}");
+        assert!(error.ends_with("custom entities are not supported"), "{error}");
     }
 
     #[test]

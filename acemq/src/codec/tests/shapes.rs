@@ -91,7 +91,7 @@ fn numbers_that_are_none_are_said_where_a_format_has_words_for_them() {
     let error = write(Format::Json, f64::NAN).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "write the payload as JSON: a number in it is NaN or infinite, for which the format has no form"
+        "write the payload as JSON: the format cannot represent NaN or infinite numbers"
     );
 }
 

@@ -155,9 +155,9 @@ fn white_space_is_kept_in_a_value_and_dropped_between_elements() {
 #[test]
 fn one_value_is_not_made_of_several() {
     let error = read::<Order>("<o><id>1</id><id>2</id><paid>1</paid></o>").unwrap_err();
-    assert_eq!(error.to_string(), "read the body as XML: the element `id` is there more than once");
+    assert_eq!(error.to_string(), "read the body as XML: duplicate element `id`");
     let error = read::<Order>("<o><id><x>1</x></id><paid>1</paid></o>").unwrap_err();
-    assert!(error.to_string().contains("`id` has elements in it, not a value"), "{error}");
+    assert!(error.to_string().contains("`id`: expected a value, found child elements"), "{error}");
     let error = read::<Order>("<o>text</o>").unwrap_err();
-    assert!(error.to_string().contains("`o` has text in it, not elements"), "{error}");
+    assert!(error.to_string().contains("`o`: expected child elements, found text"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! A document in memory.
+//! A parsed XML document.
 
 use std::{borrow::Cow, collections::BTreeSet};
 
@@ -70,17 +70,17 @@ impl<'a> Document<'a> {
                 Event::CData(content) => document.text(&open, content.xml10_content())?,
                 Event::GeneralRef(reference) => document.text(&open, resolve(&reference)?)?,
                 Event::DocType(_) => {
-                    return Err(Fault::new("it has a document type definition, which is not read"));
+                    return Err(Fault::new("a document type definition is not allowed"));
                 }
                 Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
                 Event::Eof => break,
             }
         }
         if !open.is_empty() {
-            return Err(Fault::new("it ends within an element"));
+            return Err(Fault::new("unexpected end of input in an element"));
         }
         if document.nodes.is_empty() {
-            return Err(Fault::new("there is no element in it"));
+            return Err(Fault::new("no root element"));
         }
         Ok(document)
     }
@@ -118,10 +118,12 @@ impl<'a> Document<'a> {
     fn begin(&mut self, tag: &'a str, open: &[usize]) -> Result<usize, Fault> {
         match open.last() {
             None if !self.nodes.is_empty() => {
-                return Err(Fault::new("there is a second element beside the root"));
+                return Err(Fault::new("more than one root element"));
             }
             Some(_) if open.len() >= usize::from(DEPTH) => {
-                return Err(Fault::new(format!("its elements are more than {DEPTH} levels deep")));
+                return Err(Fault::new(format!(
+                    "elements are nested more than {DEPTH} levels deep"
+                )));
             }
             // What was before the first child was there to indent it.
             Some(&parent) if is_blank(&self.nodes[parent].text) => {
@@ -170,7 +172,7 @@ impl<'a> Document<'a> {
             return if is_blank(&more) {
                 Ok(())
             } else {
-                Err(Fault::new("there is text outside of the root element"))
+                Err(Fault::new("text outside the root element"))
             };
         };
         let between_children = self.nodes.len() > element + 1 && !self.nodes[element + 1].attribute;
@@ -194,7 +196,7 @@ fn resolve(reference: &BytesRef<'_>) -> Result<Cow<'static, str>, Fault> {
         return Ok(character.to_string().into());
     }
     let text = quick_xml::escape::resolve_predefined_entity(reference);
-    text.map(Cow::Borrowed).ok_or_else(|| Fault::new("it refers to an entity of its own"))
+    text.map(Cow::Borrowed).ok_or_else(|| Fault::new("custom entities are not supported"))
 }
 
 fn offset(reader: &Reader<&[u8]>) -> usize {

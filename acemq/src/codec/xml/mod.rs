@@ -1,4 +1,8 @@
-//! XML.
+//! The XML codec.
+//!
+//! quick-xml only tokenizes. Its serde support confuses `None` with an empty string, needs
+//! attributes marked and treats an empty list as a missing field, so one struct could not decode
+//! both JSON and XML.
 
 mod document;
 mod encoding;
@@ -34,8 +38,7 @@ impl Limits for Form {
     const NONE: bool = true;
 }
 
-/// XML through serde, as the AceMQ family writes it: writes `application/xml`; reads that,
-/// `text/xml` and every `…+xml`.
+/// An XML codec for serde types. Encodes as `application/xml`. Also accepts `text/xml` and `…+xml`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -63,40 +66,50 @@ impl Limits for Form {
 /// # }
 /// ```
 ///
-/// **Writing.** The root element has the name of the struct or enum, or [`root`](Self::root), or is
-/// `message` where the payload has no name: a map, or a struct with flattened fields. A field or key
-/// is an element, a list is its element repeated, `None` is `<note/>` and an empty text
-/// `<note></note>`. There is no XML declaration. The payload has to be a struct, a map, or an enum
-/// whose variant holds something.
+/// # Encoding
 ///
-/// What would be read as something else is an error when it is sent: a list directly in a list, an
-/// empty list anywhere but in a struct's field, control characters, keys that are no names of
-/// elements, byte strings, `Some(None)`, more than 127 levels.
+/// The payload must be a struct, a map or an enum variant with data. The root element is named
+/// after its type, or `message` for maps and flattened structs; see [`root`](Self::root). Fields
+/// become elements, and a list repeats its element. `None` is `<note/>` and an empty string is
+/// `<note></note>`. No XML declaration is written.
 ///
-/// **Reading.** Attributes are fields like others; the text beside them is `$text`. Prefixes of
-/// namespaces are dropped, and the root's name counts for nothing. Elements of a list may stand apart;
-/// a list with none is empty. `<note/>` is `None` for an `Option`, and an empty text for a `String`.
-/// A document type definition, whether it declares entities or not, is refused, and so is more than
-/// 128 levels of elements.
+/// Encoding fails for values that would not round-trip: directly nested lists, empty lists outside
+/// struct fields, control characters, invalid element names, byte strings, `Some(None)` and nesting
+/// deeper than 127 levels.
 ///
-/// XML says of a text not whether it is a number, and of one element not whether it is a list. That is
-/// what the fields' types are for. In flattened structs and in enums that are untagged or tagged inside,
-/// serde has to know it beforehand: numbers, truth values and lists there are written, but cannot be read
-/// back, which is an error then.
+/// By default, Jackson and .NET's `XmlSerializer` expect wrapped lists and do not read `<note/>` as
+/// null. Configure them for this form.
+///
+/// # Decoding
+///
+/// - Attributes are fields, and text next to them is `$text`. Namespace prefixes and the root name
+///   are ignored.
+/// - `<note/>` is `None` for an `Option` and empty for a `String`. `xsi:nil="true"` is `None`, and
+///   an error for a required scalar or struct.
+/// - Lists may be repeated elements, adjacent or not, or be wrapped in one element. An element that
+///   contains a field of the item type is an item, not a wrapper. Lists of maps or untagged values
+///   are never unwrapped.
+/// - An absent list is empty. So is a lone `<lines/>`, except that it is `[None]` for optional
+///   items.
+/// - UTF-8, UTF-16 and ISO-8859-1 are supported. DTDs and nesting deeper than 128 levels are
+///   rejected.
+///
+/// XML has no types, and serde gives no type hints inside flattened structs or untagged and
+/// internally tagged enums. Numbers, booleans and lists in those can be encoded, but fail to
+/// decode.
 #[derive(Clone, Debug, Default)]
 pub struct Xml {
     root: Option<Cow<'static, str>>,
 }
 
 impl Xml {
-    /// XML whose root element is named like the payload's type.
+    /// Creates a codec that names the root after the payload type.
     #[must_use]
     pub const fn new() -> Self {
         Self { root: None }
     }
 
-    /// The name of the root element, whatever the payload's is. One that is no name of an element
-    /// is an error when something is sent.
+    /// Sets the name of the root element. An invalid name makes encoding fail.
     #[must_use]
     pub fn root(self, name: impl Into<Cow<'static, str>>) -> Self {
         Self { root: Some(name.into()) }

@@ -1,4 +1,4 @@
-//! From a document to a value.
+//! The XML deserializer.
 
 use std::{any::type_name, cell::RefCell, collections::BTreeMap};
 
@@ -68,7 +68,7 @@ impl<'d> Content<'d> {
             [] => Err(Fault::new("an element is missing")),
             [node, ..] => {
                 let name = self.document.node(node).name;
-                Err(Fault::new(format!("the element `{name}` is there more than once")))
+                Err(Fault::new(format!("duplicate element `{name}`")))
             }
         }
     }
@@ -88,7 +88,7 @@ impl<'d> Content<'d> {
         if self.document.elements(index).next().is_some() {
             let name = node.name;
             return Err(Fault::new(format!(
-                "the element `{name}` has elements in it, not a value"
+                "element `{name}`: expected a value, found child elements"
             )));
         }
         Ok(Leaf::new(&node.text))
@@ -114,7 +114,7 @@ impl<'d> Content<'d> {
 
     fn list<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         if self.item {
-            return Err(Fault::new("a list directly in a list has no form in XML"));
+            return Err(Fault::new("XML cannot represent directly nested lists"));
         }
         visitor.visit_seq(Items(self))
     }
@@ -340,7 +340,9 @@ impl<'d> Fields<'d> {
         let text = Some(&*node.text).filter(|text| !text.trim().is_empty());
         if text.is_some() && nodes.is_empty() {
             let name = node.name;
-            return Err(Fault::new(format!("the element `{name}` has text in it, not elements")));
+            return Err(Fault::new(format!(
+                "element `{name}`: expected child elements, found text"
+            )));
         }
         Ok(Self { content, nodes, at: 0, text, of, lists: 0, next: Next::Nodes(0) })
     }
@@ -420,7 +422,11 @@ impl<'de> VariantAccess<'de> for Content<'_> {
     type Error = Fault;
 
     fn unit_variant(self) -> Result<(), Fault> {
-        if self.is_nothing() { Ok(()) } else { Err(Fault::custom("a variant has something in it")) }
+        if self.is_nothing() {
+            Ok(())
+        } else {
+            Err(Fault::custom("unexpected content in a unit variant"))
+        }
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Fault> {

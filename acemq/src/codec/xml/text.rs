@@ -1,4 +1,4 @@
-//! Names, text and numbers as XML has them.
+//! XML names, escaping and special numbers.
 
 use super::Fault;
 
@@ -33,9 +33,7 @@ pub(super) fn escape(out: &mut String, text: &str) -> Result<(), Fault> {
             // As it is, it would be read as a line feed.
             Some('\r') => "&#13;",
             _ => {
-                return Err(Fault::new(
-                    "a text in it has a control character, for which XML has no form",
-                ));
+                return Err(Fault::new("XML cannot represent a control character in a string"));
             }
         });
         rest = characters.as_str();
@@ -52,8 +50,8 @@ pub(super) fn check_name(name: &str) -> Result<(), Fault> {
     } else {
         // It may be a key of the payload's, which is not shown.
         Err(Fault::new(
-            "a name or key in it cannot be the name of an XML element: that begins with a letter or \
-             underscore, and goes on with letters, digits, underscores, hyphens and full stops",
+            "a name or map key is not a valid XML element name; use letters, digits, '_', '-' \
+             and '.', starting with a letter or '_'",
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! From a value to a document.
+//! The XML serializer.
 
 use std::fmt::{Display, Write as _};
 
@@ -50,7 +50,9 @@ struct Part<'w> {
 impl<'w> Part<'w> {
     /// An element with a value in it that has no special characters.
     fn plain(self, value: impl Display) -> Result<(), Fault> {
-        self.element(ROOT, |out| write!(out, "{value}").map_err(|_| Fault::new("it has no text")))
+        self.element(ROOT, |out| {
+            write!(out, "{value}").map_err(|_| Fault::new("cannot format a value"))
+        })
     }
 
     fn element(
@@ -59,9 +61,7 @@ impl<'w> Part<'w> {
         content: impl FnOnce(&mut String) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         if self.place.root {
-            return Err(Fault::new(
-                "the root of a document has to be a struct or a map; put the value into one",
-            ));
+            return Err(Fault::new("the root must be a struct or a map; wrap the value in one"));
         }
         let name = self.name.unwrap_or(default);
         open(self.out, name)?;
@@ -79,13 +79,11 @@ impl<'w> Part<'w> {
 
     fn begin_list(self) -> Result<List<'w>, Fault> {
         let Some(name) = self.name.filter(|_| !self.place.root) else {
-            return Err(Fault::new(
-                "the root of a document cannot be a list; put it into a struct",
-            ));
+            return Err(Fault::new("the root cannot be a list; wrap it in a struct"));
         };
         if self.place.in_list {
             return Err(Fault::new(
-                "a list directly in a list has no form in XML: make the inner one a struct's field",
+                "XML cannot represent directly nested lists; wrap the inner list in a struct",
             ));
         }
         Ok(List { out: self.out, name, place: self.place, empty: true, outer: None })
@@ -141,14 +139,12 @@ impl<'w> Serializer for Part<'w> {
     }
 
     fn serialize_bytes(self, _value: &[u8]) -> Result<(), Fault> {
-        Err(Fault::new(
-            "XML has no form for a byte string: make it a list of numbers, or text in Base64",
-        ))
+        Err(Fault::new("XML cannot represent a byte string; use a list of numbers or Base64"))
     }
 
     fn serialize_none(self) -> Result<(), Fault> {
         if self.place.in_some {
-            return Err(Fault::new("XML cannot tell a `None` inside a `Some` from `None`"));
+            return Err(Fault::new("`Some(None)` would be decoded as `None`"));
         }
         let Some(name) = self.name.filter(|_| !self.place.root) else {
             return self.plain("");
@@ -276,7 +272,7 @@ impl List<'_> {
     fn finish(self) -> Result<(), Fault> {
         if self.empty && !self.place.field {
             return Err(Fault::new(
-                "an empty list has no form in XML but as a struct's field that is not there: leave it out",
+                "XML can represent an empty list only as a struct field; omit the value",
             ));
         }
         if let Some(outer) = self.outer {
@@ -374,9 +370,8 @@ impl SerializeMap for Elements<'_> {
 }
 
 fn key_name<K: Serialize + ?Sized>(key: &K) -> Result<String, Fault> {
-    leaf::text(key).ok_or_else(|| {
-        Fault::new("a key in it is neither text nor a number, and cannot be the name of an element")
-    })
+    leaf::text(key)
+        .ok_or_else(|| Fault::new("a map key cannot be used as an element name; use string keys"))
 }
 
 fn open(out: &mut String, name: &str) -> Result<(), Fault> {

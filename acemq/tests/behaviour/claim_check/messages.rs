@@ -124,9 +124,8 @@ on_every_broker! {
             let parked = bench.take(&bench.parked()).await;
             assert_eq!(
                 parked.envelope().error().unwrap(),
-                "could not be decoded: read the body as JSON: it begins with the frame of a claim \
-                 check: read it with `ClaimCheck` around this codec, and with the store that its \
-                 publisher has"
+                "could not be decoded: read the body as JSON: the body has a claim-check frame: \
+                 wrap this codec in `ClaimCheck` with the publisher's store"
             );
         }
         bench.mq.close().await.unwrap();
@@ -177,7 +176,7 @@ on_every_broker! {
             let parked = bench.take(&bench.parked()).await;
             assert_eq!(parked.body(), &body);
             let reason = parked.envelope().error().unwrap();
-            assert!(reason.contains("is no key"), "{reason}");
+            assert!(reason.contains("invalid key"), "{reason}");
         }
         assert_eq!(store.calls.load(Ordering::Relaxed), 0);
         bench.mq.close().await.unwrap();

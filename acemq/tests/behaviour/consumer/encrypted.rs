@@ -55,7 +55,7 @@ on_every_broker! {
         raw.send(&body).await.unwrap();
         let parked = bench.take(&bench.parked()).await;
         let reason = parked.envelope().error().unwrap();
-        assert!(reason.contains("read it with `Encrypted` around this codec"), "{reason}");
+        assert!(reason.contains("wrap this codec in `Encrypted`"), "{reason}");
         bench.mq.close().await.unwrap();
     }
 
@@ -70,7 +70,7 @@ on_every_broker! {
         let _consumer = builder.start(record).await.unwrap();
         let parked = bench.take(&bench.parked()).await;
         let reason = parked.envelope().error().unwrap();
-        assert!(reason.contains("the key 'theirs', and the keyring holds 'ours'"), "{reason}");
+        assert!(reason.contains("unknown key 'theirs'; the keyring holds 'ours'"), "{reason}");
         assert_eq!(Encrypted::key_id_of(parked.body()), Some("theirs"));
         bench.mq.close().await.unwrap();
     }

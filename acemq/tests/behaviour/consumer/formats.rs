@@ -82,7 +82,7 @@ on_every_broker! {
         let cases = [
             ("application/json", "{", "could not be decoded: read the body as JSON: "),
             ("text/toml", "id = ", "could not be decoded: read the body as TOML: "),
-            ("text/xml", "<!DOCTYPE a><a/>", "could not be decoded: read the body as XML: it has a document type"),
+            ("text/xml", "<!DOCTYPE a><a/>", "could not be decoded: read the body as XML: a document type"),
             ("application/x+xml", "<o><id>", "could not be decoded: read the body as XML: "),
             ("Text/YAML", "id: [", "could not be decoded: read the body as YAML: "),
             ("text/plain", "o-1", "could not be decoded: read the body as text: "),
@@ -116,8 +116,8 @@ on_every_broker! {
         let error = parked.envelope().error().unwrap();
         assert_eq!(
             error,
-            "could not be decoded: no codec here reads 'application/json': there is `(Toml, Yaml)`, \
-             and this takes `Json`; set it with `.codec(…)`, or several as a tuple"
+            "could not be decoded: no codec here reads 'application/json': the codec is \
+             `(Toml, Yaml)`, but this needs `Json`; set it with `.codec(…)`, or several as a tuple"
         );
         for sent in [send(&bench, Yaml).await, send(&bench, Toml).await] {
             assert_eq!(seen(&next(&mut messages).await), sent);

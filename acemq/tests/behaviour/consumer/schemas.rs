@@ -110,7 +110,7 @@ on_every_broker! {
         let parked = bench.take(&bench.parked()).await;
         let reason = parked.envelope().error().unwrap();
         assert!(reason.contains("no schema 41"), "{reason}");
-        assert!(reason.contains("may have been registered in another registry"), "{reason}");
+        assert!(reason.contains("publisher does not use another registry"), "{reason}");
         assert_eq!((parked.body(), parked.attempt()), (&body, 1));
 
         // Nobody else is harmed.
@@ -154,7 +154,7 @@ async fn a_registry_in_memory_says_that_it_is_for_tests() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let registry = MemorySchemaRegistry::new();
     assert_eq!(
-        log.lines_with(&["WARN", "acemq", "schema registry in memory is for tests"]).len(),
+        log.lines_with(&["WARN", "acemq", "in-memory schema registry is for tests"]).len(),
         1
     );
     let clone = registry.clone();

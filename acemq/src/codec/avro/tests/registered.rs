@@ -143,7 +143,7 @@ async fn an_unknown_id_is_no_fault_that_passes_and_is_asked_for_again() {
         assert_eq!(error.kind(), ErrorKind::Decode);
         assert!(!error.is_transient());
         let text = error.to_string();
-        assert!(text.contains(id) && text.contains("in another registry"), "{text}");
+        assert!(text.contains(id) && text.contains("use another registry"), "{text}");
     }
     let asked = registry.asked();
     assert_eq!(decode(b"\0\0\0\0\0\x02").await.unwrap_err().kind(), ErrorKind::Decode);
@@ -198,10 +198,10 @@ async fn a_registry_that_falls_silent_holds_nobody_up_for_ever() {
     }
 }
 
-const A_JSON_SCHEMA: &str = "read a registered Avro body: its schema, 1 (subject \"a\", version 1), is of \
-    format json-schema; read it with a codec of that format";
-const NO_JSON: &str = "read a registered Avro body: its schema, 2 (subject \"b\", version 1), cannot be \
-    read; put its definition right in the registry, restart this consumer and replay the message";
+const A_JSON_SCHEMA: &str = "read a registered Avro body: its schema, 1 (subject \"a\", version 1), \
+    has format json-schema; use a codec for that format";
+const NO_JSON: &str = "read a registered Avro body: its schema, 2 (subject \"b\", version 1), \
+    is invalid; fix it in the registry, restart this consumer and replay the message";
 
 #[tokio::test]
 async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
@@ -216,7 +216,7 @@ async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
     }
     let error = read_f(&reader, &b"\0\0\0\0\x02"[..]).await.unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
-    assert!(cause.starts_with("read an Avro schema: it is not JSON: expected "), "{cause}");
+    assert!(cause.starts_with("read an Avro schema: invalid JSON: expected "), "{cause}");
     assert!(cause.contains("at line 1 column 2"), "{cause}");
 }
 

@@ -286,7 +286,7 @@ async fn defaults_do_not_make_a_small_body_a_huge_one() {
     body.extend(vec![0; 100_000]);
     body.push(0);
     let error = resolve_json(&item(one), &item(&two), body).await.unwrap_err();
-    assert!(error.to_string().contains("many times larger"), "{error}");
+    assert!(error.to_string().contains("defaults exceed the size limit"), "{error}");
     let few = vec![4, 0, 1, 0];
     resolve_json(&item(one), &item(&two), few).await.unwrap();
 }

@@ -177,7 +177,7 @@ async fn uuid_uses_the_form_of_its_branch() {
 
 #[tokio::test]
 async fn derived_enums_are_encoded_as_apache_avro_does() {
-    async fn check<T: Payload + AvroSchema>(values: Vec<T>) {
+    async fn check<T: Payload + apache_avro::AvroSchemaComponent>(values: Vec<T>) {
         let schema = serde_json::to_string(&Vec::<T>::get_schema()).unwrap();
         let body = write(&schema, &values).await;
         assert_eq!(read::<Vec<T>>(&schema, body).await.unwrap(), values);

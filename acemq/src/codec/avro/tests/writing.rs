@@ -197,8 +197,8 @@ async fn a_field_that_only_one_side_has_is_named() {
         schema(r#"{"name": "article", "type": "string"}, {"name": "cents", "type": "long"}"#);
     assert_eq!(
         refused(&renamed, order()).await,
-        "`lines[0].cent` is no field of record shop.Line in the schema, which has article, cents; \
-         rename one of the two, or leave it out with `#[serde(skip)]`"
+        "`lines[0].cent` is not a field of record shop.Line (fields: article, cents); rename it or \
+         add `#[serde(skip)]`"
     );
     let more = schema(
         r#"{"name": "article", "type": "string"}, {"name": "note", "type": "string", "default": ""},
@@ -206,8 +206,8 @@ async fn a_field_that_only_one_side_has_is_named() {
     );
     assert_eq!(
         refused(&more, order()).await,
-        "`lines[0].cents` is a long of record shop.Line in the schema, without a default, and is \
-         not here; give the type a field of that name, or the schema a default"
+        "`lines[0].cents` is missing: expected a long in record shop.Line; add the field to the \
+         type or a default to the schema"
     );
     // A field that is left out is missing as well.
     #[derive(Serialize)]
@@ -221,20 +221,28 @@ async fn a_field_that_only_one_side_has_is_named() {
     let defaulted = id_and(r#"{"name": "note", "type": ["null", "string"], "default": null}"#);
     assert_eq!(write(&defaulted, &sparse()).await, b"\x084111\x00"[..]);
     let without = id_and(r#"{"name": "note", "type": "string"}"#);
-    assert!(refused(&without, sparse()).await.starts_with("`note` is a string of record shop.T"));
+    assert!(
+        refused(&without, sparse())
+            .await
+            .starts_with("`note` is missing: expected a string in record shop.T")
+    );
     let other = id_and(r#"{"name": "notes", "type": "string", "default": ""}"#);
-    assert!(refused(&other, sparse()).await.starts_with("`note` is no field of record shop.T"));
+    assert!(refused(&other, sparse()).await.starts_with("`note` is not a field of record shop.T"));
     // Keys of a map are the payload's, and are not shown.
     let flat = Flat { id: "o-1", rest: BTreeMap::from([("secret", 1)]) };
     let only_id = record(r#"{"name": "id", "type": "string"}"#);
     assert_eq!(
         refused(&only_id, flat).await,
-        "a key of the payload is no field of record shop.T in the schema, which has id; rename one \
-         of the two, or leave it out with `#[serde(skip)]`"
+        "a key of the payload is not a field of record shop.T (fields: id); rename it or add \
+         `#[serde(skip)]`"
     );
     let missing = record(r#"{"name": "id", "type": "string"}, {"name": "no", "type": "long"}"#);
     let flat = Flat { id: "o-1", rest: BTreeMap::new() };
-    assert!(refused(&missing, flat).await.starts_with("`no` is a long of record shop.T"));
+    assert!(
+        refused(&missing, flat)
+            .await
+            .starts_with("`no` is missing: expected a long in record shop.T")
+    );
 }
 
 #[tokio::test]
@@ -309,11 +317,11 @@ async fn a_value_of_any_shape_that_does_not_fit_is_named_too() {
         ),
         (
             record(vec![("id", text())]),
-            "`sizes` is an array of record shop.T in the schema, without a default, and is not here",
+            "`sizes` is missing: expected an array in record shop.T; add the field",
         ),
         (
             record(vec![("id", text()), ("size", none())]),
-            "`size` is no field of record shop.T in the schema, which has id, sizes",
+            "`size` is not a field of record shop.T (fields: id, sizes)",
         ),
     ] {
         let error = avro.encode(&value).await.unwrap_err();
