@@ -131,7 +131,7 @@ impl Bench {
             let next = delivery(&mut channel).await;
             channel.settler().ack(next.tag);
             if next.body == end {
-                channel.close().await;
+                channel.close().await.unwrap();
                 return deliveries;
             }
             deliveries.push(next);
@@ -149,7 +149,7 @@ impl Bench {
             channel.settler().ack(next.tag);
             deliveries.push(next);
         }
-        channel.close().await;
+        channel.close().await.unwrap();
         deliveries
     }
 
@@ -166,7 +166,7 @@ impl Bench {
         // Otherwise the next one is out for a moment.
         channel.cancel().await.unwrap();
         channel.settler().ack(first.tag);
-        channel.close().await;
+        channel.close().await.unwrap();
         first
     }
 
@@ -174,7 +174,7 @@ impl Bench {
     pub(super) async fn reject_one(&self, queue: &str) {
         let (channel, held) = self.hold_one(queue).await;
         channel.settler().nack(held.tag, false);
-        channel.close().await;
+        channel.close().await.unwrap();
     }
 
     pub(super) async fn clean_up(&self) {

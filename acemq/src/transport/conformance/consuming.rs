@@ -49,7 +49,7 @@ async fn no_more_than_the_prefetch_is_delivered(bench: Arc<Bench>) {
     assert!(channel.settler().ack(first.tag));
     assert_eq!(delivery(&mut channel).await.body, "3");
     assert!(!gives_within(&mut channel, MOMENT).await, "more than one in place of one");
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 9).await;
 }
 
@@ -66,7 +66,7 @@ async fn a_consumer_that_was_cancelled_consumes_again_and_settles_what_it_had(be
     let next = delivery(&mut channel).await;
     assert_eq!((&*held.body, &*next.body), (&b"0"[..], &b"1"[..]));
     assert!(channel.settler().ack(held.tag) && channel.settler().ack(next.tag));
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 2).await;
     assert_eq!(bodies(&bench.drain(&queue).await), ["2", "3"]);
 }
@@ -110,7 +110,7 @@ async fn another_prefetch_neither_loses_nor_doubles_what_is_out(bench: Arc<Bench
     }
     let sent: Vec<_> = (0..20).map(|number| number.to_string()).collect();
     assert_eq!(seen, sent);
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 0).await;
 }
 
@@ -131,7 +131,7 @@ async fn a_message_that_is_requeued_comes_back_at_its_place(bench: Arc<Bench>) {
     assert!(again.redelivered);
     assert_ne!(again.tag, held[1].tag);
 
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 5).await;
     let deliveries = bench.drain(&queue).await;
     assert_eq!(bodies(&deliveries), ["0", "1", "2", "3", "4"]);
@@ -176,7 +176,7 @@ async fn renewed_twice(bench: &Bench, queue: &str) {
     for kept in &held[1..5] {
         assert!(settler.nack(kept.tag, true));
     }
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(queue, 6).await;
     // What the nacks gave back is in the order of the nacks; what the closing did may be anywhere.
     let left = bench.drain(queue).await;
@@ -193,7 +193,7 @@ async fn a_message_that_is_rejected_without_dead_letters_is_gone(bench: Arc<Benc
     let first = delivery(&mut channel).await;
     assert!(channel.settler().nack(first.tag, false));
     assert_eq!(delivery(&mut channel).await.body, "1");
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 1).await;
 }
 
@@ -208,7 +208,7 @@ async fn what_is_unsettled_comes_back_after_the_channel_closed(bench: Arc<Bench>
             channel.settler().ack(delivery.tag);
         }
     }
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 5).await;
     assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "3", "4", "5"]);
 }
@@ -250,7 +250,7 @@ async fn settling_after_the_end_of_the_channel_says_so(bench: Arc<Bench>) {
     assert!(settler.ack(first.tag));
     channel.cancel().await.unwrap();
     assert!(settler.is_open());
-    channel.close().await;
+    channel.close().await.unwrap();
     assert!(!settler.is_open());
     assert!(!settler.ack(second.tag));
     assert!(!settler.nack(second.tag, true));
@@ -274,7 +274,7 @@ async fn acknowledgements_before_a_close_are_kept(bench: Arc<Bench>) {
                 assert!(handled.insert(delivery.body.clone()), "{delivery:?} came again");
                 channel.settler().ack(delivery.tag);
             }
-            channel.close().await;
+            channel.close().await.unwrap();
         }
         bench.until_ready(&queue, 0).await;
     }
@@ -295,7 +295,7 @@ async fn a_consumer_that_is_cancelled_gives_what_had_arrived_and_then_ends(bench
     assert_eq!(delivery(&mut channel).await.body, "1");
     assert_eq!(end(&mut channel).await, ConsumeEnd::Cancelled);
     assert!(!gives_within(&mut channel, MOMENT).await, "something after the end");
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.until_ready(&queue, 3).await;
     assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "later"]);
 }
@@ -311,7 +311,7 @@ async fn a_queue_that_is_deleted_cancels_its_consumers(bench: Arc<Bench>) {
     // What it held is gone with the queue, and comes back into no other.
     bench.link.declare_queue(&super::bench::queue(&queue)).await.unwrap();
     channel.settler().nack(held.tag, true);
-    channel.close().await;
+    channel.close().await.unwrap();
     bench.send(&queue, "new").await;
     assert_eq!(bodies(&bench.drain(&queue).await), ["new"]);
 }

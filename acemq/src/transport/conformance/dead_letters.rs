@@ -193,7 +193,7 @@ async fn a_dead_letter_that_is_rejected_goes_round(bench: Arc<Bench>) {
         }
         channel.settler().nack(delivery.tag, false);
     }
-    channel.close().await;
+    channel.close().await.unwrap();
 }
 
 async fn a_dead_letter_that_nobody_rejects_counts_its_deaths(bench: Arc<Bench>) {

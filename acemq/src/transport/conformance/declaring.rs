@@ -96,7 +96,7 @@ async fn a_different_declaration_names_what_differs(bench: Arc<Bench>) {
         let delivery = delivery(&mut neighbour).await;
         assert!(neighbour.settler().ack(delivery.tag));
     }
-    neighbour.close().await;
+    neighbour.close().await.unwrap();
 }
 
 async fn a_different_exchange_names_what_differs(bench: Arc<Bench>) {
@@ -166,7 +166,7 @@ async fn a_queue_can_be_asked_for_purged_and_deleted(bench: Arc<Bench>) {
     assert_eq!(bench.link.purge_queue(&queue).await.unwrap(), 2);
     channel.settler().nack(held.tag, true);
     assert!(delivery(&mut channel).await.redelivered, "what was delivered is not purged");
-    channel.close().await;
+    channel.close().await.unwrap();
 
     bench.link.delete_queue(&queue).await.unwrap();
     assert_eq!(bench.link.inspect_queue(&queue).await.unwrap(), None);
@@ -207,7 +207,7 @@ async fn an_auto_delete_queue_goes_with_its_last_consumer(bench: Arc<Bench>) {
     bench.link.declare_queue(&passing).await.unwrap();
     let first = bench.consume(&name, 1).await;
     let mut second = bench.consume(&name, 1).await;
-    first.close().await;
+    first.close().await.unwrap();
     assert!(bench.link.inspect_queue(&name).await.unwrap().is_some());
     second.cancel().await.unwrap();
     testkit::eventually("the queue is gone", DEADLINE, async || {

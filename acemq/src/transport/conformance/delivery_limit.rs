@@ -60,7 +60,7 @@ async fn without_a_limit_what_is_returned_goes_to_the_end_and_what_is_left_to_it
         channel.cancel().await.unwrap();
         assert!(channel.settler().nack(held[0].tag, true));
         // The other one comes back with the end of the channel.
-        channel.close().await;
+        channel.close().await.unwrap();
         assert_eq!(bodies(&bench.take(&queue, 4).await), expected, "{limit:?}");
     }
 }
@@ -102,5 +102,5 @@ async fn a_quorum_queue_gives_a_message_up_after_its_delivery_limit(bench: Arc<B
     let letter = bench.drain(&dead).await.remove(0);
     let reason = letter.properties.headers["x-first-death-reason"].as_str();
     assert_eq!(reason, Some("delivery_limit"));
-    channel.close().await;
+    channel.close().await.unwrap();
 }

@@ -51,7 +51,7 @@ async fn an_expired_message_waits_behind_one_that_has_not_expired(bench: Arc<Ben
     assert_eq!(first.body, "lasting");
     channel.settler().ack(first.tag);
     assert_eq!(delivery(&mut channel).await.body, "behind");
-    channel.close().await;
+    channel.close().await.unwrap();
 }
 
 async fn a_message_with_no_lifetime_left_is_not_kept(bench: Arc<Bench>) {
@@ -69,7 +69,7 @@ async fn a_message_that_expires_at_once_still_reaches_a_waiting_consumer(bench: 
     // No room: nobody waits.
     bench.send(&queue, "too late").await;
     bench.until_ready(&queue, 0).await;
-    channel.close().await;
+    channel.close().await.unwrap();
 }
 
 async fn what_expired_in_a_consumers_hands_does_not_come_back(bench: Arc<Bench>) {
@@ -82,7 +82,7 @@ async fn what_expired_in_a_consumers_hands_does_not_come_back(bench: Arc<Bench>)
     tokio::time::sleep(Duration::from_millis(400)).await;
     channel.settler().nack(held.tag, true);
     assert_eq!(delivery(&mut channel).await.body, "next");
-    channel.close().await;
+    channel.close().await.unwrap();
 }
 
 async fn a_message_may_live_for_ten_years(bench: Arc<Bench>) {

@@ -221,7 +221,7 @@ async fn what_comes_back_to_a_full_queue_is_not_refused(bench: Arc<Bench>) {
         bench.send(&queue, "held").await;
         let (channel, _held) = bench.hold_one(&queue).await;
         assert_eq!(fill(&bench, &queue, 5).await, room, "what is held takes no room");
-        channel.close().await;
+        channel.close().await.unwrap();
         let back = bench.take(&queue, room + 1).await;
         assert!(bodies(&back).contains(&"held"), "{queue_type}");
     }
@@ -233,7 +233,7 @@ async fn what_comes_back_to_a_full_queue_pushes_out_the_oldest(bench: Arc<Bench>
         bench.send(&queue, "held").await;
         let (channel, _held) = bench.hold_one(&queue).await;
         fill(&bench, &queue, 2).await;
-        channel.close().await;
+        channel.close().await.unwrap();
         let letter = bench.take(&dead, 1).await.remove(0);
         assert_eq!(reason(&letter), Some("maxlen"));
         assert_eq!(letter.body, "held", "it is the oldest");

@@ -79,7 +79,7 @@ async fn names_over_255_bytes_are_refused_wherever_they_stand(bench: Arc<Bench>)
     link.bind_queue(&binding(&longest, &longest, &longest)).await.unwrap();
     bench.publish(message(&longest, &longest, "1")).await.unwrap();
     bench.until_ready(&longest, 1).await;
-    link.subscribe(subscription(&longest, 1)).await.unwrap().close().await;
+    link.subscribe(subscription(&longest, 1)).await.unwrap().close().await.unwrap();
     assert_eq!(*link.state().borrow(), LinkState::Open);
     link.unbind_queue(&binding(&longest, &longest, &longest)).await.unwrap();
     bench.until_ready(&longest, 1).await;

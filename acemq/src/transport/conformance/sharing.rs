@@ -52,7 +52,7 @@ async fn of_the_consumers_of_a_queue_with_a_single_active_one_the_next_takes_ove
         assert!(!gives_within(&mut third, MOMENT).await, "two are active on a {kind} queue");
 
         // So it is where one leaves.
-        second.leave(true).await;
+        second.leave(true).await.unwrap();
         let taken_over = [delivery(&mut third).await, delivery(&mut third).await];
         assert_eq!(bodies(&taken_over), ["1", "2"]);
     }
@@ -65,10 +65,10 @@ async fn an_exclusive_consumer_is_the_only_one(bench: Arc<Bench>) {
     for other in [exclusive.clone(), subscription(&queue, 1)] {
         assert_eq!(kind(bench.link.subscribe(other).await), ErrorKind::Refused);
     }
-    first.close().await;
+    first.close().await.unwrap();
     let shared = bench.consume(&queue, 1).await;
     assert_eq!(kind(bench.link.subscribe(exclusive).await), ErrorKind::Refused);
-    shared.close().await;
+    shared.close().await.unwrap();
 }
 
 async fn consumers_of_one_queue_take_turns(bench: Arc<Bench>) {
@@ -95,7 +95,7 @@ async fn a_quorum_queue_does_not_look_at_whether_a_consumer_is_exclusive(bench: 
     let shared = bench.consume(&queue, 1).await;
     let mut exclusive = bench.link.subscribe(exclusively(&queue)).await.unwrap();
     let another = bench.link.subscribe(exclusively(&queue)).await.unwrap();
-    shared.close().await;
+    shared.close().await.unwrap();
     another.close().await;
     bench.send(&queue, "one").await;
     assert_eq!(delivery(&mut exclusive).await.body, "one");
@@ -107,7 +107,7 @@ async fn where_one_consumer_is_active_none_can_be_exclusive(bench: Arc<Bench>) {
     assert_eq!(kind(bench.link.subscribe(exclusively(&classic)).await), ErrorKind::Refused);
     // As above.
     let quorum = bench.queue_with([("x-queue-type", "quorum".into()), single]).await;
-    bench.link.subscribe(exclusively(&quorum)).await.unwrap().close().await;
+    bench.link.subscribe(exclusively(&quorum)).await.unwrap().close().await.unwrap();
 }
 
 async fn a_single_active_consumer_that_is_cancelled_hands_on_and_settles_what_it_had(
@@ -135,8 +135,8 @@ async fn a_single_active_consumer_that_is_cancelled_hands_on_and_settles_what_it
         assert_eq!((&*held.body, &*next.body), (&b"0"[..], &b"1"[..]));
         assert!(first.settler().ack(held.tag) && second.settler().ack(next.tag));
         assert_eq!(delivery(&mut second).await.body, "2");
-        first.close().await;
-        second.close().await;
+        first.close().await.unwrap();
+        second.close().await.unwrap();
         assert_eq!(bodies(&bench.take(&queue, 1).await), ["2"]);
     }
 }

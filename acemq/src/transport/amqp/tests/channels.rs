@@ -80,7 +80,7 @@ async fn one_more_than_there_are(url: &str, most: usize) {
     }
     // And what one gives back is there for the next, with nothing to wait for.
     let closing = channels.pop().unwrap();
-    closing.close().await;
+    closing.close().await.unwrap();
     assert_eq!(link.inspect_queue(&queue).await.unwrap().unwrap().consumers as usize, most - 1);
     channels.push(link.subscribe(of(&queue)).await.unwrap());
     drop(channels.pop());
@@ -154,7 +154,7 @@ async fn channels_that_come_and_go_five_thousand_times_are_all_there_in_the_end(
         let mut staying = subscribe(&link, &steady, 10).await;
         let missing = testkit::unique("missing");
         let one = async |turn: usize| match turn % 8 {
-            0 => link.subscribe(of(&queue)).await.unwrap().close().await,
+            0 => link.subscribe(of(&queue)).await.unwrap().close().await.unwrap(),
             1 => drop(link.subscribe(of(&queue)).await.unwrap()),
             2 => {
                 // For the first the broker closes the channel, and by the second we do.

@@ -28,7 +28,7 @@ async fn come_back_after_close(url: &str, link: &Arc<dyn Link>, queue: &str, can
             assert!(settler.ack(tag));
         }
     }
-    channel.close().await;
+    channel.close().await.unwrap();
     consuming.close().await;
     // What comes back is ready again as soon as the broker has noticed the end of the channel;
     // a purge goes through the queue's log, behind it.
@@ -62,10 +62,10 @@ async fn a_deleted_queue_ends_its_consumer_and_nothing_else() {
         link.delete_queue(&queue).await.unwrap();
         let end = next(&mut channel).await;
         assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::CancelledByBroker)), "{end:?}");
-        channel.close().await;
+        channel.close().await.unwrap();
         verdict(send(&link, message("", &other, "m-1"))).await.unwrap();
         assert!(matches!(next(&mut neighbour).await, ConsumeEvent::Delivery(_)));
-        neighbour.close().await;
+        neighbour.close().await.unwrap();
         link.delete_queue(&other).await.unwrap();
         link.close().await;
     }
@@ -93,7 +93,7 @@ async fn a_cancelled_consumer_gives_what_had_arrived_and_then_ends() {
         let end = next(&mut channel).await;
         assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::Cancelled)), "{end:?}");
         assert!(settler.is_open());
-        channel.close().await;
+        channel.close().await.unwrap();
         assert!(!settler.is_open());
         assert!(!settler.ack(first.tag));
         assert_eq!(link.purge_queue(&queue).await.unwrap(), 9);
@@ -122,7 +122,7 @@ async fn a_dropped_consumer_gives_its_messages_back_and_settles_no_more() {
         assert_eq!(again.tag, held.tag);
         assert!(again.redelivered);
         assert!(!stale.ack(held.tag));
-        channel.close().await;
+        channel.close().await.unwrap();
         assert_eq!(link.purge_queue(&queue).await.unwrap(), 1);
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
@@ -141,7 +141,7 @@ async fn a_channel_that_the_broker_closes_is_lost_with_its_reason() {
         let ConsumeEvent::Ended(ConsumeEnd::Lost(reason)) = end else { panic!("{end:?}") };
         assert!(reason.contains("unknown delivery tag 42"), "{reason}");
         assert!(!channel.settler().is_open());
-        channel.close().await;
+        channel.close().await.unwrap_err();
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
     }
@@ -178,7 +178,7 @@ async fn a_second_consumer_of_an_exclusive_one_is_refused() {
     let error = link.subscribe(exclusive).await.unwrap_err();
     assert_eq!(error.kind(), crate::error::ErrorKind::Refused, "{error:?}");
     assert_eq!(error.queue(), Some(&*queue));
-    first.close().await;
+    first.close().await.unwrap();
     link.delete_queue(&queue).await.unwrap();
     link.close().await;
 }

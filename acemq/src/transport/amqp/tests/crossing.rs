@@ -65,7 +65,7 @@ async fn settlements_on_the_way_of_the_cancelling_are_made_sure_of_as_those_afte
         }
         peer.answer(CLOSE, &[]).await;
     };
-    tokio::join!(channel.close(), script);
+    tokio::join!(channel.close(), script).0.unwrap();
 }
 
 #[tokio::test]

@@ -176,7 +176,7 @@ async fn a_stalled_peer_is_noticed_and_everyone_is_told() {
     let start = Instant::now();
     link.close().await;
     link.close().await;
-    channel.close().await;
+    channel.close().await.unwrap_err();
     assert!(start.elapsed() < Duration::from_secs(5));
     let again = dial(&url).await;
     again.delete_queue(&queue).await.unwrap();
@@ -254,7 +254,7 @@ async fn a_link_closes_in_order_right_after_its_consumers() {
             channels.push(subscribe(&link, &queue, 1).await);
         }
         for channel in channels {
-            channel.close().await;
+            channel.close().await.unwrap();
         }
         link.close().await;
         let LinkState::Ended(reason) = link.state().borrow().clone() else { panic!() };

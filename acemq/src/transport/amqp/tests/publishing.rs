@@ -23,7 +23,7 @@ async fn a_published_message_arrives_as_it_was() {
         assert_eq!(delivery.body, out.body);
         assert_eq!(delivery.routing_key, queue);
         assert!(channel.settler().ack(delivery.tag));
-        channel.close().await;
+        channel.close().await.unwrap();
         assert_eq!(link.inspect_queue(&queue).await.unwrap().unwrap().messages, 0);
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
@@ -225,7 +225,7 @@ async fn every_type_of_header_comes_back_as_it_went() {
             assert_eq!(delivery.properties, out.properties);
             channel.settler().ack(delivery.tag);
         }
-        channel.close().await;
+        channel.close().await.unwrap();
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
     }
@@ -371,7 +371,7 @@ async fn empty_and_large_bodies_arrive_as_they_are() {
             assert_eq!(delivery.body, body);
             channel.settler().ack(delivery.tag);
         }
-        channel.close().await;
+        channel.close().await.unwrap();
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
     }

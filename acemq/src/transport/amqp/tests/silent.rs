@@ -117,7 +117,7 @@ async fn each_step_of_a_running_consumer_is_bounded() {
         let (link, mut peer) = dialled().await;
         let (channel, _) = consume(&link, &mut peer).await;
         let start = Instant::now();
-        channel.close().await;
+        times_out(channel.close()).await;
         link.close().await;
         assert!(start.elapsed() < STEP * 5, "{:?}", start.elapsed());
     };
