@@ -44,9 +44,9 @@ on_every_broker! {
         let parked = bench.take(&bench.parked()).await;
         assert_eq!(
             parked.envelope().error().unwrap(),
-            "could not be decoded: no codec here reads 'application/vnd.acemq.encrypted': there is \
-             `Json`, and this takes `Encrypted` with its keys (feature `encryption`); set it with \
-             `.codec(…)`, or several as a tuple"
+            "could not be decoded: no codec here reads 'application/vnd.acemq.encrypted': the \
+             codec is `Json`, but this needs `Encrypted` with its keys (feature `encryption`); \
+             set it with `.codec(…)`, or several as a tuple"
         );
         // Somebody handed it on as what it is not.
         let body = parked.body().clone();
