@@ -11,7 +11,7 @@ use tokio::{
     task::JoinHandle,
     time::Instant,
 };
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
 use crate::{
@@ -24,12 +24,12 @@ pub(super) type Filter = Box<dyn Fn(&QueuedMessage) -> bool + Send + Sync>;
 
 /// A background replay. Created by [`ReplayBuilder::start`](super::ReplayBuilder::start).
 ///
-/// Dropping it aborts the replay. Nothing is lost, but up to 256 in-flight messages may be
-/// duplicated. Use [`close`](Self::close) to stop gracefully.
+/// Dropping it stops the replay; the messages in flight are settled in the background. Use
+/// [`close`](Self::close) to wait for that and get the outcome.
 #[must_use = "dropping a replay stops it"]
 pub struct Replay {
     core: Arc<Core>,
-    _task: AbortOnDropHandle<()>,
+    _cancel: DropGuard,
 }
 
 #[derive(Default)]
@@ -61,8 +61,8 @@ impl Replay {
         }
         // Whoever waits does not wait in vain, also where the task is dropped before its first poll.
         let ended = Ended(Arc::clone(&core));
-        let task = tokio::spawn(async move { ended.tell(pass::run(&ended.0, None).await) });
-        Self { core, _task: AbortOnDropHandle::new(task) }
+        tokio::spawn(async move { ended.tell(pass::run(&ended.0, None).await) });
+        Self { _cancel: core.closing.clone().drop_guard(), core }
     }
 
     /// The current progress.
@@ -193,10 +193,13 @@ impl Part for Core {
             let mut outcomes = self.outcome.subscribe();
             let ended = tokio::time::timeout_at(deadline, outcomes.wait_for(Option::is_some)).await;
             ended.map(drop).map_err(|_| {
-let queue = &*self.settings.from;
-let text = format!("stop reading queue {queue:?}: the drain timeout passed; messages in flight may be duplicated");
-Error::new(ErrorKind::Timeout, text).with_queue(queue)
-})
+                let queue = &*self.settings.from;
+                let text = format!(
+                    "stop reading queue {queue:?}: the drain timeout passed; messages in flight \
+                     may be duplicated"
+                );
+                Error::new(ErrorKind::Timeout, text).with_queue(queue)
+            })
         })
     }
 

@@ -42,19 +42,22 @@ impl Keep {
         if matches!(queue_type, Some(QueueType::Classic | QueueType::Stream)) {
             return Ok(Self::Requeue);
         }
-        if !holds_failures(queue) {
+        let takes_all = !settings.dry_run && settings.filter.is_none();
+        let keep = if !holds_failures(queue) {
             // Republishing reorders a work queue, so it is the last resort there.
             let limit = hazard::delivery_limit(link, queue).await?.unwrap_or(u32::MAX);
-            return Ok(Self::RequeueUpTo(limit.min(DEFAULT_DELIVERY_LIMIT).div_ceil(2)));
-        }
-        let takes_all = !settings.dry_run && settings.filter.is_none();
+            Self::RequeueUpTo(limit.min(DEFAULT_DELIVERY_LIMIT).div_ceil(2))
+        } else if takes_all || queue_type.is_none() {
+            Self::RequeueUpTo(1)
+        } else {
+            Self::Rotate
+        };
         // A plain discard has to work during a resource alarm, when nothing can be published.
         if queue_type.is_none() || takes_all && settings.into.is_none() {
-            return Ok(Self::RequeueUpTo(1));
+            return Ok(keep);
         }
         match check_publishing(client, queue).await {
-            Ok(()) if takes_all => Ok(Self::RequeueUpTo(1)),
-            Ok(()) => Ok(Self::Rotate),
+            Ok(()) => Ok(keep),
             Err(_) if settings.allow_requeue => Ok(Self::Requeue),
             Err(error) => Err(error),
         }

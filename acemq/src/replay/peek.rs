@@ -55,6 +55,7 @@ const READ_AHEAD: usize = 32;
 ///   drops `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
 /// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
+///   This needs the same permission.
 ///
 /// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
 #[must_use = "a peek reads nothing until a method such as `messages` is awaited"]
@@ -109,7 +110,7 @@ impl Peek {
         self
     }
 
-    /// Reads a quorum dead-letter queue even if this client cannot publish, for example as a
+    /// Reads a quorum queue even if this client cannot publish, for example as a
     /// read-only user. The messages are then requeued, which counts against the queue's delivery
     /// limit. By default such a peek fails before it touches a message.
     pub fn allow_requeue(mut self) -> Self {

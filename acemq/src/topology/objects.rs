@@ -120,9 +120,9 @@ impl Objects {
         for queue in &self.queues {
             match declare_auxiliary(link, queue).await {
                 Ok(()) => {}
-                // The user's permissions may cover the classic names only.
+                // Permissions or a queue limit may allow only the classic queue that exists.
                 Err(error)
-                    if error.kind() == ErrorKind::Refused
+                    if matches!(error.kind(), ErrorKind::Refused | ErrorKind::LimitReached)
                         && has_fallback(link, &queue.name).await =>
                 {
                     skipped.push(&queue.name);

@@ -93,7 +93,12 @@ on_every_broker! {
 async fn a_peek_that_cannot_republish_touches_nothing_unless_requeueing_is_allowed() {
     let broker = Broker::memory();
     let bench = with_limit(&broker, 1, 3).await;
+    bench.send("o-1").await;
     broker.memory.as_ref().unwrap().block("low on memory");
+    assert_eq!(
+        bench.mq.peek(&*bench.queue).messages().await.unwrap_err().kind(),
+        ErrorKind::Blocked
+    );
     let peek = || bench.mq.peek(bench.dead_letters());
     assert_eq!(peek().messages().await.unwrap_err().kind(), ErrorKind::Blocked);
     assert!(!peek().allow_requeue().messages().await.unwrap()[0].redelivered());
@@ -118,4 +123,17 @@ async fn a_dropped_peek_neither_loses_nor_duplicates() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(numbers(&broker, &bench.dead_letters()).await, Vec::from_iter(0..600));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_replay_neither_loses_nor_duplicates_what_it_skipped() {
+    let broker = Broker::memory();
+    let bench = with_limit(&broker, 0, 600).await;
+    let replay = bench.mq.replay(&*bench.queue).filter(|_| false).start().unwrap();
+    replay.progresses().wait_for(|progress| progress.skipped > 0).await.unwrap();
+    drop(replay);
+    bench.mq.close().await.unwrap();
+    let mut left = numbers(&broker, &bench.dead_letters()).await;
+    left.sort_unstable();
+    assert_eq!(left, Vec::from_iter(0..600));
 }
