@@ -103,17 +103,11 @@ pub(crate) fn text(headers: &Headers, name: &str) -> Option<String> {
         HeaderValue::F32(value) => value.to_string(),
         HeaderValue::F64(value) => value.to_string(),
         HeaderValue::Timestamp(seconds) => seconds.to_string(),
-        HeaderValue::Decimal { scale, value } => decimal(*scale, *value),
+        decimal @ HeaderValue::Decimal { .. } => decimal.to_decimal_string()?,
         HeaderValue::Null | HeaderValue::List(_) | HeaderValue::Table(_) => return None,
         integer => integer.as_i64()?.to_string(),
     };
     Some(text).filter(|text| !text.is_empty())
-}
-
-fn decimal(scale: u8, value: u32) -> String {
-    let digits = format!("{value:0>width$}", width = usize::from(scale) + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - usize::from(scale));
-    if fraction.is_empty() { whole.to_owned() } else { format!("{whole}.{fraction}") }
 }
 
 /// An integer field: any width, or its text form. Anything else is absent.

@@ -24,8 +24,8 @@ use crate::{
 
 pub(super) const COMPLETED: &str = "COMPLETED";
 pub(super) const COMPENSATED: &str = "COMPENSATED";
-/// The second by which the scheduler may be early; it counts in whole milliseconds.
-const EARLY: Duration = Duration::from_millis(1_002);
+/// The resolution to which two processes' clocks are compared.
+const EARLY: Duration = Duration::from_millis(2);
 
 type Orders = BTreeSet<String>;
 
@@ -43,7 +43,7 @@ fn rules(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<(&'static s
         ("no effect is there twice", doubled(evidence, &packers)),
         ("steps take effect in their order", out_of_turn(evidence)),
         ("each customer's postings are in order", overtaken(evidence)),
-        ("no reminder is more than a second early", early(evidence)),
+        ("no reminder is early", early(evidence)),
         ("every saga is done, or undone if it was declined", sagas(orders, evidence)),
         ("the ordered outbox is empty", evidence.unpublished.clone()),
         ("no ordered record has failed by its own fault", evidence.blamed.clone()),

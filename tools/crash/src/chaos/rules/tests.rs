@@ -96,7 +96,7 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         ("twice", "o-1: Reminded", |run| run.add("o-1", Reminded)),
         ("in their order", "o-1: Shipped", |run| run.entry("o-1", Picked).position = 99),
         ("postings", "o-6: number 2 after 0", |run| run.entry("o-1", Posted).position = 99),
-        ("early", "o-1", |run| run.entry("o-1", Reminded).number = NOW + 1_100_000),
+        ("early", "o-1", |run| run.entry("o-1", Reminded).number = NOW + 100_000),
         ("saga", "o-1: WAITING", |run| run.saga("o-1", "WAITING")),
         ("saga", "o-1: COMPENSATED", |run| run.saga("o-1", COMPENSATED)),
         ("saga", "x-1: COMPLETED", |run| run.saga("x-1", COMPLETED)),
