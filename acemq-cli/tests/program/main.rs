@@ -4,6 +4,7 @@
 
 mod broker;
 mod database;
+mod environment;
 mod help;
 mod messages;
 mod offline;
