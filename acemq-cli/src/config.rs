@@ -63,15 +63,15 @@ impl Config {
     fn parse(path: &Path, text: io::Result<String>) -> Result<Self> {
         let path = path.display();
         let text = text.map_err(|error| {
-            Failure::usage(format!("read the settings in {path}: {error}"))
-                .help("name another file with --config FILE or ACEMQ_CONFIG")
+            Failure::usage(format!("read config file {path}: {error}"))
+                .help("choose another file with --config FILE or ACEMQ_CONFIG")
         })?;
         toml::from_str(&text).map_err(|error| {
             // Its message alone: the whole error quotes the line, which may hold a password.
             let line = error.span().map(|span| text[..span.start].lines().count().max(1));
             let place = line.map(|line| format!(", line {line}")).unwrap_or_default();
-            Failure::usage(format!("read the settings in {path}{place}: {}", error.message()))
-                .help("the settings are listed in docs/cli.md")
+            Failure::usage(format!("read config file {path}{place}: {}", error.message()))
+                .help("the settings are listed in docs/reference/cli.md")
         })
     }
 }

@@ -21,41 +21,41 @@ const PASSWORD: &str = "ACEMQ_PASSWORD";
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct BrokerArguments {
-    /// Address: amqp://user:password@host:port/vhost, or amqps://… [env: ACEMQ_URL]. Others on the
-    /// machine see the arguments of programs: keep a password in ACEMQ_URL or in a file
+    /// Broker URL: amqp://user:password@host:port/vhost, or amqps://… [env: ACEMQ_URL]. Other local
+    /// users can see arguments, so keep passwords in ACEMQ_URL or a file
     #[arg(long, value_name = "URL")]
     url: Option<Secret>,
-    /// File with the address
+    /// Read the URL from this file
     #[arg(long, value_name = "FILE", conflicts_with = "url")]
     url_file: Option<PathBuf>,
-    /// User, instead of the address's; the password is in --password-file [env: ACEMQ_PASSWORD]
+    /// Override the URL's user; the password comes from --password-file [env: ACEMQ_PASSWORD]
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// File with the password
+    /// Read the password from this file
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
-    /// PEM file of the authorities to trust instead of the machine's
+    /// CA certificates (PEM) to trust instead of the system's
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// PEM file of a client certificate
+    /// Client certificate (PEM)
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// PEM file of its key
+    /// Client private key (PEM)
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Name that the broker's certificate must hold, instead of the host
+    /// Name to verify in the broker certificate [default: the host]
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
-    /// Log in by the client certificate (SASL EXTERNAL)
+    /// Authenticate with the client certificate (SASL EXTERNAL)
     #[arg(long)]
     external_login: bool,
-    /// Accept certificates that were made for development
+    /// Accept development certificates
     #[arg(long)]
     allow_development_certificates: bool,
-    /// Encrypt without verifying who the broker is
+    /// Use TLS without verifying the broker certificate
     #[arg(long, conflicts_with_all = ["ca", "server_name"])]
     insecure: bool,
-    /// Bound of each step of connecting
+    /// Timeout for each connection step
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
     connect_timeout: Duration,
 }
@@ -80,8 +80,10 @@ impl BrokerArguments {
         }
         let url = self.address(context)?;
         if url.expose().trim_start().to_ascii_lowercase().starts_with("memory:") {
-            return Err(Failure::usage("connect: a memory:// broker lives inside one program")
-                .help("give the address of a RabbitMQ, such as amqp://localhost"));
+            return Err(Failure::usage(
+                "connect: a memory:// broker exists only inside one process",
+            )
+            .help("use a RabbitMQ URL, such as amqp://localhost"));
         }
         let mut connect = acemq::connect(url.expose())
             .client_name("acemq-cli")
@@ -104,8 +106,8 @@ impl BrokerArguments {
         let password = match &self.password_file {
             Some(file) => Secret::read(file)?,
             None => Secret::environment(PASSWORD).ok_or_else(|| {
-                Failure::usage(format!("log in as {user}: there is no password"))
-                    .help(format!("set {PASSWORD}, or name a file with --password-file"))
+                Failure::usage(format!("authenticate as {user}: no password given"))
+                    .help(format!("set {PASSWORD}, or pass --password-file"))
             })?,
         };
         Ok(Some(Credentials::new(user, password.expose())))
@@ -125,8 +127,8 @@ impl BrokerArguments {
         match (&config.url, &config.url_file) {
             (Some(url), _) => Ok(url.clone()),
             (None, Some(file)) => Secret::read(file),
-            (None, None) => Err(Failure::usage("connect: no broker is named")
-                .help(format!("set {URL}=amqp://user:password@host, or give --url or --url-file"))),
+            (None, None) => Err(Failure::usage("connect: no broker URL given")
+                .help(format!("set {URL}=amqp://user:password@host, or pass --url or --url-file"))),
         }
     }
 
@@ -151,8 +153,8 @@ impl BrokerArguments {
         match (cert, key) {
             (Some(cert), Some(key)) => tls = tls.client_certificate_files(cert, key),
             (None, None) => {}
-            (Some(_), None) => return Err(Failure::usage("--cert needs --key FILE beside it")),
-            (None, Some(_)) => return Err(Failure::usage("--key needs --cert FILE beside it")),
+            (Some(_), None) => return Err(Failure::usage("--cert needs --key FILE")),
+            (None, Some(_)) => return Err(Failure::usage("--key needs --cert FILE")),
         }
         if self.allow_development_certificates {
             tls = tls.allow_development_certificates();

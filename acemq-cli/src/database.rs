@@ -34,11 +34,11 @@ const CONNECTIONS: u32 = 4;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArguments {
-    /// Address: postgres://…, mysql://… (MariaDB) or sqlite:FILE [env: ACEMQ_DATABASE_URL, or else
-    /// DATABASE_URL]. Keep a password in the environment or in a file
+    /// Database URL: postgres://…, mysql://… (MariaDB) or sqlite:FILE [env: ACEMQ_DATABASE_URL,
+    /// then DATABASE_URL]. Keep passwords in the environment or a file
     #[arg(long, value_name = "URL")]
     database: Option<Secret>,
-    /// File with the address
+    /// Read the URL from this file
     #[arg(long, value_name = "FILE", conflicts_with = "database")]
     database_file: Option<PathBuf>,
 }
@@ -47,10 +47,10 @@ pub(crate) struct DatabaseArguments {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct TableArguments {
-    /// Name of the table, where it is not the usual one
+    /// Override the default table name
     #[arg(long, value_name = "NAME")]
     pub(crate) table: Option<String>,
-    /// Schema that the table is in (PostgreSQL), or its database (MariaDB)
+    /// Schema (PostgreSQL) or database (MariaDB) of the table
     #[arg(long, value_name = "NAME")]
     pub(crate) schema: Option<String>,
 }
@@ -149,8 +149,8 @@ impl DatabaseArguments {
         match (&config.database, &config.database_file) {
             (Some(url), _) => Ok(url.clone()),
             (None, Some(file)) => Secret::read(file),
-            (None, None) => Err(Failure::usage("open the database: none is named").help(format!(
-                "set {URL}=postgres://user:password@host/database, or give --database or \
+            (None, None) => Err(Failure::usage("open the database: no URL given").help(format!(
+                "set {URL}=postgres://user:password@host/database, or pass --database or \
                  --database-file"
             ))),
         }
@@ -183,8 +183,8 @@ impl FromStr for Options {
                 })
                 .map_err(unreadable),
             _ => Err(Failure::usage(
-                "open the database: its address has to begin with postgres:, \
-                                     mysql:, mariadb: or sqlite:",
+                "open the database: the URL must start with postgres:, mysql:, mariadb: or \
+                 sqlite:",
             )),
         }
     }
@@ -206,8 +206,9 @@ async fn pool<DB: sqlx::Database>(
     };
     opened.map_err(|error| match error {
         sqlx::Error::PoolTimedOut => {
-            let text = format!("open the database: no answer within {CONNECT_TIMEOUT:?}");
-            Failure::new(Exit::Unreachable, text).help("check the address, and that it is running")
+            let text = format!("open the database: timed out after {CONNECT_TIMEOUT:?}");
+            Failure::new(Exit::Unreachable, text)
+                .help("check the URL and that the server is running")
         }
         error => unopened(error),
     })
@@ -241,8 +242,8 @@ fn is_going_away(refusal: &dyn DatabaseError) -> bool {
 }
 
 fn unreadable(error: sqlx::Error) -> Failure {
-    Failure::usage(format!("open the database: its address cannot be read: {error}"))
-        .help("percent-encode what is special in user and password")
+    Failure::usage(format!("open the database: invalid URL: {error}"))
+        .help("percent-encode special characters in the user and password")
 }
 
 fn unopened(error: sqlx::Error) -> Failure {
@@ -251,7 +252,7 @@ fn unopened(error: sqlx::Error) -> Failure {
             match refusal.code().as_deref() {
                 // The classes and codes of SQLSTATE; MariaDB gives its own number in the text.
                 Some(code) if code.starts_with("28") => {
-                    (Exit::Refused, "check user and password of the address")
+                    (Exit::Refused, "check the user and password in the URL")
                 }
                 // invalid_catalog_name; SQLITE_CANTOPEN
                 Some("3D000" | "14") => {
@@ -260,11 +261,13 @@ fn unopened(error: sqlx::Error) -> Failure {
                 Some("42000") if refusal.message().starts_with("Unknown database") => {
                     (Exit::NotFound, "check the name of the database, or create it first")
                 }
-                Some("42000" | "42501") => (Exit::Refused, "have this user granted access to it"),
-                _ => (Exit::Failed, "see what the server's own log says"),
+                Some("42000" | "42501") => {
+                    (Exit::Refused, "grant this user access to the database")
+                }
+                _ => (Exit::Failed, "check the server log"),
             }
         }
-        _ => (Exit::Unreachable, "check the address, and that the server is running"),
+        _ => (Exit::Unreachable, "check the URL and that the server is running"),
     };
     Failure::new(exit, format!("open the database: {error}")).help(help)
 }

@@ -9,7 +9,7 @@ const LONGEST: Duration = Duration::from_secs(36_525 * 86_400);
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
         Ok(duration) if duration <= LONGEST => Ok(duration),
-        Ok(_) => Err("it has to be 100 years at most".to_owned()),
+        Ok(_) => Err("must be at most 100 years".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use acemq::ErrorKind;
 
-/// How a run ended. Scripts depend on the numbers: they are listed in docs/cli.md, and never change
+/// How a run ended. Scripts depend on the numbers: they are listed in docs/reference/cli.md, and never change
 /// their meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

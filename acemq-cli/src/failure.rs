@@ -36,7 +36,7 @@ impl Failure {
     }
 
     pub(crate) fn interrupted() -> Self {
-        Self::new(Exit::Interrupted, "interrupted before it was done")
+        Self::new(Exit::Interrupted, "interrupted before completion")
     }
 
     /// Nobody reads our output any more, as after `acemq … | head -1`: no failure, and silent.
@@ -166,14 +166,14 @@ impl From<io::Error> for Failure {
 fn help(kind: ErrorKind) -> Option<&'static str> {
     Some(match kind {
         ErrorKind::Authentication => {
-            "check user and password of the address, and that the user may log in from here"
+            "check the user and password, and that the user may connect from this host"
         }
-        ErrorKind::Blocked => "the broker is short of memory or disk: see `rabbitmqctl status`",
+        ErrorKind::Blocked => "the broker is low on memory or disk: see `rabbitmqctl status`",
         ErrorKind::Connect => {
-            "check the address, and that the server is running; `acemq doctor` looks closer"
+            "check the URL and that the server is running; `acemq doctor` runs more checks"
         }
-        ErrorKind::Refused => "have the permission granted to this user, or log in as another",
-        ErrorKind::Tls => "name the authority of the server's certificate with --ca FILE",
+        ErrorKind::Refused => "grant this user the permission, or connect as another user",
+        ErrorKind::Tls => "pass the server's CA certificate with --ca FILE",
         ErrorKind::TooLarge => {
             "put the payload into a claim-check store, or raise the broker's max_message_size"
         }

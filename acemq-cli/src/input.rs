@@ -39,7 +39,7 @@ pub(crate) fn check(files: &[PathBuf]) -> Result {
 
 pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Failure {
     Failure::usage(format!("read {}: {error}", file.display()))
-        .help("name a file that is there, and that this user may read")
+        .help("check that the file exists and is readable")
 }
 
 pub(crate) fn read_standard_input() -> Result<Bytes> {
@@ -59,8 +59,8 @@ pub(crate) fn files_or_standard_input(files: Vec<PathBuf>) -> Result<Vec<PathBuf
         return Ok(files);
     }
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("there is no body")
-            .help("give it as an argument, with --file FILE, or on standard input"));
+        return Err(Failure::usage("no message body given")
+            .help("pass it as an argument, with --file FILE, or on standard input"));
     }
     Ok(vec![PathBuf::from("-")])
 }

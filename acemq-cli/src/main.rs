@@ -43,16 +43,16 @@ use crate::{
     output::{Output, OutputArguments, escape},
 };
 
-/// Messaging over RabbitMQ with acemq: publish, consume, and look after what is in between
+/// Publish and consume RabbitMQ messages, and manage acemq's queues and stores
 #[derive(Debug, Parser)]
 #[command(name = "acemq", version, propagate_version = true, max_term_width = 100, after_help = AFTER_HELP)]
 struct Cli {
     #[command(flatten)]
     output: OutputArguments,
-    /// File of settings, TOML [env: ACEMQ_CONFIG]
+    /// TOML config file [env: ACEMQ_CONFIG]
     #[arg(long, global = true, value_name = "FILE", help_heading = "Output")]
     config: Option<PathBuf>,
-    /// Log what the library does, on standard error; twice for more [env: ACEMQ_LOG]
+    /// Log to standard error; repeat for more detail [env: ACEMQ_LOG]
     #[arg(long, short, global = true, action = clap::ArgAction::Count, help_heading = "Output")]
     verbose: u8,
     #[command(subcommand)]
@@ -65,16 +65,16 @@ Examples:
   acemq consume orders --count 1
   acemq help consume
 
-The broker's address is in ACEMQ_URL, the database's in ACEMQ_DATABASE_URL.
+Set the broker URL in ACEMQ_URL and the database URL in ACEMQ_DATABASE_URL.
 
 Exit codes:
-  0    done
-  1    failed
-  2    the command line, a file or a setting cannot be used
-  3    the broker or the database cannot be reached
-  4    the login or the access was refused
-  5    a queue, exchange, table or message does not exist
-  6    the time ran out
+  0    success
+  1    failure
+  2    invalid arguments, file or setting
+  3    broker or database unreachable
+  4    authentication failed or access refused
+  5    queue, exchange, table or message not found
+  6    timed out
   130  interrupted";
 
 fn main() -> ExitCode {

@@ -26,11 +26,11 @@ pub(crate) const HOW_TO_NAME: &str =
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct ManagementArguments {
-    /// Management interface: http://user:password@host:15672/vhost [env: ACEMQ_MANAGEMENT_URL].
-    /// Beside a broker on its usual port it is found without this
+    /// Management API URL: http://user:password@host:15672/vhost [env: ACEMQ_MANAGEMENT_URL].
+    /// Detected automatically if the broker uses port 5672 or 5671
     #[arg(long, value_name = "URL")]
     management: Option<Secret>,
-    /// Do without the management interface
+    /// Do not use the management API
     #[arg(long, conflicts_with = "management")]
     no_management: bool,
 }
@@ -59,7 +59,7 @@ impl ManagementArguments {
         context: &Context,
     ) -> Result<Management> {
         if self.no_management {
-            return Err(Failure::usage("--no-management is given"));
+            return Err(Failure::usage("--no-management is set"));
         }
         let address = mq.consuming().address().unwrap_or_default();
         let (port, vhost) = port_and_vhost(&address).unwrap_or_default();
@@ -67,7 +67,7 @@ impl ManagementArguments {
             // On another port it may be one of several brokers, and the interface another one's.
             return match port {
                 "5671" | "5672" => guess(broker, context).await,
-                _ => Err(Failure::usage("no management interface is named")),
+                _ => Err(Failure::usage("no management URL given")),
             };
         };
         let mut builder = Management::at(url.expose());
@@ -76,7 +76,7 @@ impl ManagementArguments {
         }
         let management = builder.build()?;
         if management.virtual_host() != vhost {
-            let text = format!("{management} names another virtual host than {address}");
+            let text = format!("{management} and {address} have different virtual hosts");
             return Err(Failure::usage(text));
         }
         management.user().await?;
@@ -97,7 +97,7 @@ async fn guess(broker: &BrokerArguments, context: &Context) -> Result<Management
     match timeout(GUESS_TIMEOUT, management.user()).await {
         Ok(Ok(_)) => Ok(management),
         Ok(Err(error)) if !error.is_transient() => Err(error.into()),
-        _ => Err(Failure::new(Exit::Unreachable, format!("nothing answers at {management}"))),
+        _ => Err(Failure::new(Exit::Unreachable, format!("no response from {management}"))),
     }
 }
 

@@ -16,7 +16,7 @@ impl Secret {
     pub(crate) fn read(file: &Path) -> Result<Self> {
         let text = fs::read_to_string(file).map_err(|error| {
             Failure::usage(format!("read {}: {error}", file.display()))
-                .help("the file holds one line, and this user has to be able to read it")
+                .help("the file must be readable and contain one line")
         })?;
         Ok(Self(text.trim_end_matches(['\r', '\n']).to_owned()))
     }

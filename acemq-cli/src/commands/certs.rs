@@ -8,20 +8,20 @@ use serde_json::json;
 
 use crate::{context::Context, failure::Result, output::Table};
 
-/// Make certificates for development and tests, with RabbitMQ's configuration for them
+/// Generate development certificates and a matching RabbitMQ configuration
 ///
-/// They are marked, and no client of the family accepts them unless it is told to. Refused where
-/// ACEMQ_ENV says production.
+/// AceMQ clients reject these certificates unless explicitly allowed. The command fails if
+/// ACEMQ_ENV is production.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Certs {
-    /// Folder to write them to
+    /// Output directory
     #[arg(long, value_name = "FOLDER", default_value = "certs")]
     out: PathBuf,
-    /// Name or IP address of the broker; may be given again
+    /// Broker host name or IP address; may be repeated
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     broker: Vec<String>,
-    /// For how many days they hold
+    /// Validity in days
     #[arg(long, value_name = "DAYS", default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..))]
     days: u16,
 }
@@ -32,13 +32,13 @@ Examples:
   acemq certs --broker rabbit-1 --broker 10.0.0.7";
 
 const FILES: [(&str, &str); 7] = [
-    ("ca.crt", "what clients and the broker trust: --ca"),
-    ("ca.key", "the authority's key; nobody needs it any more"),
-    ("server.crt", "the broker's certificate"),
-    ("server.key", "the broker's key"),
-    ("client.crt", "a client's certificate: --cert"),
-    ("client.key", "a client's key: --key"),
-    ("rabbitmq.conf", "the broker's configuration"),
+    ("ca.crt", "CA certificate for clients and broker: --ca"),
+    ("ca.key", "CA private key; no longer needed"),
+    ("server.crt", "broker certificate"),
+    ("server.key", "broker private key"),
+    ("client.crt", "client certificate: --cert"),
+    ("client.key", "client private key: --key"),
+    ("rabbitmq.conf", "broker configuration"),
 ];
 
 impl Certs {
@@ -54,7 +54,7 @@ impl Certs {
             return output
                 .object(&json!({ "folder": self.out.display().to_string(), "files": files }));
         }
-        let mut table = Table::new(["file", "what it is"]);
+        let mut table = Table::new(["file", "purpose"]);
         for (file, what) in FILES {
             table.row([self.out.join(file).display().to_string(), what.to_owned()]);
         }

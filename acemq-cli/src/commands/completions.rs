@@ -5,11 +5,11 @@ use clap_complete::Shell;
 
 use crate::{command_line, context::Context, failure::Result};
 
-/// Print the completions of a shell
+/// Print a shell completion script
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Completions {
-    /// Which shell
+    /// Target shell
     shell: Shell,
 }
 

@@ -14,7 +14,7 @@ use crate::{
 
 const PURGED: Change = Change { done: "purged", noun: "key" };
 
-/// Look into the table by which consumers recognise duplicates, and purge it
+/// Inspect and purge the idempotency (deduplication) table
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Idempotency {
@@ -47,16 +47,16 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Count the keys by their state
+    /// Count keys by state
     #[command(after_help = "Example:\n  acemq idempotency status --json")]
     Status,
-    /// Delete the expired and the abandoned keys
+    /// Delete expired and abandoned keys
     ///
-    /// Consumers treat these keys as unknown already, so nothing is lost and no --yes is needed. It
-    /// deletes 1,000 at a time and pauses in between.
+    /// Consumers already ignore these keys, so --yes is not needed. Deletes in batches of 1,000
+    /// with pauses in between.
     #[command(after_help = "Example:\n  acemq idempotency purge")]
     Purge,
-    /// Print the SQL that makes the idempotency table
+    /// Print the SQL that creates the idempotency table
     #[command(after_help = Migration::examples("idempotency"))]
     Schema(Migration),
 }

@@ -13,16 +13,16 @@ use crate::{
     output::{Body, Line, Output, size},
 };
 
-/// Say what a body is: plain, encrypted, Avro, or standing for one in a claim-check store
+/// Identify a message body: plain, encrypted, Avro or claim check
 ///
-/// It needs no server and no keys. What is around a body is taken off where that needs no key.
+/// Needs no server or keys. Unencrypted framing is unwrapped.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Inspect {
-    /// File with the body, or - for standard input
+    /// Read the body from this file, or - for standard input
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
-    /// What the message says the body is
+    /// Content type of the message
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
 }
@@ -154,21 +154,22 @@ impl Layer {
             Self::ClaimCheck { key } => line
                 .strong("claim check")
                 .text(format!("  the payload is in the claim-check store, under the key {key}")),
-            Self::InlineClaimCheck { bytes } => line
-                .strong("claim check")
-                .text(format!("  carrying its payload, {}:", size(*bytes))),
+            Self::InlineClaimCheck { bytes } => {
+                line.strong("claim check").text(format!("  inline payload, {}:", size(*bytes)))
+            }
             Self::Encrypted { key_id, bytes } => line
                 .strong("encrypted")
                 .text(format!("  with the key \"{key_id}\", {}", size(*bytes))),
             Self::Avro { schema_id, bytes, is_guess } => {
-                let guess = if *is_guess { "; perhaps: its content type would tell" } else { "" };
+                let guess =
+                    if *is_guess { "; a guess: pass --content-type to confirm" } else { "" };
                 line.strong("Avro").text(format!(
                     "  with the registered schema {schema_id}, {}{guess}",
                     size(*bytes)
                 ))
             }
             Self::AvroFile => {
-                line.strong("Avro file").text("  an object container, which is no body")
+                line.strong("Avro file").text("  an object container file, not a message body")
             }
             Self::Gzip => line.strong("gzip").text("  compressed"),
             Self::Zstandard => line.strong("Zstandard").text("  compressed"),

@@ -11,11 +11,11 @@ use crate::{
     failure::{Failure, Result},
 };
 
-/// Print the manual page, or write those of all commands to a folder
+/// Print the man page, or write all man pages to a directory
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Man {
-    /// Folder to write the pages of all commands to
+    /// Output directory for all man pages
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
 }

@@ -15,23 +15,23 @@ use crate::{
     outgoing::{EnvelopeArguments, Target, TargetArguments},
 };
 
-/// Send a request, and print the reply
+/// Send a request and print the reply (RPC)
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Request {
-    /// The body; without it, it is read from --file or from standard input
+    /// Request body [default: read from --file or standard input]
     #[arg(conflicts_with = "file")]
     body: Option<String>,
-    /// File with the body, or - for standard input
+    /// Read the body from this file, or - for standard input
     #[arg(long, short, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// How long to wait for the reply; then it ends with 6
+    /// Exit with 6 if no reply arrives within this time
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = crate::duration::parse)]
     timeout: Duration,
     /// Print only the reply's body
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
-    /// Wait on RabbitMQ's direct reply-to instead of a queue of our own
+    /// Use RabbitMQ's direct reply-to instead of a reply queue
     #[arg(long)]
     direct_reply_to: bool,
     #[command(flatten)]
@@ -87,7 +87,7 @@ impl Request {
             let failure = Failure::from(error);
             match kind {
                 ErrorKind::Timeout => {
-                    failure.help("look whether a responder runs, or wait longer with --timeout")
+                    failure.help("check that a responder is running, or increase --timeout")
                 }
                 ErrorKind::Unroutable => failure.help("check the name, or start the responder"),
                 _ => failure,

@@ -18,7 +18,7 @@ use crate::{
     store::{Migration, Store, StoreArguments},
 };
 
-/// List, show and register the schemas of messages
+/// List, show and register message schemas
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Schemas {
@@ -58,36 +58,36 @@ enum Action {
         /// Only the versions of this subject
         subject: Option<String>,
     },
-    /// Print a schema's definition, byte for byte as it was registered
+    /// Print a schema definition exactly as registered
     #[command(
         after_help = "Examples:\n  acemq schemas show 7\n  acemq schemas show shop.Order > order.avsc"
     )]
     Show {
-        /// An id, as `acemq inspect` finds it in a body, or a subject for its newest version
+        /// Schema id (see `acemq inspect`), or a subject for its latest version
         #[arg(value_name = "ID|SUBJECT")]
         which: String,
     },
     Register(Register),
-    /// Print the SQL that makes the registry's tables
+    /// Print the SQL that creates the registry tables
     #[command(after_help = Migration::examples("schemas"))]
     Schema(Migration),
 }
 
-/// Register a schema, and print its id
+/// Register a schema and print its id
 ///
-/// The same bytes always get the same id; white space counts. An Avro schema has to parse, and a JSON
-/// Schema has to be JSON. Compatibility with earlier versions is not checked.
+/// Identical bytes, including whitespace, always get the same id. An Avro schema must parse, and a
+/// JSON Schema must be valid JSON. Compatibility with earlier versions is not checked.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   acemq schemas register shop.Order order.avsc
   acemq schemas register shop.Refund - --format json-schema < refund.json")]
 struct Register {
-    /// What it is a version of; for Avro the record's full name
+    /// Subject; for Avro, the record's full name
     subject: String,
-    /// File with the definition, or - for standard input
+    /// Schema file, or - for standard input
     file: PathBuf,
-    /// avro, protobuf, json-schema or a name of your own; not needed for .avsc and .proto files
+    /// avro, protobuf, json-schema or a custom name; optional for .avsc and .proto files
     #[arg(long)]
     format: Option<String>,
 }
@@ -137,7 +137,7 @@ impl Register {
         let output = store.output();
         if schema.subject != self.subject {
             output.warn(format!(
-                "this definition belongs to {} already, so {} has no new version",
+                "this definition is already registered under {}, so {} has no new version",
                 schema.subject, self.subject
             ));
         }
@@ -158,8 +158,10 @@ impl Register {
             (None, Some("proto")) => Ok(SchemaFormat::Protobuf),
             (None, _) => {
                 let file = self.file.display();
-                Err(Failure::usage(format!("register {file}: its name does not tell its format"))
-                    .help("give --format avro, protobuf or json-schema"))
+                Err(Failure::usage(format!(
+                    "register {file}: cannot detect the format from the file name"
+                ))
+                .help("pass --format avro, protobuf or json-schema"))
             }
         }
     }
@@ -167,12 +169,12 @@ impl Register {
 
 /// The text of a definition, or what is wrong with it: nothing is ever taken out of a registry.
 fn definition<'a>(format: &SchemaFormat, bytes: &'a [u8]) -> std::result::Result<&'a str, String> {
-    let text = str::from_utf8(bytes).map_err(|error| format!("it is not text: {error}"))?;
+    let text = str::from_utf8(bytes).map_err(|error| format!("invalid UTF-8: {error}"))?;
     let fault = match format {
         SchemaFormat::Avro => Avro::fixed(text).err().map(|error| error.to_string()),
         SchemaFormat::JsonSchema => {
             let error = serde_json::from_str::<IgnoredAny>(text).err();
-            error.map(|error| format!("it is not JSON: {error}"))
+            error.map(|error| format!("invalid JSON: {error}"))
         }
         _ => None,
     };
@@ -226,5 +228,5 @@ fn object(schema: &RegisteredSchema) -> Value {
 
 fn unknown(which: &str, store: &Store<'_>) -> Failure {
     Failure::new(Exit::NotFound, format!("the registry has no schema {which}"))
-        .help(format!("{} lists those it has", store.command("list")))
+        .help(format!("{} lists the registered schemas", store.command("list")))
 }

@@ -53,7 +53,11 @@ impl<'a> Body<'a> {
         match BodyView::of(self.content_type, self.bytes) {
             BodyView::Json(text) | BodyView::Text(text) => match text.floor_char_boundary(SHOWN) {
                 cut if cut < text.len() => {
-                    format!("{}\n… {} in all; --json has it whole", &text[..cut], size(text.len()))
+                    format!(
+                        "{}\n… {} in total; --json prints all of it",
+                        &text[..cut],
+                        size(text.len())
+                    )
                 }
                 _ => text.to_owned(),
             },
@@ -99,7 +103,7 @@ fn dump(bytes: &[u8], columns: Option<usize>) -> String {
         _ = writeln!(dump, "{at:0digits$x}  {hex:<width$} {text}", width = 3 * per_line);
     }
     if bytes.len() > shown.len() {
-        _ = writeln!(dump, "… {} in all; --json has it whole", size(bytes.len()));
+        _ = writeln!(dump, "… {} in total; --json prints all of it", size(bytes.len()));
     }
     dump
 }

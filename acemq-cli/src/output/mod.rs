@@ -36,10 +36,10 @@ const NARROWEST: usize = 20;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct OutputArguments {
-    /// Print JSON for programs: one object a line. Errors are JSON as well
+    /// Print results and errors as JSON, one object per line
     #[arg(long, global = true)]
     json: bool,
-    /// Print nothing but data and errors
+    /// Print only data and errors
     #[arg(long, short, global = true)]
     quiet: bool,
     /// When to use colours [env: NO_COLOR]

@@ -14,10 +14,10 @@ use crate::{
 // For which database the SQL is, and whether it is run.
 #[derive(Args, Debug)]
 pub(crate) struct Migration {
-    /// Which database the SQL is for; by default the one that the address names
+    /// SQL dialect [default: detected from the database URL]
     #[arg(long, value_enum)]
     dialect: Option<Dialect>,
-    /// Run the SQL instead of printing it; a table that is there keeps its rows
+    /// Run the SQL instead of printing it; existing rows are kept
     #[arg(long, conflicts_with = "dialect")]
     apply: bool,
 }
@@ -50,9 +50,9 @@ impl Migration {
             Some(Dialect::Mariadb) => Database::MySql(Pool::connect_lazy_with(<_>::default())),
             Some(Dialect::Sqlite) => Database::Sqlite(Pool::connect_lazy_with(<_>::default())),
             None if self.apply => address.open(context).await?,
-            None => address
-                .unopened(context)
-                .map_err(|failure| failure.also("--dialect prints the SQL without an address"))?,
+            None => address.unopened(context).map_err(|failure| {
+                failure.also("--dialect prints the SQL without a database URL")
+            })?,
         })
     }
 

@@ -35,7 +35,7 @@ pub(crate) struct StoreArguments {
     database: DatabaseArguments,
     #[command(flatten)]
     table: TableArguments,
-    /// How long to wait for each answer of the database
+    /// Timeout for each database call
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = crate::duration::parse)]
     timeout: Duration,
 }
@@ -121,9 +121,9 @@ impl Store<'_> {
     }
 
     fn timed_out(&self) -> Failure {
-        let text = format!("the database gave no answer within {:?}", self.timeout);
+        let text = format!("the database did not respond within {:?}", self.timeout);
         Failure::new(Exit::TimedOut, text).help(
-            "look for a transaction that locks the table, or allow more with --timeout; a change \
+            "check for a transaction that locks the table, or increase --timeout; a change \
              that was sent may still take effect",
         )
     }
@@ -140,7 +140,7 @@ impl Store<'_> {
             };
         };
         let failure = Failure::new(Exit::of(kind), fault).help(format!(
-            "check the address, --table and --schema; {} prints the SQL that makes the table",
+            "check the URL, --table and --schema; {} prints the SQL that creates the table",
             self.command("schema")
         ));
         match (kind, &self.database) {
@@ -154,7 +154,7 @@ impl Store<'_> {
 
 /// The end of a command that was not given `--yes`.
 pub(crate) fn unconfirmed(would: &str) -> Failure {
-    Failure::usage(format!("this would {would}, which cannot be taken back; nothing was changed"))
+    Failure::usage(format!("this would {would}, which cannot be undone; nothing was changed"))
         .help("run it again with --yes")
 }
 

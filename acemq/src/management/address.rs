@@ -32,12 +32,12 @@ impl Target {
             return Err(invalid(&format!("its scheme is {:?}, not http or https", url.scheme())));
         }
         if url.query().is_some() || url.fragment().is_some() {
-            return Err(invalid("it has parameters or a fragment; write ? # as %3f %23"));
+            return Err(invalid("it has a query or fragment; write ? # as %3f %23"));
         }
         // What ends with it is the rest of a password, which is not to be taken for anything else.
         if url.path().contains('@') {
             return Err(invalid(
-                "it has an @ behind its host; write / ? # @ in a password as %2f %3f %23 %40",
+                "it has an @ after the host; write / ? # @ in a password as %2f %3f %23 %40",
             ));
         }
         let decode = |what: &str, text: &str| decode(what, text).map_err(|why| invalid(&why));
@@ -76,7 +76,9 @@ impl Target {
         let user = login.user().unwrap_or_default();
         // What separates the two in the header that carries them.
         if user.contains(':') {
-            return Err(invalid("its user holds a colon, which no login over HTTP can carry"));
+            return Err(invalid(
+                "the user contains a colon, which HTTP basic authentication forbids",
+            ));
         }
         let host = base.host_str().unwrap_or_default();
         let port = base.port_or_known_default().unwrap_or_default();
@@ -93,7 +95,7 @@ impl Target {
 /// The same without login and path.
 fn bare(mut url: Url) -> Result<Url> {
     let removed = url.set_password(None).and_then(|()| url.set_username(""));
-    removed.map_err(|()| invalid("it names no host"))?;
+    removed.map_err(|()| invalid("it has no host"))?;
     url.set_path("");
     Ok(url)
 }
@@ -102,9 +104,8 @@ fn invalid(why: &str) -> Error {
     Error::new(
         ErrorKind::Config,
         format!(
-            "parse the management interface's address: {why}; write \
-             http://user:password@host:15672/vhost, with special characters in the parts \
-             percent-encoded"
+            "parse the management URL: {why}; expected http://user:password@host:15672/vhost, \
+             with special characters percent-encoded"
         ),
     )
 }

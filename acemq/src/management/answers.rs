@@ -7,11 +7,11 @@ use serde::Deserialize;
 use super::json;
 use crate::envelope::Headers;
 
-/// What a cluster is. From [`Management::cluster`](super::Management::cluster).
+/// A cluster's name and version. From [`Management::cluster`](super::Management::cluster).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Cluster {
-    /// Its name.
+    /// The name.
     #[serde(rename = "cluster_name")]
     pub name: String,
     /// RabbitMQ's version on the node that answered, such as `4.0.5`.
@@ -23,23 +23,23 @@ pub struct Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Node {
-    /// Its name, such as `rabbit@host`.
+    /// The node name, such as `rabbit@host`.
     pub name: String,
-    /// Whether it runs.
+    /// Whether the node is running.
     pub running: bool,
-    /// Whether its memory alarm keeps the whole cluster from taking messages; `None` of a node that has
-    /// not told yet, or does not run.
+    /// Whether a memory alarm is blocking publishers cluster-wide. `None` if the node is down or
+    /// has not reported yet.
     #[serde(default, rename = "mem_alarm")]
     pub memory_alarm: Option<bool>,
-    /// Whether its disk alarm does; `None` likewise.
+    /// Whether a disk alarm is blocking publishers. `None` in the same cases.
     #[serde(default, rename = "disk_free_alarm")]
     pub disk_alarm: Option<bool>,
-    /// The nodes that it has lost sight of.
+    /// The nodes that this node is partitioned from.
     #[serde(default)]
     pub partitions: Vec<String>,
 }
 
-/// A user of the interface. From [`Management::user`](super::Management::user).
+/// A management API user. From [`Management::user`](super::Management::user).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct User {
@@ -50,42 +50,41 @@ pub struct User {
     pub tags: Vec<String>,
 }
 
-/// What a user may do in a virtual host, as regular expressions of names. From
+/// A user's permissions in a virtual host, as regular expressions. From
 /// [`Management::permissions`](super::Management::permissions).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Permissions {
-    /// What may be declared and deleted.
+    /// Resources the user may declare and delete.
     pub configure: String,
-    /// What may be published to and bound.
+    /// Resources the user may publish to and bind.
     pub write: String,
-    /// What may be consumed from and bound to.
+    /// Resources the user may consume from and bind to.
     pub read: String,
 }
 
 /// A queue. From [`Management::queues`](super::Management::queues).
 ///
-/// A broker counts at intervals, every 5 s by default: a number is as old, and neither numbers nor policies
-/// are there yet for a queue that has just been made.
+/// The broker collects statistics every 5 s by default, so counts lag. Counts and policies may be
+/// missing for a new queue, or if statistics are disabled.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[non_exhaustive]
 pub struct QueueDetails {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// `classic`, `quorum` or `stream`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Whether it survives a restart of the broker.
+    /// Whether it survives a broker restart.
     pub durable: bool,
-    /// Whether it goes with its last consumer.
+    /// Whether the queue is deleted when its last consumer leaves.
     pub auto_delete: bool,
     /// Whether it belongs to one connection.
     pub exclusive: bool,
-    /// `running`, or what else the broker calls it.
+    /// The state reported by the broker, such as `running`.
     #[serde(default, deserialize_with = "json::name")]
     pub state: Option<String>,
-    /// The arguments it was declared with. Integers are [`I64`](crate::HeaderValue::I64), whatever their
-    /// width was.
+    /// The declared arguments. All integers are [`I64`](crate::HeaderValue::I64).
     #[serde(default, deserialize_with = "json::table")]
     pub arguments: Headers,
     /// The policy that applies to it.
@@ -94,16 +93,16 @@ pub struct QueueDetails {
     /// The operator policy that applies to it.
     #[serde(default, deserialize_with = "json::name")]
     pub operator_policy: Option<String>,
-    /// What the two set together, by the names of policies: `message-ttl`, not `x-message-ttl`.
+    /// The merged definition of both policies. Keys have no `x-` prefix: `message-ttl`.
     #[serde(default, rename = "effective_policy_definition", deserialize_with = "json::table")]
     pub effective_policy: Headers,
-    /// How many messages are ready for delivery.
+    /// The number of messages ready for delivery.
     #[serde(default)]
     pub messages_ready: Option<u64>,
-    /// How many are at consumers.
+    /// The number of delivered, unacknowledged messages.
     #[serde(default)]
     pub messages_unacknowledged: Option<u64>,
-    /// How many consumers it has.
+    /// The number of consumers.
     #[serde(default)]
     pub consumers: Option<u64>,
 }
@@ -112,18 +111,18 @@ pub struct QueueDetails {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[non_exhaustive]
 pub struct ExchangeDetails {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// `direct`, `fanout`, `headers`, `topic`, or one of a plugin's.
+    /// `direct`, `fanout`, `headers`, `topic`, or a plugin's type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Whether it survives a restart of the broker.
+    /// Whether it survives a broker restart.
     pub durable: bool,
-    /// Whether it goes with its last binding.
+    /// Whether the exchange is deleted with its last binding.
     pub auto_delete: bool,
     /// Whether only the broker itself publishes to it.
     pub internal: bool,
-    /// The arguments it was declared with. Integers are [`I64`](crate::HeaderValue::I64).
+    /// The declared arguments. All integers are [`I64`](crate::HeaderValue::I64).
     #[serde(default, deserialize_with = "json::table")]
     pub arguments: Headers,
     /// The policy that applies to it.
@@ -143,7 +142,7 @@ pub struct Binding {
     pub queue: String,
     /// The routing key.
     pub routing_key: String,
-    /// What a headers exchange compares. Integers are [`I64`](crate::HeaderValue::I64).
+    /// The match arguments of a headers exchange. Integers are [`I64`](crate::HeaderValue::I64).
     #[serde(default, deserialize_with = "json::table")]
     pub arguments: Headers,
 }
@@ -154,21 +153,21 @@ pub struct Binding {
 pub struct Consumer {
     #[serde(rename = "queue")]
     place: Queue,
-    /// Its tag.
+    /// The consumer tag.
     #[serde(rename = "consumer_tag")]
     pub tag: String,
-    /// How many messages it is given ahead of its acknowledgements; 0 for any number.
+    /// The limit on unacknowledged messages; 0 means unlimited.
     #[serde(rename = "prefetch_count")]
     pub prefetch: u64,
-    /// Whether it acknowledges at all.
+    /// Whether the consumer uses manual acknowledgements.
     pub ack_required: bool,
-    /// Whether it is the one that is served, of a queue with a single active consumer.
+    /// `false` for a standby on a queue with a single active consumer.
     #[serde(default = "active")]
     pub active: bool,
-    /// What it consumes with. Integers are [`I64`](crate::HeaderValue::I64).
+    /// The consumer arguments. Integers are [`I64`](crate::HeaderValue::I64).
     #[serde(default, deserialize_with = "json::table")]
     pub arguments: Headers,
-    /// The broker's own bound in milliseconds, where it tells it.
+    /// In milliseconds. The broker reports `"undefined"` if the timeout is disabled.
     #[serde(default)]
     consumer_timeout: Option<u64>,
 }
@@ -185,9 +184,8 @@ impl Consumer {
         &self.place.name
     }
 
-    /// How long a message may stay at this consumer before the broker takes it back, where the broker
-    /// tells that or the consumer asked for it (`x-consumer-timeout`). `None` leaves it to the queue
-    /// and the broker, whose default is 30 minutes.
+    /// The acknowledgement timeout, as reported by the broker or set by `x-consumer-timeout`.
+    /// `None` if it is disabled or not reported; the broker's default is 30 minutes.
     #[must_use]
     pub fn ack_timeout(&self) -> Option<Duration> {
         let asked = || self.arguments.get("x-consumer-timeout")?.as_i64()?.try_into().ok();

@@ -55,7 +55,7 @@ impl<T> Answer<T> {
             Self::Missing | Self::OutOfRange => Err(http.error(
                 ErrorKind::NotFound,
                 doing,
-                "there is no such virtual host, or it is not there yet",
+                "no such virtual host, or it has not started yet",
             )),
         }
     }
@@ -72,7 +72,7 @@ impl Http {
             .no_proxy()
             .build()
             .map_err(|error| {
-                let text = format!("set up reading {target}: {error}");
+                let text = format!("create a client for {target}: {error}");
                 Error::new(ErrorKind::Config, text).with_quoted_source(error)
             })?;
         Ok(Self {
@@ -120,7 +120,7 @@ impl Http {
             200..=299 => match serde_json::from_slice(&body) {
                 Ok(it) => Ok(Answer::Found(it)),
                 Err(error) if is_json && !error.is_syntax() => {
-                    let why = format!("the answer has another form than is known here: {error}");
+                    let why = format!("unexpected response format: {error}");
                     Err(self.error(ErrorKind::Decode, doing, &why).with_quoted_source(error))
                 }
                 Err(_) => Err(self.foreign(doing, status)),
@@ -140,7 +140,7 @@ impl Http {
 
     async fn in_time<T>(&self, doing: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::time::timeout(self.timeout, work).await.unwrap_or_else(|_| {
-            let why = format!("no answer came within {:?}", self.timeout);
+            let why = format!("no response within {:?}", self.timeout);
             Err(self.error(ErrorKind::Timeout, doing, &why))
         })
     }
@@ -148,7 +148,7 @@ impl Http {
     fn url(&self, doing: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url> {
         // To a URL they mean folders, however they are written.
         if let Some(name) = path.iter().find(|part| matches!(**part, "." | "..")) {
-            let why = format!("an address of HTTP cannot hold the name {name:?}");
+            let why = format!("the name {name:?} cannot be used in a URL");
             return Err(self.error(ErrorKind::Unsupported, doing, &why));
         }
         let mut url = self.base.clone();
@@ -176,7 +176,7 @@ impl Http {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| self.failed(doing, error))? {
             if body.len() + chunk.len() > LARGEST {
-                let why = format!("the answer is larger than {LARGEST} bytes");
+                let why = format!("the response is larger than {LARGEST} bytes");
                 return Err(self.error(ErrorKind::TooLarge, doing, &why));
             }
             body.extend_from_slice(&chunk);
@@ -199,13 +199,13 @@ impl Http {
             401 => self.error(
                 ErrorKind::Authentication,
                 doing,
-                &format!("the login was refused ({reason}); correct user and password"),
+                &format!("authentication failed ({reason}); check the user and password"),
             ),
             403 => self.error(ErrorKind::Refused, doing, &format!("access was refused: {reason}")),
             500..=599 => self.error(
                 ErrorKind::Connect,
                 doing,
-                &format!("it is not ready: {status}, {reason}"),
+                &format!("the node is not ready: {status}, {reason}"),
             ),
             _ if complaint.error.is_empty() => self.foreign(doing, status),
             _ => self.error(ErrorKind::Unsupported, doing, &format!("{status}: {reason}")),
@@ -214,8 +214,8 @@ impl Http {
 
     fn foreign(&self, doing: &str, status: StatusCode) -> Error {
         let why = format!(
-            "what answers there ({status}) is not RabbitMQ's management interface; see to the \
-             address and its port, usually 15672"
+            "the response ({status}) is not from RabbitMQ's management API; check the URL and \
+             port, usually 15672"
         );
         self.error(ErrorKind::Config, doing, &why)
     }
@@ -226,11 +226,14 @@ impl Http {
         let causes = || successors(error.source(), |&cause| cause.source());
         let last = causes().last().map_or_else(|| error.to_string(), ToString::to_string);
         let (kind, advice) = if causes().any(is_of_tls) {
-            let advice = "; give its authority's file by ManagementBuilder::tls, and name the host \
-                          as its certificate does";
+            let advice = "; set the CA with ManagementBuilder::tls, and use the host name from the \
+             certificate";
             (ErrorKind::Tls, advice)
         } else if error.is_connect() {
-            (ErrorKind::Connect, "; is the plugin rabbitmq_management enabled, and this its port?")
+            (
+                ErrorKind::Connect,
+                "; check the port and that the plugin rabbitmq_management is enabled",
+            )
         } else {
             (ErrorKind::Lost, "")
         };
@@ -270,7 +273,7 @@ impl Complaint {
     }
 
     fn shown(&self) -> String {
-        let reason = if self.reason.is_empty() { "it says no more" } else { &*self.reason };
+        let reason = if self.reason.is_empty() { "no reason given" } else { &*self.reason };
         reason.chars().take(200).collect()
     }
 }
@@ -289,16 +292,16 @@ fn is_of_tls(cause: &(dyn std::error::Error + 'static)) -> bool {
 /// With what a connection is encrypted; for `http` it is not used, and trusts nobody.
 fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
     let refuse = |why: &str| {
-        let text = format!("set up reading {target}: {why}");
+        let text = format!("create a client for {target}: {why}");
         Err(Error::new(ErrorKind::Config, text))
     };
     if target.tls.is_some() && set.is_some() {
-        return refuse("TLS is set both in the address and by ManagementBuilder::tls; choose one");
+        return refuse("TLS is set both in the URL and by ManagementBuilder::tls; choose one");
     }
     let tls = set.or(target.tls.as_ref());
     if !target.is_encrypted() {
         if tls.is_some_and(|tls| !tls.is_disabled()) {
-            return refuse("TLS is set, and the address is http; write https");
+            return refuse("TLS is set, but the URL is http; use https");
         }
         let provider = Arc::new(aws_lc_rs::default_provider());
         return ClientConfig::builder_with_provider(provider)
@@ -310,13 +313,13 @@ fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
     let tls = tls.unwrap_or(&default);
     tls.check()?;
     if tls.is_disabled() {
-        return refuse("TLS is disabled, and the address is https");
+        return refuse("TLS is disabled, but the URL is https");
     }
     if tls.has_server_name() {
-        return refuse("TLS names a server of its own; name the host as its certificate does");
+        return refuse("Tls::server_name is not supported; use the host name from the certificate");
     }
     if tls.verifies_nothing() {
-        tracing::warn!("the management interface at {target} is not verified");
+        tracing::warn!("the certificate of the management API at {target} is not verified");
     }
     tls.client_config()
 }

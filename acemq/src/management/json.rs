@@ -11,7 +11,7 @@ pub(super) fn table<'de, D: Deserializer<'de>>(from: D) -> Result<Headers, D::Er
         Value::Object(object) => Ok(headers(object)),
         Value::Null => Ok(Headers::new()),
         Value::Array(array) if array.is_empty() => Ok(Headers::new()),
-        _ => Err(D::Error::custom("a table of arguments is no object")),
+        _ => Err(D::Error::custom("expected an object of arguments")),
     }
 }
 

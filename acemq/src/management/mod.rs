@@ -53,29 +53,28 @@ const PAGE: usize = 500;
 const COLUMNS: &str = "name,type,durable,auto_delete,exclusive,state,arguments,policy,operator_policy,\
                        effective_policy_definition,messages_ready,messages_unacknowledged,consumers";
 
-/// Reads a broker's management interface. From [`at`](Self::at) or [`beside`](Self::beside).
+/// A read-only management API client. Create it with [`at`](Self::at) or [`beside`](Self::beside).
 ///
-/// It keeps its connections open between calls, and is cheap to clone. Every call is one that reads, and
-/// ends within the [`timeout`](ManagementBuilder::timeout), whatever the peer does; of an answer it takes
-/// 32 MiB at most. A proxy of the environment's (`HTTP_PROXY`) is not used.
+/// The client reuses connections and is cheap to clone. Each request is bounded by the
+/// [`timeout`](ManagementBuilder::timeout), and each response by 32 MiB. `HTTP_PROXY` is ignored.
 ///
 /// # Errors
-/// Of every call, naming the place without the password:
+/// Errors name the URL without the password.
 ///
-/// | kind | when |
+/// | kind | cause |
 /// |---|---|
-/// | [`Connect`](ErrorKind::Connect) | nothing listens there, or the node is not ready. Transient |
-/// | [`Timeout`](ErrorKind::Timeout), [`Lost`](ErrorKind::Lost) | it said nothing in time, or went away. Transient |
-/// | [`Tls`](ErrorKind::Tls) | its certificate cannot be verified |
-/// | [`Authentication`](ErrorKind::Authentication) | user or password is wrong |
+/// | [`Connect`](ErrorKind::Connect) | connection failed, or the node is not ready. Transient |
+/// | [`Timeout`](ErrorKind::Timeout), [`Lost`](ErrorKind::Lost) | no response in time, or connection lost. Transient |
+/// | [`Tls`](ErrorKind::Tls) | certificate verification failed |
+/// | [`Authentication`](ErrorKind::Authentication) | wrong user or password |
 /// | [`Refused`](ErrorKind::Refused) | the user lacks the tag (`management`, `monitoring`, `administrator`) or access to the virtual host |
-/// | [`NotFound`](ErrorKind::NotFound) | there is no such virtual host |
-/// | [`Config`](ErrorKind::Config) | what answers is not a management interface |
-/// | [`TooLarge`](ErrorKind::TooLarge) | the answer is larger than is taken |
-/// | [`Decode`](ErrorKind::Decode) | an answer in another form than that of RabbitMQ 3.10 to 4 |
+/// | [`NotFound`](ErrorKind::NotFound) | no such virtual host |
+/// | [`Config`](ErrorKind::Config) | the server is not a management API |
+/// | [`TooLarge`](ErrorKind::TooLarge) | the response exceeds the size limit |
+/// | [`Decode`](ErrorKind::Decode) | the response format is not that of RabbitMQ 3.10 to 4 |
 ///
 /// # Cancellation
-/// Dropping the future of a call ends it; nothing goes on.
+/// Dropping a call's future cancels the request.
 #[derive(Clone)]
 pub struct Management {
     http: Http,
@@ -83,9 +82,9 @@ pub struct Management {
     user: String,
 }
 
-/// A [`Management`] about to be made.
+/// Configures a [`Management`] client.
 #[derive(Debug)]
-#[must_use = "it is made by `build`"]
+#[must_use = "call `build` to create the client"]
 pub struct ManagementBuilder {
     target: Result<Target>,
     tls: Option<Tls>,
@@ -93,32 +92,30 @@ pub struct ManagementBuilder {
 }
 
 impl ManagementBuilder {
-    /// How an `https://` interface is known: by default by the authorities that this machine trusts.
-    /// A [`server_name`](Tls::server_name) of its own cannot be asked for here: name the host as its
-    /// certificate does.
+    /// Sets the TLS options for an `https://` URL. By default the system's CAs are trusted.
+    /// [`server_name`](Tls::server_name) is not supported: use the host name from the certificate.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// Logs in with these instead of what the address says.
+    /// Overrides the credentials in the URL.
     pub fn credentials(mut self, credentials: &Credentials) -> Self {
         self.target = self.target.and_then(|target| target.with_login(credentials));
         self
     }
 
-    /// How long a call takes at most, from connecting to the end of the answer. Default 10 s; a list
-    /// of thousands of queues is several calls.
+    /// Sets the timeout per request, from connecting to the end of the response. Default 10 s.
+    /// Listing queues takes one request per 500 queues.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Makes it. Nothing is asked yet.
+    /// Creates the client without sending a request.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for an address or a file of TLS that cannot be read, for settings that
-    /// contradict each other.
+    /// [`ErrorKind::Config`] for an invalid URL, an unreadable TLS file or conflicting settings.
     pub fn build(self) -> Result<Management> {
         let target = self.target?;
         let http = Http::new(&target, self.tls.as_ref(), self.timeout)?;
@@ -128,18 +125,18 @@ impl ManagementBuilder {
 }
 
 impl Management {
-    /// The interface at `http[s]://[user[:password]@]host[:port][/vhost]`.
+    /// Uses the API at `http[s]://[user[:password]@]host[:port][/vhost]`.
     ///
-    /// User, password and virtual host may be percent-encoded, as in the addresses of
-    /// [`connect`](crate::connect()): without a user it is `guest` with `guest`, without a virtual host
-    /// `/`. The port is 80 or, for `https`, 443 where none is named; RabbitMQ's own is 15672 or 15671.
+    /// User, password and virtual host may be percent-encoded, as for
+    /// [`connect`](crate::connect()). They default to `guest`, `guest` and `/`. The port defaults
+    /// to 80, or 443 for `https`; RabbitMQ normally listens on 15672 or 15671.
     pub fn at(url: impl AsRef<str>) -> ManagementBuilder {
         ManagementBuilder { target: Target::parse(url.as_ref()), tls: None, timeout: TIMEOUT }
     }
 
-    /// The interface on the host of a broker's address, with its login, virtual host and what it says
-    /// about TLS, at RabbitMQ's usual port: 15672 by `http` for an `amqp` address, 15671 by `https` for
-    /// an `amqps` one. It is a guess, made only here.
+    /// Derives the API URL from a broker URL, keeping its host, credentials, virtual host and TLS
+    /// options. Assumes RabbitMQ's default ports: `http` on 15672 for `amqp`, `https` on 15671 for
+    /// `amqps`.
     ///
     /// ```
     /// use acemq::management::Management;
@@ -158,15 +155,15 @@ impl Management {
         &self.vhost
     }
 
-    /// What the cluster is.
+    /// Returns the cluster's name and version.
     ///
     /// # Errors
     /// See [`Management`].
     pub async fn cluster(&self) -> Result<Cluster> {
-        self.http.get("read what the broker is", &["overview"], &[]).await
+        self.http.get("read the cluster overview", &["overview"], &[]).await
     }
 
-    /// The nodes of the cluster, with their alarms. The user needs the tag `monitoring`.
+    /// Returns the cluster's nodes and their alarms. Requires the `monitoring` tag.
     ///
     /// # Errors
     /// See [`Management`].
@@ -174,8 +171,8 @@ impl Management {
         self.http.get("read the nodes", &["nodes"], &[]).await
     }
 
-    /// The time by the clock of the node that answers: in whole seconds, and up to two of them behind.
-    /// `None` where its answer has no date.
+    /// Returns the responding node's time in whole seconds, up to 2 s behind. `None` if the
+    /// response has no `Date` header.
     ///
     /// # Errors
     /// See [`Management`].
@@ -183,25 +180,26 @@ impl Management {
         self.http.date("read the broker's clock", &["whoami"]).await
     }
 
-    /// Whom the interface sees in us.
+    /// Returns the authenticated user.
     ///
     /// # Errors
     /// See [`Management`].
     pub async fn user(&self) -> Result<User> {
-        self.http.get("read who we are", &["whoami"], &[]).await
+        self.http.get("read the current user", &["whoami"], &[]).await
     }
 
-    /// What we may do in the virtual host; `None` for nothing. The user needs the tag `administrator`.
+    /// Returns the user's permissions in the virtual host, if any. Requires the `administrator`
+    /// tag.
     ///
     /// # Errors
     /// See [`Management`].
     pub async fn permissions(&self) -> Result<Option<Permissions>> {
         let path = ["permissions", &self.vhost, &self.user];
-        self.http.find("read our permissions", &path, &[]).await
+        self.http.find("read the user's permissions", &path, &[]).await
     }
 
-    /// All queues of the virtual host by name, 500 in a call. What is made or deleted between two calls
-    /// may be missing.
+    /// Returns the virtual host's queues sorted by name, fetching 500 per request. Queues may be
+    /// missed if any are created or deleted between requests.
     ///
     /// # Errors
     /// See [`Management`].
@@ -240,7 +238,7 @@ impl Management {
         Ok(queues)
     }
 
-    /// A queue; `None` where there is none of that name.
+    /// Returns a queue, or `None` if it does not exist.
     ///
     /// # Errors
     /// See [`Management`].
@@ -249,7 +247,7 @@ impl Management {
         self.http.find(&doing, &["queues", &self.vhost, name], &[]).await
     }
 
-    /// An exchange; `None` where there is none of that name.
+    /// Returns an exchange, or `None` if it does not exist.
     ///
     /// # Errors
     /// See [`Management`].
@@ -258,8 +256,8 @@ impl Management {
         self.http.find(&doing, &["exchanges", &self.vhost, name], &[]).await
     }
 
-    /// The bindings of a queue, without that by which the default exchange has every queue; none where
-    /// there is no such queue.
+    /// Returns a queue's bindings, except the implicit one to the default exchange. Empty if the
+    /// queue does not exist.
     ///
     /// # Errors
     /// See [`Management`].
@@ -272,7 +270,7 @@ impl Management {
         Ok(bindings)
     }
 
-    /// The consumers of all queues of the virtual host, in one answer; none to a user without access.
+    /// Returns all consumers in the virtual host in one request. Empty for a user without access.
     ///
     /// # Errors
     /// See [`Management`].
@@ -281,7 +279,7 @@ impl Management {
     }
 }
 
-/// The address without the password.
+/// The URL without the password.
 impl fmt::Display for Management {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.http.fmt(f)

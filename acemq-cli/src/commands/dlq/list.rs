@@ -20,21 +20,21 @@ use crate::{
 /// How many messages of each queue a summary reads unless --limit says otherwise.
 const SUMMARISED: u64 = 10_000;
 
-/// List dead letters: of all queues by reason and age, or of some one by one
+/// List dead letters, or summarize them by reason and age
 ///
-/// The messages stay, in their order. AMQP cannot read without taking, so those that are read are
-/// hidden from others meanwhile, and marked as redelivered afterwards.
+/// Messages stay in the queue, in order. They are hidden from other readers during the listing, and
+/// may be marked as redelivered afterwards.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
-    /// Queue whose .dlq and .parked are listed, or one of those two. Without any: a summary of all,
-    /// which needs the management interface
+    /// Queue whose .dlq and .parked to list, or one of those two [default: a summary of all queues,
+    /// which needs the management API]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
     /// Count by reason instead of listing each message
     #[arg(long, short)]
     summary: bool,
-    /// At most so many messages of each queue [default: all; 10000 are read for a summary]
+    /// Maximum messages per queue [default: all; 10000 for a summary]
     #[arg(long, short = 'n', value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     #[command(flatten)]
@@ -123,7 +123,11 @@ impl List {
             return rows.iter().try_for_each(|row| output.object(row));
         }
         if rows.is_empty() {
-            output.note(if self.filter.is_empty() { "no dead letters" } else { "none matches" });
+            output.note(if self.filter.is_empty() {
+                "no dead letters"
+            } else {
+                "no matching messages"
+            });
         }
         for (index, rows) in rows.chunk_by(|one, next| one.queue == next.queue).enumerate() {
             let mut table = Table::new(["id", "#", "type", "age", "reason"]).numbers(&[1]).keyed();

@@ -24,11 +24,10 @@ pub(crate) fn home_of(queue: &str) -> Option<&str> {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Queue")]
 pub(super) struct QueueArguments {
-    /// QUEUE itself holds the dead letters, though its name ends with neither .dlq nor .parked
+    /// Read QUEUE itself, although its name does not end in .dlq or .parked
     #[arg(long)]
     exact: bool,
-    /// Read it even if that may lose messages: a quorum queue with a delivery limit, an auto-delete
-    /// queue
+    /// Read even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -74,7 +73,7 @@ impl Queues<'_> {
     pub(super) async fn all(&self) -> Result<Vec<String>> {
         let management = self.guard.management().await.as_ref().map_err(|failure| {
             Failure::new(failure.exit(), failure.text())
-                .during("only the management interface knows which queues there are")
+                .during("listing all queues needs the management API")
                 .help(format!(
                     "name the queues (acemq dlq list --summary QUEUE…), or {HOW_TO_NAME}"
                 ))
@@ -122,7 +121,7 @@ impl Queues<'_> {
 
 fn missing(queue: &str) -> Failure {
     Failure::new(Exit::NotFound, format!("there is no queue \"{queue}\"")).help(
-        "`acemq dlq list` shows those that hold messages; for a dead-letter queue whose name ends \
-         with neither .dlq nor .parked, give --exact",
+        "`acemq dlq list` shows the queues with dead letters; pass --exact if the name does \
+         not end in .dlq or .parked",
     )
 }

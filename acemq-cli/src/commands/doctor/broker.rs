@@ -11,12 +11,12 @@ use super::finding::{Finding, Status};
 const OLDEST: [u32; 2] = [3, 10];
 /// No queue has this name: names that begin with `amq.` cannot be declared.
 const NOWHERE: &str = "amq.acemq-doctor";
-const GRANT: &str = "have it granted with `rabbitmqctl set_permissions`, or log in as another user";
+const GRANT: &str = "grant access with `rabbitmqctl set_permissions`, or connect as another user";
 
 pub(super) fn version(mq: &Client) -> Finding {
     let address = mq.consuming().address().unwrap_or_default();
     let Some(version) = mq.broker_version() else {
-        return Status::Unknown.of("broker", format!("{address} answers, and names no version"));
+        return Status::Unknown.of("broker", format!("{address} reports no version"));
     };
     let text = format!("RabbitMQ {version} at {address}");
     if version.split('.').map_while(|number| number.parse::<u32>().ok()).lt(OLDEST) {
@@ -62,11 +62,14 @@ fn of_nodes(nodes: &[Node]) -> Option<Vec<Finding>> {
             finding.advise(advice).command("rabbitmqctl cluster_status", &[])
         };
         if !node.running {
-            findings.push(problem(format!("{name} is not running"), "read its log, and start it"));
+            findings.push(problem(
+                format!("{name} is not running"),
+                "check the node's log and start it",
+            ));
         }
         if !node.partitions.is_empty() {
-            let text = format!("{name} is cut off from {}", node.partitions.join(", "));
-            findings.push(problem(text, "mend the network, and restart the nodes of one side"));
+            let text = format!("{name} is partitioned from {}", node.partitions.join(", "));
+            findings.push(problem(text, "fix the network, then restart the nodes on one side"));
         }
         for (raised, what) in [(node.memory_alarm, "memory"), (node.disk_alarm, "disk")] {
             if raised == Some(true) {
@@ -83,14 +86,14 @@ fn of_nodes(nodes: &[Node]) -> Option<Vec<Finding>> {
 fn alarm(reason: &str) -> Finding {
     Status::Problem
         .of("alarms", format!("all publishing is blocked: {reason}"))
-        .advise("free memory or disk on the broker, or have its longest queues consumed")
+        .advise("free memory or disk space on the broker, or drain its longest queues")
         .command("rabbitmq-diagnostics status", &[])
 }
 
 fn of_permissions(Permissions { configure, write, read, .. }: &Permissions) -> Finding {
     let text = format!("configure \"{configure}\", write \"{write}\", read \"{read}\"");
     if [write, read].iter().any(|pattern| matches!(pattern.as_str(), "" | "^$")) {
-        let text = format!("{text}: retries and replays have to read and to write");
+        let text = format!("{text}: retries and replays need read and write access");
         return Status::Warning.of("permissions", text).advise(GRANT);
     }
     Status::Ok.of("permissions", text)
@@ -105,7 +108,7 @@ async fn by_publishing(mq: &Client) -> (Finding, Finding) {
         sent = mq.send_to_queue(NOWHERE, "").transient() => sent.map(drop),
         () = state.wait_for(|state| matches!(state, ConnectionState::Blocked(_))) => {
             let reason = mq.blocked_reason().unwrap_or_default();
-            return (alarm(&reason), unknown("not to be tried during an alarm"));
+            return (alarm(&reason), unknown("cannot be checked during an alarm"));
         }
     };
     match sent.err().filter(|error| error.kind() != ErrorKind::Unroutable) {
@@ -113,9 +116,9 @@ async fn by_publishing(mq: &Client) -> (Finding, Finding) {
             (Status::Ok.of("alarms", "none"), Status::Ok.of("permissions", "may publish to queues"))
         }
         Some(error) if error.kind() == ErrorKind::Refused => (
-            Status::Unknown.of("alarms", "told only to a user who may publish or monitor"),
+            Status::Unknown.of("alarms", "needs write permission or the monitoring tag"),
             Status::Warning
-                .of("permissions", "may not write to amq.default, which retries and replays do")
+                .of("permissions", "no write access to amq.default, which retries and replays need")
                 .advise(GRANT),
         ),
         Some(error) => (Finding::failed("alarms", error), unknown("publishing failed")),

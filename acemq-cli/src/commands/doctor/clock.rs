@@ -36,22 +36,19 @@ pub(super) async fn of_database(database: &Database) -> Option<Finding> {
 async fn compare(server: &str, time: impl Future<Output = Option<SystemTime>>) -> Finding {
     let asked = SystemTime::now();
     let Some(theirs) = time.await else {
-        return Status::Unknown.of("clock", format!("the {server} did not tell its time"));
+        return Status::Unknown.of("clock", format!("the {server} did not report its time"));
     };
     let (difference, direction) = match asked.duration_since(theirs) {
         Ok(behind) => (behind, "behind"),
         Err(_) => (theirs.duration_since(SystemTime::now()).unwrap_or_default(), "ahead of"),
     };
     if difference <= TOLERATED {
-        let text = format!("the {server}'s is within {} of this machine's", elapsed(TOLERATED));
+        let text = format!("{server} clock is within {} of local time", elapsed(TOLERATED));
         return Status::Ok.of("clock", text);
     }
     Status::Warning
-        .of(
-            "clock",
-            format!("the {server}'s is {} {direction} this machine's", elapsed(difference)),
-        )
-        .advise("synchronise both by NTP: ages and scheduled messages go by the hosts' clocks")
+        .of("clock", format!("{server} clock is {} {direction} local time", elapsed(difference)))
+        .advise("synchronize both with NTP: message ages and scheduling depend on the clocks")
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Finding {
         // Other commands send people here.
         let advice = failure.advice().and_then(|advice| advice.split("; `acemq doctor`").next());
         Self { exit: Some(failure.exit()), ..Status::Problem.of(check, failure.text()) }
-            .advise(advice.unwrap_or("check the address, and see what the server's log says"))
+            .advise(advice.unwrap_or("check the URL and the server log"))
     }
 
     pub(super) fn about(mut self, subject: &str) -> Self {

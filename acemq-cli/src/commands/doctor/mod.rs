@@ -28,22 +28,22 @@ use crate::{
 /// How long a connection may take to close: one that an alarm has blocked never does.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Find what is wrong or stuck, and say what to do about it
+/// Diagnose the broker and the database, and suggest fixes
 ///
-/// It checks the broker, its version, alarms and permissions, queues without consumers, dead letters,
-/// the outbox, sagas and clocks. It reads no message and changes no queue or row. What it cannot know
-/// without the management interface or a database is listed as unknown.
+/// Checks the broker version, alarms, permissions, consumers, dead letters, queue policies, the
+/// outbox, sagas and clocks. Reads no messages and changes no queues or rows. Checks that need a
+/// missing management API or database are reported as unknown.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// Queues to check, with their .dlq and .parked [default: all, which needs the management
-    /// interface]
+    /// Queues to check, with their .dlq, .parked and delay queues [default: all, which needs the
+    /// management API]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
-    /// End with 1 for warnings as well
+    /// Exit with 1 on warnings too
     #[arg(long)]
     strict: bool,
-    /// Report what was found after that long, if a server is slow
+    /// Report partial results after this time
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::duration::parse)]
     timeout: Duration,
     #[command(flatten)]
@@ -60,8 +60,8 @@ Examples:
   acemq doctor orders invoices --outbox-table billing.outbox
   acemq doctor --strict --json
 
-It ends with 0 if it found no problem, and with 1 if it did. If a check failed, it ends as any command
-would: with 3 for a server that cannot be reached, 4 for a refusal, 5 for what does not exist.";
+Exit codes: 0 if no problem was found, otherwise 1. If a check could not run: 3 (server
+unreachable), 4 (access refused), 5 (not found) or 6 (timed out).";
 
 impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result {
@@ -71,8 +71,9 @@ impl Doctor {
             timeout(self.timeout, self.stores.check(&mut of_stores, context)),
         );
         let late = |_| {
-            let text = format!("its checks were not over within {:?}", self.timeout);
-            Err(Failure::new(Exit::TimedOut, text).help("see to its load, or raise --timeout"))
+            let text = format!("checks timed out after {:?}", self.timeout);
+            Err(Failure::new(Exit::TimedOut, text)
+                .help("check the server load, or increase --timeout"))
         };
         for (check, ended, findings) in
             [("broker", broker, &mut findings), ("database", database, &mut of_stores)]
@@ -104,8 +105,8 @@ impl Doctor {
             }
             Err(failure) => {
                 let text = format!(
-                    "{}; without it nodes, permissions by name, the broker's clock and queues that \
-                     are not named go unchecked",
+                    "{}; skipped nodes, permission patterns, policies, the broker clock and \
+                     unnamed queues",
                     failure.text()
                 );
                 findings.push(Status::Unknown.of("management", text).advise(HOW_TO_NAME));

@@ -46,9 +46,9 @@ pub(super) async fn check(
         }
         ([], None) => {
             let blind =
-                Status::Warning.of("queues", "none was checked for consumers or dead letters");
+                Status::Warning.of("queues", "no queue was checked for consumers or dead letters");
             return Ok(vec![
-                blind.advise("name them (acemq doctor QUEUE…), or the management interface"),
+                blind.advise("pass queue names (acemq doctor QUEUE…) or --management"),
             ]);
         }
         _ => named(mq, names, &mut findings).await?,
@@ -151,8 +151,8 @@ fn consumers(queues: &[&Queue]) -> Vec<Finding> {
         let (shown, rest) = idle.split_at(idle.len().min(NAMED));
         let more =
             if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-        let text = format!("empty, and without a consumer: {}{more}", shown.join(", "));
-        let advice = "start their services, or delete the queues that are not used any more";
+        let text = format!("empty queues without a consumer: {}{more}", shown.join(", "));
+        let advice = "start their services, or delete unused queues";
         findings.push(Status::Warning.of("consumers", text).advise(advice));
     }
     if findings.is_empty() {
@@ -164,8 +164,8 @@ fn consumers(queues: &[&Queue]) -> Vec<Finding> {
 
 fn dead_letters(Queue { name, messages, .. }: &Queue, flags: &[&str]) -> Finding {
     let advice = match name.ends_with(PARKED) {
-        true => "see why they could not be decoded, mend the consumer, and put them back",
-        false => "see why they failed, mend the cause, and put them back",
+        true => "check why decoding failed, fix the consumer, then replay the messages",
+        false => "check why the messages failed, fix the cause, then replay them",
     };
     let mut arguments = flags.to_vec();
     arguments.extend(name.starts_with('-').then_some("--"));

@@ -34,13 +34,13 @@ const COUNTED: usize = 1_000;
 pub(super) struct Stores {
     #[command(flatten)]
     database: DatabaseArguments,
-    /// Outbox to check; may be repeated [default: acemq_outbox, if it is there]
+    /// Outbox table to check; may be repeated [default: acemq_outbox, if it exists]
     #[arg(long, value_name = "[SCHEMA.]TABLE")]
     outbox_table: Vec<String>,
-    /// Table of sagas to check; may be repeated [default: acemq_saga, if it is there]
+    /// Saga table to check; may be repeated [default: acemq_saga, if it exists]
     #[arg(long, value_name = "[SCHEMA.]TABLE")]
     saga_table: Vec<String>,
-    /// After how many failures the relay gives a record up; by default 10
+    /// Failed attempts after which a record is stuck [default: 10]
     #[arg(long, value_name = "COUNT", env = "ACEMQ_RELAY_MAX_ATTEMPTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
 }
@@ -61,8 +61,8 @@ impl Stores {
             || !(self.outbox_table.is_empty() && self.saga_table.is_empty());
         let database = match self.database.address(context) {
             Err(_) if !is_asked_for => {
-                let text = "none is named, so outbox and sagas go unchecked";
-                let advice = "if there is one, set ACEMQ_DATABASE_URL";
+                let text = "not configured; skipped the outbox and sagas";
+                let advice = "set ACEMQ_DATABASE_URL to check a database";
                 findings.push(Status::Unknown.of("database", text).advise(advice));
                 return Ok(());
             }
@@ -105,12 +105,13 @@ impl Table<'_> {
 
     fn failed(&self, check: &'static str, error: acemq::Error) -> Finding {
         if error.kind() == ErrorKind::NotFound && !self.is_named {
-            return Status::Unknown.of(check, format!("this user sees no table {}", self.name));
+            return Status::Unknown
+                .of(check, format!("table {} is missing or hidden from this user", self.name));
         }
         let text = error.to_string();
         let failure = match BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end)) {
             Some((fault, _sql)) => Failure::new(Exit::of(error.kind()), fault)
-                .help("check the address and the table's name, and that the migrations have run"),
+                .help("check the URL and table name, and that the migrations have run"),
             None => error.into(),
         };
         Finding::failed(check, failure).about(self.name)
@@ -139,28 +140,31 @@ async fn outbox(
     let mut findings = Vec::new();
     if counts.exhausted > 0 {
         let stuck = found(Status::Problem, counts.exhausted, "stuck record", "")
-            .advise("see why they did not go out, mend the cause, and give them new attempts")
+            .advise("check why publishing failed, fix the cause, then retry the records")
             .command("acemq outbox stuck", &flags);
         findings.push(stuck.command("acemq outbox retry --all", &flags));
     }
     if failing > 0 {
         let failing = found(Status::Warning, failing, "failing record", " with attempts left")
-            .advise("see why they fail, before their attempts run out");
+            .advise("fix the cause before the records exhaust their attempts");
         findings.push(failing.command("acemq outbox stuck --failing", &flags));
     }
     if let Some(oldest) = counts.oldest.filter(|age| untried > 0 && *age > LATE) {
         if outbox.since_last_published().await?.is_none_or(|age| age > LATE) {
-            let silent =
-                found(Status::Problem, untried, "waiting record", ", and none went out lately");
+            let silent = found(
+                Status::Problem,
+                untried,
+                "waiting record",
+                ", and none was published recently",
+            );
             findings.push(
-                silent.advise("start its relay (`acemq relay` is one), or read the relay's log"),
+                silent.advise("start a relay (such as `acemq relay`), or check the relay's log"),
             );
         } else if findings.is_empty() {
             // Otherwise the oldest may be one that failed.
             let rest = format!(", the oldest for {}", elapsed(oldest));
-            let behind = found(Status::Warning, untried, "waiting record", &rest).advise(
-                "the relay is behind: see whether it catches up, or give it larger batches",
-            );
+            let behind = found(Status::Warning, untried, "waiting record", &rest)
+                .advise("the relay is behind; increase its batch size if it does not catch up");
             findings.push(behind.command("acemq outbox status", &flags));
         }
     }
@@ -187,7 +191,7 @@ async fn sagas(pool: &Pool<impl SqlDatabase>, table: &Table<'_>) -> acemq::Resul
         }
     }
     if findings.is_empty() {
-        let text = format!("{} holds none that is unresolved or stalled", table.name);
+        let text = format!("{} has no unresolved or stalled instances", table.name);
         findings.push(Status::Ok.of("sagas", text).about(table.name));
     }
     Ok(findings)
@@ -201,13 +205,13 @@ fn of_saga(saga: &str, status: SagaStatus, count: usize, flags: &[&str]) -> Find
     let finding = if status == SagaStatus::Unresolved {
         Status::Problem
             .of("sagas", text)
-            .advise("see what was not undone, and settle each with `acemq saga resolve`")
+            .advise("check the failed compensations, then run `acemq saga resolve` for each")
             .command("acemq saga list --unresolved", flags)
     } else {
         let age = elapsed(STALLED);
         Status::Warning
             .of("sagas", format!("{text} unchanged for over {age}"))
-            .advise("check that a worker of this saga runs")
+            .advise("check that a worker for this saga is running")
             .command(&format!("acemq saga list --status {word} --unchanged-for {age}"), flags)
     };
     finding.about(saga).count(count as u64)

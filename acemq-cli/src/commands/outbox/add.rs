@@ -19,17 +19,17 @@ use crate::{
     store::Store,
 };
 
-/// Add one message to the outbox, for a relay to publish
+/// Add a message to the outbox for a relay to publish
 ///
-/// The body is the argument, a file or standard input. With --id it is safe to run twice: an id that is
-/// in the table changes nothing.
+/// The body comes from the argument, a file or standard input. With --id the command is idempotent:
+/// an existing record is left unchanged.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Add {
-    /// The body
+    /// Message body
     #[arg(conflicts_with = "file")]
     body: Option<String>,
-    /// File with the body, or - for standard input
+    /// Read the body from this file, or - for standard input
     #[arg(long, short)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -42,25 +42,25 @@ pub(super) struct Add {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Envelope")]
 struct RecordEnvelope {
-    /// Message id, at most 64 bytes; by default a random UUID
+    /// Message id, at most 64 bytes [default: a random UUID]
     #[arg(long)]
     id: Option<String>,
-    /// Message type; by default the routing key
+    /// Message type [default: the routing key]
     #[arg(long)]
     r#type: Option<String>,
-    /// Version of the type's schema
+    /// Schema version of the message type
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     message_version: u32,
-    /// What the message belongs to; by default its own id
+    /// Correlation id [default: the message id]
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// Id of the message that caused it
+    /// Id of the message that caused this one
     #[arg(long, value_name = "ID")]
     causation_id: Option<String>,
-    /// A header: NAME=TEXT, or NAME:=JSON for one that is no text; may be given again
+    /// Header as NAME=TEXT, or NAME:=JSON for other types; may be repeated
     #[arg(long, short = 'H', value_name = "NAME=TEXT")]
     header: Vec<Header>,
-    /// What the body is; by default guessed from the file's name, or from the body
+    /// Content type [default: detected from the file name or body]
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
 }
@@ -96,7 +96,7 @@ impl Add {
         };
         added.map_err(|failure| match failure.exit() {
             Exit::Failed | Exit::Interrupted | Exit::TimedOut | Exit::Unreachable => {
-                failure.also(&format!("with --id {} it is not added twice", quoted(id)))
+                failure.also(&format!("retry with --id {} to avoid a duplicate", quoted(id)))
             }
             _ => failure,
         })?;
@@ -106,7 +106,7 @@ impl Add {
         } else if is_new {
             output.line(format!("added {id} for {}", destination(exchange, routing_key)))
         } else {
-            output.line(format!("{id} is in the outbox already; nothing was changed"))
+            output.line(format!("{id} is already in the outbox; nothing was changed"))
         }
     }
 

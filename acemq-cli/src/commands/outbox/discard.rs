@@ -13,19 +13,19 @@ use crate::{
 
 const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record" };
 
-/// Delete records, so that their messages are never published
+/// Delete records without publishing them
 ///
-/// Nothing is changed if one of the ids is unknown, published or held by a relay.
+/// Changes nothing if any record is unknown, published or claimed by a relay.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Discard {
     /// Ids of stuck or waiting records
     #[arg(value_name = "ID", required_unless_present = "all_stuck")]
     ids: Vec<String>,
-    /// Every record that is stuck now
+    /// Discard all stuck records
     #[arg(long, conflicts_with = "ids")]
     all_stuck: bool,
-    /// Do it; without this it only says how many would be deleted
+    /// Confirm the deletion; otherwise only count the records
     #[arg(long)]
     yes: bool,
 }
@@ -74,9 +74,8 @@ impl Discard {
         if missed.is_empty() {
             return Ok(());
         }
-        let text =
-            format!("not discarded, because another process was first: {}", missed.join(", "));
+        let text = format!("not discarded, changed by another process: {}", missed.join(", "));
         Err(Failure::new(Exit::Failed, text)
-            .help("they may be retried or published; to delete them anyway, name their ids"))
+            .help("they may have been retried or published; pass their ids to delete them anyway"))
     }
 }

@@ -19,9 +19,9 @@ use crate::{
     store::{Migration, Store, StoreArguments},
 };
 
-/// Look into an outbox table, and retry or discard what is stuck
+/// Inspect an outbox table, and retry or discard stuck records
 ///
-/// These commands need the database and no broker. They are safe beside running relays.
+/// These commands need only the database, and are safe while relays are running.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Outbox {
@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
     action: Action,
     #[command(flatten)]
     store: StoreArguments,
-    /// After how many failures the relay gives a record up; by default 10
+    /// Failed attempts after which a record is stuck [default: 10]
     #[arg(long, value_name = "COUNT", env = "ACEMQ_RELAY_MAX_ATTEMPTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
 }
@@ -48,12 +48,12 @@ enum Action {
     Discard(discard::Discard),
     Purge(purge::Purge),
     Add(Box<add::Add>),
-    /// Print the SQL that makes the outbox table
+    /// Print the SQL that creates the outbox table
     #[command(after_help = Migration::examples("outbox"))]
     Schema {
         #[command(flatten)]
         migration: Migration,
-        /// With the index that a relay with --order per-key reads
+        /// Include the index for `relay --order per-key`
         #[arg(long)]
         indexed_by_key: bool,
     },
@@ -122,7 +122,7 @@ async fn checked(
         let (exit, why) = match store.ask(outbox.state_of(id)).await? {
             Some(state) if allowed.contains(&state) => continue,
             None => (Exit::NotFound, "is not in the outbox"),
-            Some(RecordState::Published) => (Exit::Failed, "is published already"),
+            Some(RecordState::Published) => (Exit::Failed, "is already published"),
             Some(RecordState::Claimed) => (Exit::Failed, "is being published by a relay"),
             Some(_) => (
                 Exit::Failed,

@@ -12,16 +12,17 @@ use crate::{
 
 const PURGED: Change = Change { done: "purged", noun: "published record" };
 
-/// Delete records that were published long ago; never one that has not gone out
+/// Delete old published records
 ///
-/// It deletes 1,000 at a time and pauses in between, so that the application is not held up.
+/// Never deletes unpublished records. Deletes in batches of 1,000 with pauses, to avoid blocking
+/// the application.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Purge {
-    /// Those that were published longer ago than this: 12h, 7d
+    /// Minimum time since publication, such as 12h or 7d
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     older_than: Duration,
-    /// Do it; without this it only says how many would be deleted
+    /// Confirm the deletion; otherwise only count the records
     #[arg(long)]
     yes: bool,
 }

@@ -12,17 +12,17 @@ use crate::{
 
 const RETRIED: Change = Change { done: "retried", noun: "record" };
 
-/// Give stuck records all their attempts again
+/// Reset the attempts of stuck records
 ///
-/// They are due at once, and a running relay publishes them. Nothing is changed if one of the ids is
-/// not that of a stuck record.
+/// The records become due immediately, and a running relay publishes them. Changes nothing if any
+/// given record is not stuck.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Retry {
     /// Ids of stuck records
     #[arg(value_name = "ID", required_unless_present = "all")]
     ids: Vec<String>,
-    /// Every stuck record
+    /// Retry all stuck records
     #[arg(long, conflicts_with = "ids")]
     all: bool,
 }
@@ -57,7 +57,7 @@ impl Retry {
         };
         if retried > 0 {
             let status = store.command("status");
-            store.advise(format!("a running relay does the rest; follow it with {status}"));
+            store.advise(format!("a running relay will publish them; check with {status}"));
         }
         Ok(())
     }

@@ -17,10 +17,10 @@ use crate::{
 /// A relay that has published nothing for so long, while records wait, is worth a look.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// Count the records that have not gone out, and say when the last one did
+/// Count unpublished records and show the time of the last publish
 ///
-/// A record is waiting, claimed by a relay, or stuck: it has used up its attempts. Waiting and claimed
-/// records that have failed before are counted as failing as well.
+/// A record is waiting, claimed by a relay, or stuck (attempts exhausted). Waiting and claimed
+/// records that have failed before also count as failing.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Status;
@@ -62,16 +62,17 @@ impl Status {
         ])?;
         if counts.exhausted > 0 {
             let (stuck, list) = (counted(counts.exhausted, "stuck record"), store.command("stuck"));
-            store.advise(format!("{stuck} will not go out until retried; {list} says why"));
+            store.advise(format!("{stuck} will not be published until retried; see {list}"));
         }
         if failing > 0 {
             let (failing, list) = (counted(failing, "record"), store.command("stuck --failing"));
-            store.advise(format!("{failing} failed and will be tried again; {list} says why"));
+            store.advise(format!("{failing} failed and will be retried; see {list}"));
         }
         let is_silent = counts.oldest > Some(SILENCE) && last.is_none_or(|age| age > SILENCE);
         if by_failure.waiting > 0 && is_silent {
             store.advise(
-                "records wait and none went out lately; check that a relay runs and reaches the broker",
+                "records are waiting and none was published recently; check that a relay is \
+                 running and connected",
             );
         }
         Ok(())

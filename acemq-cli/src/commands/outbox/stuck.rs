@@ -14,14 +14,14 @@ use crate::{
     store::{Store, age},
 };
 
-/// List the records that have used up their attempts, oldest first, with their reasons
+/// List records that exhausted their attempts, oldest first, with their errors
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Stuck {
-    /// Also those that have failed and still have attempts left
+    /// Include failed records that have attempts left
     #[arg(long)]
     failing: bool,
-    /// List at most so many
+    /// Maximum number of rows
     #[arg(long, value_name = "COUNT", default_value = "50")]
     limit: NonZeroUsize,
 }
@@ -44,14 +44,12 @@ impl Stuck {
         if records.len() == limit {
             let all = store.ask(outbox.counts()).await?.exhausted;
             if all > limit as u64 {
-                store
-                    .output()
-                    .warn(format!("the list stops at {limit} of {all}; --limit lists more"));
+                store.output().warn(format!("showing {limit} of {all}; increase --limit for more"));
             }
         }
         if !records.is_empty() && !self.failing {
             let (retry, discard) = (store.command("retry --all"), store.command("discard ID"));
-            store.advise(format!("fix the cause, then {retry}; {discard} gives one up"));
+            store.advise(format!("fix the cause, then {retry}; {discard} deletes a record"));
         }
         Ok(())
     }

@@ -106,7 +106,7 @@ impl Draft {
     pub(super) fn from_json(line: &str, place: String, arguments: &TraceArguments) -> Result<Self> {
         let refused = |why: String| {
             Failure::usage(format!("{place}: {why}"))
-                .help("each line is a message as `acemq consume --json` prints it")
+                .help("each line must have the format of `acemq consume --json`")
         };
         let given: Given =
             serde_json::from_str(line).map_err(|error| refused(error.to_string()))?;
@@ -115,11 +115,12 @@ impl Draft {
             (None, Some(text), None) => (input::TEXT, text.into()),
             (None, None, Some(text)) => {
                 let body = BASE64_STANDARD.decode(text);
-                let body = body.map_err(|error| refused(format!("its body_base64: {error}")))?;
+                let body =
+                    body.map_err(|error| refused(format!("invalid body_base64: {error}")))?;
                 (input::BYTES, body.into())
             }
-            (None, None, None) => return Err(refused("it has no body".to_owned())),
-            _ => return Err(refused("it has more than one body".to_owned())),
+            (None, None, None) => return Err(refused("the message has no body".to_owned())),
+            _ => return Err(refused("the message has more than one body".to_owned())),
         };
         let fields = Fields {
             id: given.id,
@@ -130,7 +131,7 @@ impl Draft {
             claim: arguments.claim.clone().or(given.claim),
             reply_to: arguments.reply_to.clone().or(given.reply_to),
             headers: headers(&given.headers)
-                .map_err(|why| refused(format!("its headers: {why}")))?,
+                .map_err(|why| refused(format!("invalid headers: {why}")))?,
         };
         let target = given.routing_key.map(|routing_key| Target {
             exchange: given.exchange.unwrap_or_default(),

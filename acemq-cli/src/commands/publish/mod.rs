@@ -29,27 +29,27 @@ const IN_FLIGHT_KIB: usize = 64 * 1024;
 /// How many messages are read ahead.
 const READ_AHEAD: usize = 8;
 
-/// Publish messages, each confirmed by the broker
+/// Publish messages with publisher confirms
 ///
-/// The body is the argument, or standard input; with --file each file is a message, with --lines each
-/// line of the input is one, and with --envelopes each line is a message as `consume --json` prints
-/// it. It ends with 0 when every message is in a queue, and stops at the first that is not.
+/// The body comes from the argument or standard input. --file sends one message per file; --lines
+/// and --envelopes send one per line. Exits with 0 once every message is in a queue, and stops at
+/// the first failure.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Publish {
-    /// The body
+    /// Message body
     #[arg(conflicts_with = "file")]
     body: Option<String>,
-    /// File with a body, or - for standard input; may be given again
+    /// Read a body from this file, or - for standard input; may be repeated
     #[arg(long, short, value_name = "FILE")]
     file: Vec<PathBuf>,
-    /// Each line is a body: JSON, unless --content-type says otherwise
+    /// Send each line as a body: JSON, unless --content-type is set
     #[arg(long, conflicts_with_all = ["body", "id"])]
     lines: bool,
-    /// Each line is a message with its envelope, as `consume --json` prints it
+    /// Read each line as a message in the format of `consume --json`
     #[arg(long, conflicts_with_all = ["body", "id", "lines", "content_type"])]
     envelopes: bool,
-    /// A message that reaches no queue is no failure: it is gone
+    /// Drop unroutable messages instead of failing
     #[arg(long)]
     allow_unroutable: bool,
     #[command(flatten)]
@@ -66,16 +66,16 @@ pub(crate) struct Publish {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 struct TraceArguments {
-    /// What the message belongs to; by default its own id
+    /// Correlation id [default: the message id]
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// Id of the message that caused it
+    /// Id of the message that caused this one
     #[arg(long, value_name = "ID")]
     causation_id: Option<String>,
-    /// The application's claim header
+    /// Application-defined claim header
     #[arg(long, value_name = "URI")]
     claim: Option<String>,
-    /// Where an answer is expected
+    /// Reply queue
     #[arg(long, value_name = "QUEUE")]
     reply_to: Option<String>,
 }
@@ -221,7 +221,7 @@ impl Publish {
             let messages = if published == 1 { "message" } else { "messages" };
             match failure {
                 Some(_) => {
-                    output.note(format!("published {published} {messages} before it failed"))
+                    output.note(format!("published {published} {messages} before the failure"))
                 }
                 None if output.is_json() => {}
                 None => output.line(format!("published {published} {messages}"))?,
@@ -242,10 +242,11 @@ struct Publishers<'a> {
 impl Publishers<'_> {
     fn of(&mut self, draft: &Draft) -> Result<Publisher<Bytes, RawBytes>> {
         let target = self.target.clone().or_else(|| draft.target.clone()).ok_or_else(|| {
-            let failure = Failure::usage("it does not say where to");
+            let failure = Failure::usage("no destination given");
             let failure = draft.place.iter().fold(failure, |failure, place| failure.during(place));
             failure.help(
-                "give --queue or --exchange, or \"exchange\" and \"routing_key\" in each line",
+                "pass --queue or --exchange, or set \"exchange\" and \"routing_key\" in each \
+                 line",
             )
         })?;
         let key = (target, draft.content_type.clone());

@@ -44,9 +44,9 @@ impl Source {
                     (true, _) => Input::Lines(files),
                     (_, true) => Input::Envelopes(files),
                     _ if files.len() > 1 && publish.envelope.id.is_some() => {
-                        let text = "several files cannot be messages of one --id";
+                        let text = "--id cannot be used with several files";
                         return Err(
-                            Failure::usage(text).help("leave --id out, or publish them one by one")
+                            Failure::usage(text).help("omit --id, or publish one file at a time")
                         );
                     }
                     _ => Input::Files(files),
@@ -96,7 +96,7 @@ impl Source {
         if self.content_type.is_none() {
             serde_json::from_slice::<IgnoredAny>(&line).map_err(|error| {
                 Failure::usage(format!("{place} is not JSON: {error}"))
-                    .help("say what the lines are, with --content-type text/plain for instance")
+                    .help("set the format, for example --content-type text/plain")
             })?;
         }
         let content_type = self.content_type.clone().unwrap_or_else(|| input::JSON.to_owned());

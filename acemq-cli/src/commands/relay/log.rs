@@ -57,7 +57,7 @@ impl Log {
                 say("standing-by", Tone::Plain, "standing by: another relay is active", json!({}));
             }
             RelayState::Failing { reason } => {
-                let text = format!("failing, and tries again: {reason}");
+                let text = format!("failing, will retry: {reason}");
                 say("failing", Tone::Bad, &text, json!({ "reason": reason }));
             }
             // What starts and stops them says more.

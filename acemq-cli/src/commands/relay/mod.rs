@@ -25,10 +25,10 @@ use crate::{
     failure::{Failure, Result},
 };
 
-/// Publish what commits into outbox tables, for services in any language
+/// Publish committed outbox records for services in any language
 ///
-/// Each record goes out confirmed and routed, and is marked then: at least once, under its own id.
-/// It runs until SIGTERM or Ctrl-C, finishes what is in hand, and ends with 0.
+/// Delivery is at least once, under the record's id: a record is marked as published after it is
+/// routed and confirmed. On SIGTERM or Ctrl-C the relay shuts down gracefully and exits with 0.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Relay {
@@ -36,8 +36,8 @@ pub(crate) struct Relay {
     broker: BrokerArguments,
     #[command(flatten)]
     database: DatabaseArguments,
-    /// Table of an outbox, with its schema before a dot if need be; may be given again. By default
-    /// acemq_outbox, or what [[relay.outbox]] in the file of settings says
+    /// Outbox table, optionally with its schema; may be repeated [default: [[relay.outbox]] in the
+    /// config file, or acemq_outbox]
     #[arg(
         long,
         value_name = "TABLE",
@@ -49,10 +49,10 @@ pub(crate) struct Relay {
     table: Vec<String>,
     #[command(flatten)]
     settings: RelaySettings,
-    /// Publish what is waiting, and end; with 1 if records are left
+    /// Publish the waiting records and exit, with 1 if any are left
     #[arg(long, help_heading = "Relay")]
     once: bool,
-    /// Start although the broker or a database cannot be reached, and go on trying; --once does not
+    /// Keep retrying if the broker or a database is unreachable at startup; ignored with --once
     #[arg(long, env = "ACEMQ_RELAY_WAIT", hide_env_values = true, help_heading = "Relay", value_parser = clap::builder::FalseyValueParser::new())]
     wait: bool,
 }
@@ -65,7 +65,7 @@ Examples:
   acemq relay --listen 0.0.0.0:9464
   acemq relay --once
 
-Several databases are in the file of settings: see docs/cli.md.";
+To relay from several databases, use the config file: see docs/operations/relay.md.";
 
 impl Relay {
     pub(crate) async fn run(self, context: &Context) -> Result {
@@ -142,7 +142,7 @@ async fn connect(
     match settings()?.await {
         Ok(client) => Ok(client),
         Err(error) if wait && error.is_transient() => {
-            let text = format!("cannot be reached, and is tried again: {error}");
+            let text = format!("cannot be reached, will retry: {error}");
             log.say("broker", "unreachable", Tone::Bad, &text, json!({}));
             Ok(settings()?.lazy()?)
         }
@@ -152,7 +152,7 @@ async fn connect(
             let failure = Failure::from(error);
             let failure = if timed_out { failure.exit_as(Exit::Unreachable) } else { failure };
             Err(match transient {
-                true => failure.also("start it first, or go on trying with --wait"),
+                true => failure.also("start the server, or keep retrying with --wait"),
                 false => failure,
             })
         }
@@ -210,7 +210,7 @@ async fn serve(client: &Client, address: SocketAddr, log: &Log) -> Result<Actuat
         .metrics(Prometheus::install()?)
         .serve_at(address)
         .await
-        .map_err(|error| Failure::from(error).help("name another address with --listen"))?;
+        .map_err(|error| Failure::from(error).help("choose another address with --listen"))?;
     let address = actuator.address();
     let text = format!("serving /acemq-metrics, /acemq-health and /acemq-info at http://{address}");
     log.say("actuator", "serving", Tone::Plain, &text, json!({ "address": address }));
@@ -263,7 +263,7 @@ async fn once(
                 Err(error) => {
                     client.close().await.ok();
                     return Err(
-                        Failure::from(error).help("what did not go out stays: run it again")
+                        Failure::from(error).help("unpublished records are kept; run it again")
                     );
                 }
             }
@@ -286,6 +286,6 @@ async fn once(
         _ if context.interrupt.is_requested() => Err(Failure::interrupted()),
         0 => Ok(()),
         _ => Err(Failure::new(Exit::Failed, format!("{left} {are} left in the outbox"))
-            .help("`acemq outbox stuck --failing` says why; another relay may hold some")),
+            .help("see `acemq outbox stuck --failing`; another relay may have claimed some")),
     }
 }

@@ -90,8 +90,7 @@ impl Outbox {
     ) -> Result<Self> {
         let Source { name, address, table, order } = source;
         let away = |why: &Failure| {
-            let text =
-                format!("the database cannot be reached, and is tried again: {}", why.text());
+            let text = format!("the database cannot be reached, will retry: {}", why.text());
             log.say(&name, "unreachable", Tone::Bad, &text, json!({}));
         };
         let database = match Database::at(&address).await {
@@ -105,7 +104,7 @@ impl Outbox {
             Err(failure) if failure.exit() == Exit::Unreachable => {
                 return Err(failure
                     .during(format!("relay {name}"))
-                    .also("start it first, or go on trying with --wait"));
+                    .also("start the server, or keep retrying with --wait"));
             }
             Err(failure) => return Err(failure.during(format!("relay {name}"))),
         };
@@ -114,15 +113,15 @@ impl Outbox {
         let (counts, ()) = tokio::join!(biased; outbox.counts(), outbox.connect_ahead());
         let counts = counts.map_err(|error| match error.kind() {
             ErrorKind::NotFound => Failure::from(error).help(
-                "make the table with the migration of the service that writes to it, or name \
-                 another with --table",
+                "run the service's migration to create the table, or choose another with \
+                 --table",
             ),
             ErrorKind::Config => Failure::from(error)
-                .help("see docs/wire.md for the shape, or name another table with --table"),
+                .help("see docs/reference/tables.md for the columns, or choose another table with --table"),
             _ => Failure::from(error),
         })?;
         let text = format!(
-            "{} waiting, {} held by relays, {} have used up their attempts",
+            "{} waiting, {} claimed by relays, {} stuck",
             counts.waiting, counts.claimed, counts.exhausted
         );
         let tone = if counts.exhausted == 0 { Tone::Plain } else { Tone::Doubtful };
@@ -196,7 +195,7 @@ impl Outbox {
         async move {
             loop {
                 if let Err(error) = purge(&store, &name, age, &log).await {
-                    let text = format!("purging failed, and is tried again: {error}");
+                    let text = format!("purging failed, will retry: {error}");
                     log.say(&name, "purge-failed", Tone::Doubtful, &text, json!({}));
                 }
                 sleep((age / 10).clamp(PURGES.0, PURGES.1)).await;
@@ -246,7 +245,7 @@ fn named<DB: SqlDatabase>(
 async fn purge(store: &Store, name: &str, age: Duration, log: &Log) -> acemq::Result<()> {
     let purged = on_store!(store, it => it.purge_published(age).await)?;
     if purged > 0 {
-        let text = format!("removed {purged} records that went out long ago");
+        let text = format!("removed {purged} old published records");
         log.say(name, "purged", Tone::Plain, &text, json!({ "purged": purged }));
     }
     Ok(())

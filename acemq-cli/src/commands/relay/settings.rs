@@ -16,7 +16,7 @@ use crate::{
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Relay")]
 pub(crate) struct RelaySettings {
-    /// In which order records go out; by default relaxed
+    /// Publishing order [default: relaxed]
     #[arg(
         long,
         value_enum,
@@ -25,42 +25,42 @@ pub(crate) struct RelaySettings {
         hide_env_values = true
     )]
     pub(crate) order: Option<Order>,
-    /// How many records are claimed, published and marked together; by default 100
+    /// Records claimed, published and marked per batch [default: 100]
     #[arg(long, value_name = "RECORDS", env = "ACEMQ_RELAY_BATCH", hide_env_values = true, value_parser = batch)]
     pub(crate) batch: Option<usize>,
-    /// How long to wait between looks at an empty outbox; by default 1s
+    /// Polling interval while the outbox is empty [default: 1s]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_POLL", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) poll: Option<Duration>,
-    /// How long a claim holds if this relay dies; by default 1m, at least 1s
+    /// How long a claim lasts if this relay dies, at least 1s [default: 1m]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_LEASE", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) lease: Option<Duration>,
-    /// How many failures a record may have before it is left for somebody to look at; by default 10
+    /// Failed attempts after which a record is stuck [default: 10]
     #[arg(long, value_name = "COUNT", env = "ACEMQ_RELAY_MAX_ATTEMPTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_attempts: Option<u32>,
-    /// Remove records that went out so long ago; by default none is removed
+    /// Delete records published longer ago than this [default: keep all]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_PURGE_AGE", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) purge_age: Option<Duration>,
-    /// How long to finish what is in hand when it is asked to stop; by default 20s
+    /// Time allowed for in-flight records at shutdown [default: 20s]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_DRAIN_TIMEOUT", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) drain_timeout: Option<Duration>,
-    /// On PostgreSQL, wake at once when a writer sends NOTIFY "TABLE@SCHEMA"; polling goes on
+    /// On PostgreSQL, wake on NOTIFY "TABLE@SCHEMA" in addition to polling
     #[arg(long, env = "ACEMQ_RELAY_NOTIFY", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) notify: bool,
-    /// Serve /acemq-metrics, /acemq-health and /acemq-info over HTTP: at IP:PORT, at a PORT of
-    /// 127.0.0.1, or without a value at 127.0.0.1:9464; --once does not
+    /// Serve /acemq-metrics, /acemq-health and /acemq-info over HTTP at IP:PORT, at PORT on
+    /// 127.0.0.1, or without a value at 127.0.0.1:9464; ignored with --once
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "9464", env = "ACEMQ_RELAY_LISTEN", hide_env_values = true, value_parser = address)]
     pub(crate) listen: Option<SocketAddr>,
 }
 
-/// In which order records go out.
+/// The order in which records are published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Order {
-    /// Oldest first, and a record that fails is overtaken; the fastest
+    /// Oldest first, but a failing record does not block others; fastest
     Relaxed,
-    /// Those of one exchange and routing key one after the other; one relay is active on a table
+    /// In order per exchange and routing key; one active relay per table
     PerKey,
-    /// All of the table one after the other; one relay is active on a table
+    /// In order across the table; one active relay per table
     Strict,
 }
 
@@ -170,10 +170,12 @@ impl OutboxConfig {
                 None => Err(Failure::usage(format!(
                     "open the database of an outbox: the environment variable {name} is not set"
                 ))
-                .help("set it to the database's address, or change database-env in the file")),
+                .help("set it to the database URL, or change database-env in the config file")),
             },
-            _ => Err(Failure::usage("open the database of an outbox: it is named twice")
-                .help("give one of database, database-file and database-env in [[relay.outbox]]")),
+            _ => Err(Failure::usage(
+                "open the database of an outbox: more than one URL is configured",
+            )
+            .help("set only one of database, database-file and database-env in [[relay.outbox]]")),
         }
     }
 }
@@ -181,7 +183,7 @@ impl OutboxConfig {
 fn batch(text: &str) -> std::result::Result<usize, String> {
     match text.parse() {
         Ok(records @ 1..=10_000) => Ok(records),
-        _ => Err("it has to be a number between 1 and 10000".to_owned()),
+        _ => Err("expected a number between 1 and 10000".to_owned()),
     }
 }
 
@@ -200,7 +202,7 @@ fn attempts_in_file<'de, D: Deserializer<'de>>(
 fn address(text: &str) -> std::result::Result<SocketAddr, &'static str> {
     let on_loopback = |port| SocketAddr::new(Actuator::DEFAULT_ADDRESS.ip(), port);
     let address = text.parse().map(on_loopback).or_else(|_| text.parse());
-    address.map_err(|_| "it has to be a port, or an IP address with a port, such as 0.0.0.0:9464")
+    address.map_err(|_| "expected PORT or IP:PORT, such as 0.0.0.0:9464")
 }
 
 fn address_in_file<'de, D: Deserializer<'de>>(
@@ -219,7 +221,7 @@ fn duration<'de, D: Deserializer<'de>>(
     let text = String::deserialize(deserializer)?;
     crate::duration::parse(&text)
         .map(Some)
-        .map_err(|error| D::Error::custom(format!("{text:?} is no duration: {error}")))
+        .map_err(|error| D::Error::custom(format!("invalid duration {text:?}: {error}")))
 }
 
 #[cfg(test)]

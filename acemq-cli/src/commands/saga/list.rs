@@ -13,28 +13,28 @@ use crate::{
     store::{Store, age},
 };
 
-/// List the instances that are unresolved or not over
+/// List unresolved and unfinished instances
 ///
-/// Unresolved ones come first, then those that have not changed for the longest time.
+/// Unresolved instances come first, then the least recently updated.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
     /// Only the instances of this saga
     saga: Option<String>,
-    /// Only those with a step that could not be undone
+    /// Only instances with a step that could not be compensated
     #[arg(long, group = "which")]
     unresolved: bool,
-    /// Only those that are running, waiting, compensating, completed, compensated or unresolved; may
-    /// be given again
+    /// Filter by status: running, waiting, compensating, completed, compensated or unresolved; may
+    /// be repeated
     #[arg(long, group = "which", value_delimiter = ',', value_parser = status)]
     status: Vec<SagaStatus>,
-    /// Also the completed and the compensated ones
+    /// Include completed and compensated instances
     #[arg(long, group = "which")]
     all: bool,
-    /// Only those that have not changed for so long
+    /// Only instances unchanged for this long
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     unchanged_for: Option<Duration>,
-    /// List at most so many
+    /// Maximum number of rows
     #[arg(long, value_name = "COUNT", default_value = "50")]
     limit: NonZeroUsize,
 }
@@ -68,11 +68,11 @@ impl List {
         found.sort_by_key(|found| (found.status != SagaStatus::Unresolved, found.updated_at));
         self.print(&found[..found.len().min(limit)], store.output())?;
         if found.len() > limit {
-            store.output().warn(format!("the list stops at {limit}; --limit lists more"));
+            store.output().warn(format!("showing the first {limit}; increase --limit for more"));
         }
         if let Some(first) = found.first().filter(|first| first.status == SagaStatus::Unresolved) {
             let show = store.command(&format!("show {}", quoted(&name(first))));
-            store.advise(format!("{show} says what is left to undo"));
+            store.advise(format!("{show} shows the steps left to compensate"));
         }
         Ok(())
     }
@@ -112,6 +112,6 @@ impl List {
 fn status(text: &str) -> std::result::Result<SagaStatus, String> {
     SagaStatus::from_stored(&text.to_ascii_uppercase()).ok_or_else(|| {
         let known = SagaStatus::ALL.map(|status| status.to_string());
-        format!("it has to be one of {}", known.join(", "))
+        format!("expected one of {}", known.join(", "))
     })
 }

@@ -17,7 +17,7 @@ use crate::{
     store::{Migration, Store, StoreArguments},
 };
 
-/// Look at durable sagas, and resolve what could not be undone
+/// Inspect durable sagas and resolve failed compensations
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Saga {
@@ -54,7 +54,7 @@ enum Action {
     List(list::List),
     Show(show::Show),
     Resolve(resolve::Resolve),
-    /// Print the SQL that makes the saga table
+    /// Print the SQL that creates the saga table
     #[command(after_help = Migration::examples("saga"))]
     Schema(Migration),
 }
@@ -77,10 +77,10 @@ impl Action {
 // Which instance it is.
 #[derive(Args, Debug)]
 struct InstanceArguments {
-    /// The instance, as it is listed; the correlation id of its messages is the same
+    /// Instance as SAGA/ID, which is also the correlation id of its messages
     #[arg(value_name = "SAGA/ID")]
     instance: String,
-    /// Its id, where the first argument is only the saga's name
+    /// Instance id, if the first argument is only the saga name
     id: Option<String>,
 }
 
@@ -89,7 +89,7 @@ impl InstanceArguments {
         let help = format!("{} lists the instances", store.command("list --all"));
         let apart = self.id.as_deref().map(|id| (self.instance.as_str(), id));
         let Some((saga, id)) = apart.or_else(|| self.instance.split_once('/')) else {
-            let text = format!("{} names no instance: it has to be SAGA/ID", self.instance);
+            let text = format!("invalid instance {}: expected SAGA/ID", self.instance);
             return Err(Failure::usage(text).help(help));
         };
         store.ask(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {

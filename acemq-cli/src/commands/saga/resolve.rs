@@ -14,21 +14,21 @@ use crate::{
     store::{Store, unconfirmed},
 };
 
-/// Settle an unresolved step: have its compensation run again, or record that it was undone by hand
+/// Retry the compensation of an unresolved step, or record a manual fix
 ///
-/// When no unresolved step is left, the instance counts as compensated.
+/// The instance becomes compensated once no step is unresolved.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("how").required(true))]
 pub(super) struct Resolve {
     #[command(flatten)]
     instance: InstanceArguments,
-    /// Which step; needed where several are unresolved
+    /// Step to resolve; required if several are unresolved
     #[arg(long, value_name = "NAME")]
     step: Option<String>,
-    /// Have a worker of the saga run the compensation again, with all its attempts
+    /// Reset the compensation's attempts so that a worker runs it again
     #[arg(long, group = "how")]
     retry: bool,
-    /// Mark the step as resolved, and keep this text with it; nothing is run
+    /// Mark the step as resolved with this note, without running anything
     #[arg(long, group = "how", value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     note: Option<String>,
     /// Confirm --note, after which the compensation cannot be run again
@@ -47,7 +47,9 @@ impl Resolve {
         let name = name(&instance);
         let refused = |failure: Failure| {
             let show = store.command(&format!("show {}", quoted(&name)));
-            failure.during(format!("resolve {name}")).help(format!("{show} shows where it stands"))
+            failure
+                .during(format!("resolve {name}"))
+                .help(format!("{show} shows its current state"))
         };
         let step = self.step(&instance).map_err(refused)?;
         let (instances, id) = (SagaInstances::of(&*instance.saga, sagas), &instance.id);
@@ -65,7 +67,7 @@ impl Resolve {
                         if self.retry { "no failed compensation" } else { "nothing to resolve" };
                     format!("step {} has {lacks}", step.name)
                 }
-                _ => "another process has just changed it".to_owned(),
+                _ => "the instance was changed by another process".to_owned(),
             };
             return Err(refused(Failure::new(Exit::Failed, why)));
         }
@@ -94,8 +96,8 @@ impl Resolve {
         let unresolved: Vec<_> = instance.unresolved().map(|step| step.name.as_str()).collect();
         if unresolved.len() > 1 {
             return Err(Failure::usage(format!("steps {} are unresolved", unresolved.join(", ")))
-                .help("name one with --step"));
+                .help("choose one with --step"));
         }
-        decisive(instance).ok_or_else(|| Failure::usage("name the step with --step"))
+        decisive(instance).ok_or_else(|| Failure::usage("choose the step with --step"))
     }
 }

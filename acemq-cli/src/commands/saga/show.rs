@@ -18,7 +18,7 @@ use crate::{
 /// An instance that has been due for so long has no worker, or too few.
 const OVERDUE: Duration = Duration::from_secs(60);
 
-/// Show an instance: its input, what each step made, and what failed
+/// Show an instance's input, step outputs and failures
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Show {
@@ -67,7 +67,7 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
 
 fn advise(instance: &SagaInstance, store: &Store<'_>) {
     if instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE) {
-        store.advise("it is overdue; check that a worker with these steps runs");
+        store.advise("the instance is overdue; check that a worker with these steps is running");
     }
     let (SagaStatus::Unresolved, Some(step)) = (instance.status, decisive(instance)) else {
         return;
@@ -75,10 +75,10 @@ fn advise(instance: &SagaInstance, store: &Store<'_>) {
     let resolve = format!("resolve {} --step {}", quoted(&name(instance)), quoted(&step.name));
     if step.compensation.begun > 0 {
         let retry = store.command(&format!("{resolve} --retry"));
-        store.advise(format!("to run the compensation again: {retry}"));
+        store.advise(format!("to retry the compensation: {retry}"));
     }
     let by_hand = store.command(&format!("{resolve} --note TEXT"));
-    store.advise(format!("once it is undone by hand: {by_hand}"));
+    store.advise(format!("after a manual fix: {by_hand}"));
 }
 
 fn when(at: SystemTime) -> String {
@@ -108,7 +108,7 @@ fn trouble(part: &str, attempts: &StepAttempts) -> Option<String> {
         text += &format!(", {} crashed", attempts.crashed);
     }
     if attempts.is_under_way {
-        text += ", under way";
+        text += ", in progress";
     }
     if let Some(reason) = &attempts.failure {
         text += &format!(": {}", shortened(reason));

@@ -1,4 +1,4 @@
-//! An incident from its discovery to its end. The README and docs/on-call.md quote what is printed.
+//! An incident from its discovery to its end. The README and docs/operations/on-call.md quote what is printed.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,7 @@ use super::{PATIENCE, Site, finding};
 use crate::database::Database;
 
 const DOCUMENTS: [&str; 2] =
-    [include_str!("../../../../README.md"), include_str!("../../../../docs/on-call.md")];
+    [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
 
 /// Orders of a service in Python, an hour apart from `FIRST` on. The last is no JSON.
 const ORDERS: &str = r#"
