@@ -1,10 +1,9 @@
-//! Reliable messaging over RabbitMQ.
+//! Reliable messaging over RabbitMQ for Tokio services.
 //!
-//! A [`send`](Publisher::send) that returns `Ok` is confirmed by the broker and in a queue. A
-//! message is acknowledged after its handler, and one that fails is tried again, and then set
-//! aside where it can be looked at. An outbox ([`OutboxRelay`]) lets messages commit with a database, and an
-//! idempotency store ([`IdempotencyStore`]) lets each take effect once. On the wire it is one of
-//! the AceMQ family, beside Java, Go, .NET, Python and Ruby.
+//! acemq provides confirmed publishing, retries with backoff, dead-letter queues, automatic
+//! reconnection, a transactional outbox and deduplication. Its wire format is compatible with the
+//! AceMQ libraries for Java, Go, .NET, Python and Ruby. The `acemq-sql` crate provides the stores
+//! for PostgreSQL, MariaDB and SQLite.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -27,217 +26,239 @@
 //!     .await?;
 //! mq.send_to_queue("names", "Ada").await?;
 //!
-//! // … until the service stops:
+//! // At shutdown, wait for in-flight messages.
 //! mq.close().await?;
 //! # drop(consumer);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # Where to look
+//! # Topics
 //!
-//! | for | see |
+//! The most common types are at the crate root. Each module introduces one topic.
+//!
+//! | task | see |
 //! |---|---|
-//! | connecting and closing | [`connect()`], [`Client`] |
-//! | logins, certificates, TLS | [`Connect::credentials`], `CredentialsProvider`, `Tls` |
-//! | exchanges, queues, bindings | [`Topology`], [`Queue`], [`Exchange`] |
-//! | sending | [`Client::publisher`], [`Publisher`] |
-//! | handling, retries, dead letters | [`Client::consumer`], [`ConsumerBuilder`], [`RetryPolicy`] |
-//! | consumers that grow, shrink and pause | [`ConsumerGroup`], [`StartConsumer::group`], [`Consumer::pause`] |
-//! | questions and answers | [`Client::requester`], [`Requester`], [`ConsumerBuilder::respond`], [`Responder`] |
-//! | looking at dead letters, and putting them back | [`Client::peek`], [`Client::replay`] |
-//! | order | [`ConsumerBuilder::ordered_by_header`], [`Client::partitions`], [`OnFailure`] |
-//! | duplicates | [`ConsumerBuilder::idempotent`], [`IdempotencyStore`] |
-//! | exactly once in effect | [`ConsumerBuilder::start_in_transaction`], and the crate `acemq-sql` |
-//! | logs that are read again and again | [`Stream`], [`Client::stream_consumer`], [`StreamConsumerBuilder`] |
-//! | messages for later | [`Client::scheduler`], [`Scheduler`] |
-//! | work that passes through several steps | [`Client::pipeline`], [`PipelineBuilder`], [`Itinerary`] |
-//! | steps that are undone when a later one fails | [`Saga`], [`SagaResult`] |
-//! | the same, surviving a crash | [`DurableSaga`], [`SagaWorker`], [`SagaInstances`], and the crate `acemq-sql` |
-//! | messages that commit with a database | [`OutboxRelay`], [`OutboxRecord`], and the crate `acemq-sql` |
-//! | removing what is done with | [`Maintenance`] |
-//! | probes, and an orderly end | [`Client::health`], [`Client::is_ready`], [`Client::is_live`], [`Client::run_until_signal`] |
-//! | formats | [`Json`], [`Text`], [`RawBytes`], [`AnyFormat`], [`Format`], `Xml`, `Yaml`, `Toml`, `Avro`, `Protobuf`, [`Encode`], [`Decode`] |
-//! | schemas that have numbers | [`SchemaRegistry`], and the crate `acemq-sql` |
-//! | several types on one queue | [`ByType`] |
-//! | payloads that are too large for a broker | [`ClaimCheck`], [`ClaimCheckStore`] |
-//! | tests without a server | [`testing::MemoryBroker`], `memory://NAME` |
-//! | what went wrong | [`Error`], [`ErrorKind`] |
+//! | connect, reconnect, shut down gracefully | [`connection`]; `security` for TLS and credentials |
+//! | declare exchanges, queues and bindings | [`topology`] |
+//! | publish | [`publish`]; [`envelope`] for ids and headers |
+//! | consume, retry, scale and pause | [`consume`], [`RetryPolicy`] |
+//! | inspect and replay dead letters | [`replay`] |
+//! | publish atomically with a database transaction | [`outbox`] |
+//! | deduplicate, process exactly once | [`idempotency`], [`ConsumerBuilder::start_in_transaction`] |
+//! | keep messages in order | [`ConsumerBuilder::ordered_by_header`], [`partition`] |
+//! | request/reply (RPC) | [`request`] |
+//! | delay messages | [`scheduler`] |
+//! | consume RabbitMQ streams | [`streams`] |
+//! | run multi-step workflows | [`pipeline`], [`itinerary`] (routing slips), [`saga`] (compensation) |
+//! | serialize payloads | [`codec`], [`schema`]; [`claim_check`] for large ones |
+//! | report health, purge old rows | [`health`], [`maintenance`] |
+//! | test without a server | [`testing`] |
+//! | handle errors | [`Error`], [`ErrorKind`] |
 //!
-//! # What it promises, and does not
+//! # Guarantees
 //!
-//! Publishing is at least once: a failed send says whether the message may have arrived all the
-//! same. Handling is at least once, and once in effect with an idempotency store. Nothing is
-//! acknowledged before its handler has succeeded or its copy is safe elsewhere. The order of
-//! messages is not promised where there are retries or several handlers, unless it is asked for.
+//! - By default, [`send`](Publisher::send) returns `Ok` only after the broker has routed and
+//!   confirmed the message. An error says whether the message may have arrived anyway.
+//! - Delivery is at least once. A message is acknowledged only after its handler succeeds or its
+//!   retry or dead-letter copy is confirmed. Use [`idempotency`] to skip duplicates.
+//! - Retries and concurrent handlers can reorder messages unless you enable ordering.
+//! - Waits are bounded. Cancelling a future does not lose messages.
+//! - A background task stops when its handle, such as a [`Consumer`] or an [`OutboxRelay`], is
+//!   dropped. A dropped [`Saga`] run compensates its completed steps in the background.
 //!
-//! Every wait is bounded, and every future may be dropped at any await: no message is lost by it.
-//! What works in the background stops when its handle ([`Consumer`], [`ConsumerGroup`],
-//! [`Responder`], [`Requester`], [`Pipeline`], [`Scheduler`], [`StreamConsumer`], [`Replay`],
-//! [`OutboxRelay`], [`SagaWorker`], [`Maintenance`]) is dropped. A [`Saga`]'s run does not: it undoes
-//! what it has done.
+//! # Feature flags
 //!
-//! # Features
-//!
-//! | feature | what it adds |
+//! | feature | enables |
 //! |---|---|
-//! | `actuator` | metrics, health and info over HTTP, from a server of its own or as a router of axum 0.8: `Actuator`, `Prometheus` |
-//! | `amqp`, on by default | RabbitMQ over AMQP 0-9-1, with TLS. Without it only `memory://` connects |
-//! | `avro` | the codecs `Avro`, `AvroReader` and `AvroValues`, over apache-avro 0.22 |
-//! | `dev-certificates` | `DevelopmentCertificates`, which makes certificates for development and tests |
-//! | `encryption` | bodies that only the holders of a key can read: `Encrypted`, `Keyring` |
-//! | `management` | reading RabbitMQ's management interface: bindings in plans, queues, nodes with alarms, permissions: `acemq::management` |
-//! | `object-store` | large payloads in S3, Azure, Google and other object storage: `ObjectClaimCheckStore` |
-//! | `opentelemetry` | traces that cross services: W3C trace context on messages, and messaging spans for tracing-opentelemetry 0.34 |
-//! | `protobuf` | the codec `Protobuf`, for messages of prost 0.14 |
-//! | `toml`, `xml`, `yaml` | the codecs `Toml`, `Xml` and `Yaml`; what is enabled is also what [`AnyFormat`], and so every consumer without a codec of its own, reads |
+//! | `amqp` (default) | RabbitMQ over AMQP 0-9-1, with TLS. Without it, only `memory://` URLs work |
+//! | `actuator` | metrics, health and info endpoints, standalone or as an axum 0.8 router |
+//! | `avro` | Avro codecs, using apache-avro 0.22 |
+//! | `dev-certificates` | certificate generation for development and tests |
+//! | `encryption` | message body encryption |
+//! | `management` | a read-only client for RabbitMQ's management API |
+//! | `object-store` | claim checks in S3, Azure, Google Cloud and other object storage |
+//! | `opentelemetry` | W3C trace context propagation and messaging spans, for tracing-opentelemetry 0.34 |
+//! | `protobuf` | the Protobuf codec, for prost 0.14 |
+//! | `toml`, `xml`, `yaml` | those codecs. The default decoder, [`AnyFormat`], then accepts them too |
 
 #[cfg(test)]
 extern crate self as acemq;
 
 #[cfg(feature = "actuator")]
-mod actuator;
+pub mod actuator;
 mod backoff;
-mod claim_check;
+pub mod claim_check;
 mod clock;
-mod codec;
-mod connection;
-mod consume;
+pub mod codec;
+pub mod connection;
+pub mod consume;
 mod counted;
 mod digest;
 #[cfg(feature = "encryption")]
-mod encryption;
-mod envelope;
+pub mod encryption;
+pub mod envelope;
 mod error;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub mod fuzzing;
-mod health;
-mod idempotency;
-mod itinerary;
-mod maintenance;
+pub mod health;
+pub mod idempotency;
+pub mod itinerary;
+pub mod maintenance;
 #[cfg(feature = "management")]
 pub mod management;
-mod outbox;
-mod partition;
+pub mod outbox;
+pub mod partition;
 mod patience;
 pub mod pipeline;
-mod publish;
-mod replay;
-mod request;
+pub mod publish;
+pub mod replay;
+pub mod request;
 mod retry;
-mod saga;
-mod scheduler;
-mod schema;
+pub mod saga;
+pub mod scheduler;
+pub mod schema;
 #[cfg(any(feature = "amqp", feature = "dev-certificates"))]
-mod security;
+pub mod security;
 mod small_string;
 mod stream;
+pub mod streams;
 #[cfg(test)]
 #[path = "../tests/support/broker.rs"]
 mod support;
 mod telemetry;
-mod topology;
+pub mod topology;
 mod transport;
 
 #[cfg(feature = "object-store")]
 pub use object_store;
 
-#[cfg(feature = "actuator")]
-pub use actuator::{Actuator, ActuatorBuilder, Prometheus};
-#[cfg(feature = "object-store")]
-pub use claim_check::ObjectClaimCheckStore;
-pub use claim_check::{
-    ClaimCheck, ClaimCheckStore, FileClaimCheckStore, MemoryClaimCheckStore, SharedClaimCheckStore,
+#[doc(inline)]
+pub use self::{
+    codec::Json,
+    connection::{Client, Connect, connect, connect_lazy},
+    consume::{Ack, Consumer, ConsumerBuilder, HandlerError, Message},
+    envelope::{Envelope, HeaderValue, Headers},
+    error::{BoxError, Conflict, Error, ErrorKind, Result},
+    outbox::{OutboxRecord, OutboxRelay},
+    publish::{Publisher, Receipt},
+    retry::RetryPolicy,
+    saga::Saga,
+    telemetry::describe_metrics,
+    topology::{Exchange, Queue, Topology},
+    transport::{ExchangeKind, QueueInfo},
 };
-#[cfg(feature = "protobuf")]
-pub use codec::Protobuf;
-#[cfg(feature = "toml")]
-pub use codec::Toml;
-#[cfg(feature = "xml")]
-pub use codec::Xml;
-#[cfg(feature = "yaml")]
-pub use codec::Yaml;
-pub use codec::{AnyFormat, ByType, Decode, Encode, Format, Json, RawBytes, Text};
-#[cfg(feature = "avro")]
-pub use codec::{Avro, AvroReader, AvroValues};
-pub use connection::{
-    Client, ComponentKind, Connect, ConnectionEvent, ConnectionEvents, ConnectionRole,
-    ConnectionState, RunUntilSignal, StateWatch, StopAsked, connect, connect_lazy,
-};
-pub use consume::{
-    Ack, CommitError, ConsumeContext, ConsumeInterceptor, Consumer, ConsumerBuilder,
-    ConsumerCounters, ConsumerGroup, ConsumerState, HaltedKey, HandlerError, Message, OnFailure,
-    Responder, ResponderCounters, Settlement, StartConsumer, StartConsumerGroup, StartResponder,
-    TransactionClaim, TransactionalStore,
-};
-#[cfg(feature = "encryption")]
-pub use encryption::{Encrypted, Keyring};
-pub use envelope::{Envelope, HeaderValue, Headers, Replayed, Route};
-pub use error::{BoxError, Conflict, Error, ErrorKind, Result};
-pub use health::{Health, HealthComponent, HealthStatus};
-pub use idempotency::{
-    Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, SharedIdempotencyStore,
-};
-pub use itinerary::{Itinerary, Stop};
-pub use maintenance::{Maintenance, MaintenanceBuilder};
-pub use outbox::{
-    ClaimRequest, ClaimedRecord, Discard, FailedRecord, MemoryOutboxStore, OutboxCounts,
-    OutboxRecord, OutboxRelay, OutboxRelayBuilder, OutboxSignal, OutboxStore, RecordClaim,
-    RelayLock, RelayOrder, RelayState, SharedOutboxStore, StoredRecord, StuckRecord,
-};
-pub use partition::{
-    DeclarePartitions, HaltedPartition, PartitionedConsumer, PartitionedConsumerBuilder,
-    PartitionedPublisher, Partitions, StartPartitionedConsumer,
-};
-pub use pipeline::{
-    Pipeline, PipelineBuilder, PipelineCounters, PipelineStep, RunReceipt, SendRun, StartPipeline,
-    StartStep, StepStats,
-};
-pub use publish::{
-    BatchError, MakeRecord, PublishContext, PublishInterceptor, Publisher, Receipt, SendBatch,
-    SendMessage,
-};
-pub use replay::{
-    BodyView, Peek, PeekHazard, QueuedMessage, ReasonCount, ReasonCounts, Replay, ReplayBuilder,
-    ReplayOutcome, ReplayProgress, ReplayReason,
-};
-pub use request::{Requester, RequesterBuilder, RequesterCounters, Requests, SendRequest};
-pub use retry::RetryPolicy;
-pub use saga::{
-    ClaimedSaga, DurableSaga, DurableSagaBuilder, DurableStepBuilder, JoinsTransaction,
-    MemorySagaStore, NewSaga, ReplyOutcome, RunSaga, Saga, SagaBegun, SagaBuilder, SagaClaim,
-    SagaFilter, SagaInstance, SagaInstances, SagaNext, SagaQuery, SagaResolution, SagaResult,
-    SagaStatus, SagaStep, SagaStepBuilder, SagaStepStatus, SagaStore, SagaWorker,
-    SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, SagaWrite, StepAttempts, StepContext,
-    StepFailure, StoredSaga, TransactionalSagaStore,
-};
-pub use scheduler::{Schedule, ScheduleMessage, Scheduler, SchedulerBuilder, SchedulerCounters};
-pub use schema::{
-    MemorySchemaRegistry, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry,
-    SharedSchemaRegistry,
-};
-#[cfg(feature = "dev-certificates")]
-pub use security::DevelopmentCertificates;
-#[cfg(feature = "amqp")]
-pub use security::{Credentials, CredentialsProvider, Tls};
-pub use stream::{
-    MemoryStreamCheckpoints, STREAM_FILTER_VALUE, StartStreamConsumer, StreamCheckpointStore,
-    StreamConsumer, StreamConsumerBuilder, StreamCounters, StreamGap, StreamOffset, StreamStop,
-    TransactionalCheckpointStore,
-};
-pub use telemetry::describe_metrics;
-pub use topology::{
-    Exchange, HeaderMatch, Overflow, PlannedObject, PlannedStatus, Queue, Stream, Topology,
-    TopologyObject, TopologyPlan,
-};
-pub use transport::{ExchangeKind, QueueInfo};
 
-/// What the tests of programs that use this library want.
+// These root paths are stable API too. They are hidden only to keep the front page short.
+#[doc(hidden)]
+pub use self::{
+    claim_check::{
+        ClaimCheck, ClaimCheckStore, FileClaimCheckStore, MemoryClaimCheckStore,
+        SharedClaimCheckStore,
+    },
+    codec::{AnyFormat, ByType, Decode, Encode, Format, RawBytes, Text},
+    connection::{
+        ComponentKind, ConnectionEvent, ConnectionEvents, ConnectionRole, ConnectionState,
+        RunUntilSignal, StateWatch, StopAsked,
+    },
+    consume::{
+        CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerGroup,
+        ConsumerState, HaltedKey, OnFailure, Responder, ResponderCounters, Settlement,
+        StartConsumer, StartConsumerGroup, StartResponder, TransactionClaim, TransactionalStore,
+    },
+    envelope::{Replayed, Route},
+    health::{Health, HealthComponent, HealthStatus},
+    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, SharedIdempotencyStore},
+    itinerary::{Itinerary, Stop},
+    maintenance::{Maintenance, MaintenanceBuilder},
+    outbox::{
+        ClaimRequest, ClaimedRecord, Discard, FailedRecord, MemoryOutboxStore, OutboxCounts,
+        OutboxRelayBuilder, OutboxSignal, OutboxStore, RecordClaim, RelayLock, RelayOrder,
+        RelayState, SharedOutboxStore, StoredRecord, StuckRecord,
+    },
+    partition::{
+        DeclarePartitions, HaltedPartition, PartitionedConsumer, PartitionedConsumerBuilder,
+        PartitionedPublisher, Partitions, StartPartitionedConsumer,
+    },
+    pipeline::{
+        Pipeline, PipelineBuilder, PipelineCounters, PipelineStep, RunReceipt, SendRun,
+        StartPipeline, StartStep, StepStats,
+    },
+    publish::{BatchError, MakeRecord, PublishContext, PublishInterceptor, SendBatch, SendMessage},
+    replay::{
+        BodyView, Peek, PeekHazard, QueuedMessage, ReasonCount, ReasonCounts, Replay,
+        ReplayBuilder, ReplayOutcome, ReplayProgress, ReplayReason,
+    },
+    request::{Requester, RequesterBuilder, RequesterCounters, Requests, SendRequest},
+    saga::{
+        ClaimedSaga, DurableSaga, DurableSagaBuilder, DurableStepBuilder, JoinsTransaction,
+        MemorySagaStore, NewSaga, ReplyOutcome, RunSaga, SagaBegun, SagaBuilder, SagaClaim,
+        SagaFilter, SagaInstance, SagaInstances, SagaNext, SagaQuery, SagaResolution, SagaResult,
+        SagaStatus, SagaStep, SagaStepBuilder, SagaStepStatus, SagaStore, SagaWorker,
+        SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, SagaWrite, StepAttempts,
+        StepContext, StepFailure, StoredSaga, TransactionalSagaStore,
+    },
+    scheduler::{Schedule, ScheduleMessage, Scheduler, SchedulerBuilder, SchedulerCounters},
+    schema::{
+        MemorySchemaRegistry, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry,
+        SharedSchemaRegistry,
+    },
+    stream::{
+        MemoryStreamCheckpoints, STREAM_FILTER_VALUE, StartStreamConsumer, StreamCheckpointStore,
+        StreamConsumer, StreamConsumerBuilder, StreamCounters, StreamGap, StreamOffset, StreamStop,
+        TransactionalCheckpointStore,
+    },
+    topology::{
+        HeaderMatch, Overflow, PlannedObject, PlannedStatus, Stream, TopologyObject, TopologyPlan,
+    },
+};
+
+#[cfg(feature = "actuator")]
+#[doc(hidden)]
+pub use self::actuator::{Actuator, ActuatorBuilder, Prometheus};
+#[cfg(feature = "object-store")]
+#[doc(hidden)]
+pub use self::claim_check::ObjectClaimCheckStore;
+#[cfg(feature = "protobuf")]
+#[doc(hidden)]
+pub use self::codec::Protobuf;
+#[cfg(feature = "toml")]
+#[doc(hidden)]
+pub use self::codec::Toml;
+#[cfg(feature = "xml")]
+#[doc(hidden)]
+pub use self::codec::Xml;
+#[cfg(feature = "yaml")]
+#[doc(hidden)]
+pub use self::codec::Yaml;
+#[cfg(feature = "avro")]
+#[doc(hidden)]
+pub use self::codec::{Avro, AvroReader, AvroValues};
+#[cfg(feature = "encryption")]
+#[doc(hidden)]
+pub use self::encryption::{Encrypted, Keyring};
+#[cfg(feature = "dev-certificates")]
+#[doc(hidden)]
+pub use self::security::DevelopmentCertificates;
+#[cfg(feature = "amqp")]
+#[doc(hidden)]
+pub use self::security::{Credentials, CredentialsProvider, Tls};
+
+/// An in-memory broker for testing services without RabbitMQ.
+///
+/// Clients that connect to the same `memory://NAME` URL share one broker. Use
+/// [`MemoryBroker`](testing::MemoryBroker) to inspect its queues and to inject faults.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> acemq::Result<()> {
+/// let mq = acemq::connect("memory://testing-example").await?;
+/// mq.declare_queue(&acemq::Queue::new("names")).await?;
+/// mq.send_to_queue("names", "Ada").await?;
+/// assert_eq!(mq.peek("names").messages().await?.len(), 1);
+/// # mq.close().await
+/// # }
+/// ```
 pub mod testing {
     pub use crate::transport::{MemoryBroker, MemoryMessage};
 }
-
-/// The code on the page about telemetry compiles and runs.
-#[cfg(all(doctest, feature = "actuator", feature = "opentelemetry"))]
-#[doc = include_str!("../../docs/telemetry.md")]
-struct TelemetryPage;

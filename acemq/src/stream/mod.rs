@@ -1,26 +1,4 @@
-//! Consuming RabbitMQ streams, with offsets and checkpoints.
-//!
-//! A [`Stream`](crate::Stream) is an append-only log that consumers read independently. RabbitMQ
-//! does not store offsets for AMQP 0-9-1 consumers, so acemq tracks them across reconnects. Add a
-//! [`StreamCheckpointStore`] to resume after a process restart.
-//!
-//! A failed message stops the consumer by default. It is never republished, which would append a
-//! duplicate, or rejected, which would make RabbitMQ close the connection.
-//!
-//! Streams require RabbitMQ 3.9 or later. The in-memory broker does not support them.
-//!
-//! ```
-//! use acemq::{Client, HandlerError, Message, StreamConsumer, StreamOffset};
-//!
-//! async fn print(message: Message<String>) -> Result<(), HandlerError> {
-//!     println!("{:?}: {}", message.stream_offset(), message.payload());
-//!     Ok(())
-//! }
-//!
-//! async fn print_history(mq: &Client) -> acemq::Result<StreamConsumer> {
-//!     mq.stream_consumer::<String>("orders.log").from(StreamOffset::First).start(print).await
-//! }
-//! ```
+//! The stream consumer. Its public module is [`crate::streams`].
 
 mod builder;
 mod checkpoint;
