@@ -80,6 +80,7 @@ pub struct QueueDetails {
     /// Whether the queue is deleted when its last consumer leaves.
     pub auto_delete: bool,
     /// Whether it belongs to one connection.
+    #[serde(default, deserialize_with = "json::flag")]
     pub exclusive: bool,
     /// The state reported by the broker, such as `running`.
     #[serde(default, deserialize_with = "json::name")]
@@ -97,13 +98,13 @@ pub struct QueueDetails {
     #[serde(default, rename = "effective_policy_definition", deserialize_with = "json::table")]
     pub effective_policy: Headers,
     /// The number of messages ready for delivery.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "json::number")]
     pub messages_ready: Option<u64>,
     /// The number of delivered, unacknowledged messages.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "json::number")]
     pub messages_unacknowledged: Option<u64>,
     /// The number of consumers.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "json::number")]
     pub consumers: Option<u64>,
 }
 
@@ -168,7 +169,7 @@ pub struct Consumer {
     #[serde(default, deserialize_with = "json::table")]
     pub arguments: Headers,
     /// In milliseconds. The broker reports `"undefined"` if the timeout is disabled.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "json::number")]
     consumer_timeout: Option<u64>,
 }
 

@@ -21,6 +21,16 @@ pub(super) fn name<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>,
     Ok(name.filter(|name| !name.is_empty()))
 }
 
+/// A number, or `None` for the broker's placeholders, such as `"undefined"`.
+pub(super) fn number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    Ok(Value::deserialize(from)?.as_u64())
+}
+
+/// A boolean that is `null` where it does not apply, like `exclusive` of a quorum queue.
+pub(super) fn flag<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    Ok(Value::deserialize(from)? == true)
+}
+
 /// Words, as a list or separated by commas.
 pub(super) fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     #[derive(serde::Deserialize)]

@@ -1,10 +1,9 @@
-//! Reading RabbitMQ's management interface, for what AMQP does not tell.
+//! A read-only client for RabbitMQ's management HTTP API.
 //!
-//! It is a plugin of the broker (`rabbitmq-plugins enable rabbitmq_management`) that answers over HTTP,
-//! usually at port 15672. Nothing in this library needs it, nothing looks for it unasked, and nothing
-//! is changed through it. With it [`Client::plan_with`](crate::Client::plan_with) shows which bindings
-//! there are, and a program for operators shows queues, nodes with their alarms, consumers and
-//! permissions.
+//! The API reports what AMQP cannot: queue lists, bindings, policies, alarms, consumers and
+//! permissions. Enable it with `rabbitmq-plugins enable rabbitmq_management`; it usually listens on
+//! port 15672. The library contacts it only through a [`Management`] that you create, for example
+//! for [`Client::plan_with`](crate::Client::plan_with).
 //!
 //! ```
 //! # async fn example() -> acemq::Result<()> {
@@ -204,10 +203,27 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn queues(&self) -> Result<Vec<QueueDetails>> {
-        self.queues_in_pages_of(PAGE).await
+        self.queues_in_pages_of(PAGE, &[]).await
     }
 
-    async fn queues_in_pages_of(&self, size: usize) -> Result<Vec<QueueDetails>> {
+    /// Like [`queues`](Self::queues), but asks each queue for its message counts instead of reading
+    /// the broker's statistics, so it also works if those are disabled.
+    ///
+    /// Counts of classic queues are current; those of quorum queues lag by about 5 s. Consumer counts
+    /// and policy definitions may be missing.
+    ///
+    /// # Errors
+    /// See [`Management`].
+    pub async fn queue_totals(&self) -> Result<Vec<QueueDetails>> {
+        let totals = [("disable_stats", "true"), ("enable_queue_totals", "true")];
+        self.queues_in_pages_of(PAGE, &totals).await
+    }
+
+    async fn queues_in_pages_of(
+        &self,
+        size: usize,
+        options: &[(&str, &str)],
+    ) -> Result<Vec<QueueDetails>> {
         #[derive(Deserialize)]
         struct Page {
             items: Vec<QueueDetails>,
@@ -219,6 +235,7 @@ impl Management {
             let page = number.to_string();
             let query =
                 [("page", &*page), ("page_size", &*size), ("sort", "name"), ("columns", COLUMNS)];
+            let query = [&query[..], options].concat();
             let doing = "read the queues";
             let answer = self.http.ask::<Page>(doing, &["queues", &self.vhost], &query).await?;
             let page = match answer {

@@ -204,7 +204,7 @@ async fn queues_are_read_page_by_page_also_while_they_go() {
         }
     })
     .await;
-    let queues = server.management().queues_in_pages_of(2).await.unwrap();
+    let queues = server.management().queues_in_pages_of(2, &[]).await.unwrap();
     let names: Vec<&str> = queues.iter().map(|queue| &*queue.name).collect();
     assert_eq!(names, ["a", "b", "c"]);
 }
@@ -260,4 +260,20 @@ fn tags_are_read_as_the_versions_write_them() {
     }
     let nobody: User = serde_json::from_str(r#"{"name":"ada","tags":""}"#).unwrap();
     assert!(nobody.tags.is_empty());
+}
+
+#[tokio::test]
+async fn a_placeholder_for_a_number_is_read_as_none() {
+    let consumers = r#"[{"queue": {"name": "q"}, "consumer_tag": "t", "prefetch_count": 1,
+        "ack_required": true, "consumer_timeout": "undefined"}]"#;
+    let server = Server::answering("200 OK", "application/json", consumers).await;
+    assert_eq!(server.management().consumers().await.unwrap()[0].ack_timeout(), None);
+
+    let queue = r#"{"name": "q", "type": "classic", "durable": true, "auto_delete": false,
+        "exclusive": false, "messages_ready": "", "messages_unacknowledged": null, "consumers": 2}"#;
+    let it: QueueDetails = serde_json::from_str(queue).unwrap();
+    assert_eq!(
+        [it.messages_ready, it.messages_unacknowledged, it.consumers],
+        [None, None, Some(2)]
+    );
 }

@@ -93,6 +93,7 @@ impl List {
             true => queues.all().await?,
             false => self.chosen(queues).await?.into_iter().map(|queue| queue.name).collect(),
         };
+        queues.report_held(names.iter()).await;
         let mut summaries = Vec::new();
         for name in names {
             let limit = self.limit.unwrap_or(SUMMARISED);
@@ -103,7 +104,9 @@ impl List {
 
     async fn rows(&self, queues: &Queues<'_>) -> Result<Vec<Row>> {
         let (mut rows, now) = (Vec::new(), SystemTime::now());
-        for queue in self.chosen(queues).await? {
+        let chosen = self.chosen(queues).await?;
+        queues.report_held(chosen.iter().map(|queue| &queue.name)).await;
+        for queue in chosen {
             let mut wanted = self.limit.unwrap_or(u64::MAX);
             let read = if self.filter.is_empty() { wanted } else { u64::MAX };
             let keep = |message| {
@@ -124,7 +127,7 @@ impl List {
         }
         if rows.is_empty() {
             output.note(if self.filter.is_empty() {
-                "no dead letters"
+                "no dead letters to list"
             } else {
                 "no matching messages"
             });

@@ -1,5 +1,7 @@
 //! Which queues a name stands for, and reading them without harm.
 
+use std::collections::BTreeMap;
+
 use acemq::{Client, QueueInfo, QueuedMessage};
 use clap::Args;
 
@@ -10,6 +12,7 @@ use crate::{
     failure::{Failure, Result},
     guard::Guard,
     management::{HOW_TO_NAME, ManagementArguments},
+    store::counted,
 };
 
 pub(crate) const DEAD_LETTERS: &str = ".dlq";
@@ -95,6 +98,35 @@ impl Queues<'_> {
     /// The one of exactly that name.
     pub(super) async fn inspect(&self, queue: &str) -> Result<QueueInfo> {
         self.mq.inspect_queue(queue).await?.ok_or_else(|| missing(queue))
+    }
+
+    /// Tells the user about messages that a listing misses because another reader holds them. Call
+    /// it before reading, which holds messages too.
+    pub(super) async fn report_held(&self, names: impl Iterator<Item = &String>) {
+        let totals = match self.guard.management().await {
+            Ok(management) => management.queue_totals().await.unwrap_or_default(),
+            Err(_) => Vec::new(),
+        };
+        let held: BTreeMap<_, _> =
+            totals.iter().filter_map(|it| Some((&it.name, it.messages_unacknowledged?))).collect();
+        let (output, mut is_unknown) = (&self.context.output, false);
+        for name in names {
+            let messages = match held.get(name) {
+                Some(0) => continue,
+                Some(&held) => counted(held, "message"),
+                None if self.inspect(name).await.is_ok_and(|it| it.consumers > 0) => {
+                    "an unknown number of messages".to_owned()
+                }
+                None => {
+                    is_unknown = true;
+                    continue;
+                }
+            };
+            output.warn(format!("another reader holds {messages} of \"{name}\", not listed here"));
+        }
+        if is_unknown {
+            output.note("the unacknowledged count is unknown: no data from the management API");
+        }
     }
 
     /// Hands at most `limit` messages to `see`, while it wants more, and leaves them in the queue.

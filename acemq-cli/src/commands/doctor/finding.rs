@@ -104,6 +104,15 @@ impl Finding {
     }
 }
 
+/// The first few names, and the number of the others.
+pub(super) fn some_of(names: &[&str]) -> String {
+    const SHOWN: usize = 5;
+    match names.split_at(names.len().min(SHOWN)) {
+        (shown, []) => shown.join(", "),
+        (shown, rest) => format!("{} and {} more", shown.join(", "), rest.len()),
+    }
+}
+
 /// A table of all findings, and below it what to do, the most urgent first. That part is not wrapped
 /// by us, so that a command can be copied whole.
 pub(super) fn print(findings: &[Finding], output: &Output) -> Result {

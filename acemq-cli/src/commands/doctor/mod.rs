@@ -3,8 +3,10 @@
 mod broker;
 mod clock;
 mod finding;
+mod policies;
 mod queues;
 mod retries;
+mod settings;
 mod stores;
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Queues that nobody consumes, and dead letters. Messages are counted, never read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acemq::{
     Client, ErrorKind,
@@ -9,8 +9,9 @@ use acemq::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
-    finding::{Finding, Status},
-    retries,
+    finding::{Finding, Status, some_of},
+    policies, retries,
+    settings::{delay_target, value},
 };
 use crate::{
     commands::dlq::{DEAD_LETTERS, PARKED, home_of},
@@ -21,13 +22,13 @@ use crate::{
 
 /// How many queues are asked for at once.
 const AT_ONCE: usize = 16;
-/// How many of the empty queues without consumers are named.
-const NAMED: usize = 5;
 
+/// A queue's counts; `None` is unknown.
 struct Queue {
     name: String,
-    messages: u64,
-    consumers: u64,
+    ready: Option<u64>,
+    unacknowledged: Option<u64>,
+    consumers: Option<u64>,
 }
 
 /// Checks the queues that are named, or else all. `flags` go into the commands that are suggested.
@@ -38,12 +39,19 @@ pub(super) async fn check(
     flags: &[&str],
 ) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
-    let queues = match (names, management) {
-        ([], Some(management)) => {
-            let listed = management.queues().await?;
-            findings.extend(retries::check(&listed, names));
-            all(mq, listed).await?
-        }
+    let listed = match management {
+        Some(management) => match list(management).await {
+            Err(error) if !names.is_empty() => {
+                let unknown = |check| Status::Unknown.of(check, error.to_string());
+                findings.extend(["retries", "policies"].map(unknown));
+                None
+            }
+            listed => Some(listed?),
+        },
+        None => None,
+    };
+    let mut queues = match (names, &listed) {
+        ([], Some(listed)) => all(mq, listed).await?,
         ([], None) => {
             let blind =
                 Status::Warning.of("queues", "no queue was checked for consumers or dead letters");
@@ -53,30 +61,49 @@ pub(super) async fn check(
         }
         _ => named(mq, names, &mut findings).await?,
     };
+    let unacknowledged: BTreeMap<_, _> =
+        listed.iter().flatten().map(|it| (&it.name, it.messages_unacknowledged)).collect();
+    for queue in &mut queues {
+        queue.unacknowledged = unacknowledged.get(&queue.name).copied().flatten();
+    }
     let (set_aside, in_use): (Vec<_>, Vec<_>) =
         queues.iter().partition(|queue| home_of(&queue.name).is_some());
     findings.extend(consumers(&in_use));
-    let holding: Vec<_> = set_aside.iter().filter(|queue| queue.messages > 0).collect();
-    if holding.is_empty() {
-        let text = format!("none in {}", counted(set_aside.len() as u64, "queue"));
-        findings.push(Status::Ok.of("dead letters", text));
-    }
-    findings.extend(holding.iter().map(|queue| dead_letters(queue, flags)));
-    if let ([_, ..], Some(management)) = (names, management) {
-        match management.queues().await {
-            Ok(listed) => findings.extend(retries::check(&listed, names)),
-            Err(error) => findings.push(Status::Unknown.of("retries", error.to_string())),
-        }
+    findings.extend(dead_letters(&set_aside, flags));
+    if let Some(listed) = &listed {
+        let mut selected = retries::without_leftovers(listed);
+        selected.retain(|queue| {
+            let owner = home_of(&queue.name).or_else(|| delay_target(queue));
+            names.is_empty()
+                || names.iter().any(|it| *it == queue.name || owner == Some(it.as_str()))
+        });
+        findings.extend(retries::check(&selected));
+        findings.extend(policies::check(&selected, &mq.broker_version().unwrap_or_default()));
     }
     Ok(findings)
+}
+
+/// All queues, with policies from the statistics and message counts from the queues themselves.
+async fn list(management: &Management) -> acemq::Result<Vec<QueueDetails>> {
+    let (queues, totals) = tokio::join!(management.queues(), management.queue_totals());
+    // One unresponsive queue can fail the totals. Unacknowledged counts are then unknown.
+    let (mut queues, totals) = (queues?, totals.unwrap_or_default());
+    let totals: BTreeMap<_, _> = totals.iter().map(|it| (&it.name, it)).collect();
+    for queue in &mut queues {
+        let total = totals.get(&queue.name);
+        queue.messages_ready = total.and_then(|it| it.messages_ready).or(queue.messages_ready);
+        queue.messages_unacknowledged = total.and_then(|it| it.messages_unacknowledged);
+    }
+    Ok(queues)
 }
 
 async fn inspect(mq: &Client, name: &str) -> acemq::Result<Option<Queue>> {
     let queue = mq.inspect_queue(name).await?;
     Ok(queue.map(|it| Queue {
         name: it.name,
-        messages: it.messages,
-        consumers: it.consumers.into(),
+        ready: Some(it.messages),
+        unacknowledged: None,
+        consumers: Some(it.consumers.into()),
     }))
 }
 
@@ -95,6 +122,7 @@ async fn named(mq: &Client, names: &[String], findings: &mut Vec<Finding>) -> Re
             }
             Err(error) if error.kind() == ErrorKind::Refused => {
                 findings.push(Finding::failed("permissions", error).about(&name));
+                queues.push(Queue { name, ready: None, unacknowledged: None, consumers: None });
             }
             queue => queues.extend(queue?),
         }
@@ -104,54 +132,54 @@ async fn named(mq: &Client, names: &[String], findings: &mut Vec<Finding>) -> Re
 
 /// The interface's numbers are some seconds old, so the queues are asked themselves: what has just
 /// been put right is not reported again.
-async fn all(mq: &Client, listed: Vec<QueueDetails>) -> Result<Vec<Queue>> {
-    let count = async |queue: QueueDetails| {
+async fn all(mq: &Client, listed: &[QueueDetails]) -> Result<Vec<Queue>> {
+    let count = async |queue: &QueueDetails| {
         // Asking would count as a use, and keep it from expiring.
-        if !has(&queue, "expires") {
+        if value(queue, "expires").is_none() {
             match inspect(mq, &queue.name).await {
                 Err(error) if error.kind() == ErrorKind::Refused => {}
                 counted => return counted,
             }
         }
-        let numbers = queue.messages_ready.zip(queue.consumers);
-        Ok(numbers.map(|(messages, consumers)| Queue { name: queue.name, messages, consumers }))
+        Ok(Some(Queue {
+            name: queue.name.clone(),
+            ready: queue.messages_ready,
+            unacknowledged: None,
+            consumers: queue.consumers,
+        }))
     };
-    let queues = listed.into_iter().filter(is_checked);
+    let queues = listed.iter().filter(|queue| is_checked(queue));
     let counted: Vec<_> = stream::iter(queues).map(count).buffered(AT_ONCE).try_collect().await?;
     Ok(counted.into_iter().flatten().collect())
 }
 
 /// Streams keep their messages, and in the queues of retries and the scheduler they wait to expire.
 fn is_checked(queue: &QueueDetails) -> bool {
-    let name = &queue.name;
-    let is_waiting_room = (name.contains(".retry.") || name.starts_with("acemq.schedule."))
-        && has(queue, "message-ttl")
-        && home_of(name).is_none();
-    !(queue.exclusive || queue.kind == "stream" || is_waiting_room)
-}
-
-/// Whether an argument or a policy gives it that setting.
-fn has(queue: &QueueDetails, setting: &str) -> bool {
-    queue.arguments.contains_key(&format!("x-{setting}"))
-        || queue.effective_policy.contains_key(setting)
+    !(queue.exclusive || queue.kind == "stream" || delay_target(queue).is_some())
 }
 
 fn consumers(queues: &[&Queue]) -> Vec<Finding> {
-    let (mut findings, mut idle) = (Vec::new(), Vec::new());
-    for Queue { name, messages, .. } in queues.iter().filter(|queue| queue.consumers == 0) {
-        if *messages == 0 {
-            idle.push(name.as_str());
-            continue;
+    let (mut findings, mut idle, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    for Queue { name, ready, consumers, .. } in queues {
+        match (consumers, ready) {
+            (Some(1..), _) => {}
+            (None, _) | (_, None) => unknown.push(name.as_str()),
+            (_, Some(0)) => idle.push(name.as_str()),
+            (_, Some(messages)) => {
+                let text =
+                    format!("{name} holds {} and has no consumer", counted(*messages, "message"));
+                let finding = Status::Problem.of("consumers", text).about(name).count(*messages);
+                findings
+                    .push(finding.advise("start the service that consumes it, or read its log"));
+            }
         }
-        let text = format!("{name} holds {} and has no consumer", counted(*messages, "message"));
-        let finding = Status::Problem.of("consumers", text).about(name).count(*messages);
-        findings.push(finding.advise("start the service that consumes it, or read its log"));
+    }
+    if !unknown.is_empty() {
+        let text = format!("cannot be counted for {}", some_of(&unknown));
+        findings.push(Status::Unknown.of("consumers", text));
     }
     if !idle.is_empty() {
-        let (shown, rest) = idle.split_at(idle.len().min(NAMED));
-        let more =
-            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-        let text = format!("empty queues without a consumer: {}{more}", shown.join(", "));
+        let text = format!("empty queues without a consumer: {}", some_of(&idle));
         let advice = "start their services, or delete unused queues";
         findings.push(Status::Warning.of("consumers", text).advise(advice));
     }
@@ -162,7 +190,38 @@ fn consumers(queues: &[&Queue]) -> Vec<Finding> {
     findings
 }
 
-fn dead_letters(Queue { name, messages, .. }: &Queue, flags: &[&str]) -> Finding {
+fn dead_letters(queues: &[&Queue], flags: &[&str]) -> Vec<Finding> {
+    let (mut findings, mut unknown, mut none_ready) = (Vec::new(), Vec::new(), Vec::new());
+    for queue in queues {
+        match (queue.ready, queue.unacknowledged) {
+            (Some(1..), _) | (_, Some(1..)) => findings.push(holding(queue, flags)),
+            (None, _) => unknown.push(queue.name.as_str()),
+            (_, None) => none_ready.push(queue.name.as_str()),
+            _ => {}
+        }
+    }
+    for (names, text) in [
+        (unknown, "cannot be counted in"),
+        (none_ready, "none ready, but no count of unacknowledged ones for"),
+    ] {
+        if !names.is_empty() {
+            findings
+                .push(Status::Unknown.of("dead letters", format!("{text} {}", some_of(&names))));
+        }
+    }
+    if findings.is_empty() {
+        let text = format!("none in {}", counted(queues.len() as u64, "queue"));
+        findings.push(Status::Ok.of("dead letters", text));
+    }
+    findings
+}
+
+fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) -> Finding {
+    let messages = ready.unwrap_or(0).saturating_add(unacknowledged.unwrap_or(0));
+    let held = match unacknowledged {
+        Some(held @ 1..) => format!(" ({held} unacknowledged by another reader)"),
+        _ => String::new(),
+    };
     let advice = match name.ends_with(PARKED) {
         true => "check why decoding failed, fix the consumer, then replay the messages",
         false => "check why the messages failed, fix the cause, then replay them",
@@ -171,9 +230,9 @@ fn dead_letters(Queue { name, messages, .. }: &Queue, flags: &[&str]) -> Finding
     arguments.extend(name.starts_with('-').then_some("--"));
     arguments.push(name);
     Status::Problem
-        .of("dead letters", format!("{name} holds {}", counted(*messages, "message")))
+        .of("dead letters", format!("{name} holds {}{held}", counted(messages, "message")))
         .about(name)
-        .count(*messages)
+        .count(messages)
         .advise(advice)
         .command("acemq dlq list --summary", &arguments)
         .command("acemq dlq replay", &arguments)

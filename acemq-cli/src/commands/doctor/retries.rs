@@ -1,34 +1,49 @@
-//! Retries that wait where a restart of the broker can lose them.
+//! Delay queues that can lose messages over a broker restart.
 
 use std::collections::BTreeSet;
 
 use acemq::management::QueueDetails;
 
-use super::finding::{Finding, Status};
+use super::{
+    finding::{Finding, Status},
+    settings::{SCHEDULE_DUE, delay_target, is_at_least_once},
+};
 
-const ADVICE: &str = "give its consumers `RetryPolicy::wait_in_quorum_queues`, and delete the \
-                      classic waiting queues once they are empty and no consumer uses them";
+const ADVICE: &str = "quorum delay queues are the default: upgrade the services, remove \
+                      `wait_in_classic_queues()`, and run `acemq topology apply` if they may not \
+                      declare queues. Delete the old delay queues once they are empty and unused";
 
-/// A warning for each quorum queue that has classic waiting queues; of those named, or else of all.
-pub(super) fn check(queues: &[QueueDetails], names: &[String]) -> Vec<Finding> {
-    let targets: BTreeSet<_> = queues.iter().filter_map(classic_wait_for).collect();
+/// Leaves out the empty delay queues that quorum delay queues have replaced.
+pub(super) fn without_leftovers(queues: &[QueueDetails]) -> Vec<&QueueDetails> {
+    let replaced: BTreeSet<_> =
+        queues.iter().filter(|it| is_at_least_once(it)).filter_map(delay_target).collect();
+    let is_leftover = |queue: &QueueDetails| {
+        queue.messages_ready == Some(0)
+            && !is_at_least_once(queue)
+            && delay_target(queue).is_some_and(|target| replaced.contains(target))
+    };
+    queues.iter().filter(|queue| !is_leftover(queue)).collect()
+}
+
+/// Warns for each quorum queue, and for the scheduler, if its delay queues are at-most-once.
+pub(super) fn check(queues: &[&QueueDetails]) -> Vec<Finding> {
+    let targets: BTreeSet<_> = queues
+        .iter()
+        .filter(|it| !is_at_least_once(it))
+        .filter_map(|it| delay_target(it))
+        .collect();
     let warning = |QueueDetails { name, .. }: &QueueDetails| {
         let text = format!(
-            "{name} is a quorum queue whose retries wait in classic queues: RabbitMQ drops those \
-             that come due while it is down"
+            "{name} has classic or at-most-once delay queues: messages that come due while the \
+             broker is down can be lost"
         );
         Status::Warning.of("retries", text).about(name).advise(ADVICE)
     };
     queues
         .iter()
-        .filter(|queue| queue.kind == "quorum" && targets.contains(queue.name.as_str()))
-        .filter(|queue| names.is_empty() || names.contains(&queue.name))
+        .copied()
+        .filter(|queue| queue.kind == "quorum" || queue.name == SCHEDULE_DUE)
+        .filter(|queue| targets.contains(queue.name.as_str()))
         .map(warning)
         .collect()
-}
-
-/// The queue that a classic waiting queue leads back to.
-fn classic_wait_for(queue: &QueueDetails) -> Option<&str> {
-    let target = queue.arguments.get("x-dead-letter-routing-key")?.as_str()?;
-    (queue.kind == "classic" && queue.name.contains(".retry.")).then_some(target)
 }

@@ -45,7 +45,8 @@ async fn without_the_management_interface_named_queues_are_checked_and_the_rest_
         site.with_dlq(Queue::classic).await;
         site.follow(finding(&site.json(1, "doctor QUEUE"), "dead letters", "problem"));
         let findings = site.json(1, "doctor QUEUE");
-        finding(&findings, "dead letters", "ok");
+        let text = finding(&findings, "dead letters", "unknown")["message"].as_str().unwrap();
+        assert!(text.starts_with("none ready"), "{text}");
         assert_eq!(finding(&findings, "consumers", "problem")["count"], 2);
     })
     .await;

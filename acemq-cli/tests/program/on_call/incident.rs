@@ -112,6 +112,11 @@ pub(super) async fn is_resolved_as_the_documents_say(site: &mut Site, python: &s
     site.holds(&site.dlq, 4).await;
     site.holds(&site.parked, 1).await;
 
+    testkit::eventually("the broker reports the policies", PATIENCE, async || {
+        site.json(1, "doctor").iter().all(|it| it["status"] != "unknown")
+    })
+    .await;
+
     let mut transcript = Transcript { site, text: String::new() };
     let report = transcript.run(1, "doctor");
     transcript.run(0, "dlq list");

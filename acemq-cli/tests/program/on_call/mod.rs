@@ -5,6 +5,7 @@ mod doctor;
 mod incident;
 mod interrupted;
 mod managed;
+mod policies;
 
 use std::{process::Command, time::Duration};
 

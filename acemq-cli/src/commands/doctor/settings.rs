@@ -1,0 +1,57 @@
+//! A queue's role and effective settings, as far as the management API shows them.
+
+use acemq::{HeaderValue, management::QueueDetails};
+
+use crate::commands::dlq::home_of;
+
+/// The queue that all of the scheduler's delay queues lead to.
+pub(super) const SCHEDULE_DUE: &str = "acemq.schedule.due";
+
+/// The declared argument for a setting, which is named as in a policy.
+pub(super) fn argument<'a>(queue: &'a QueueDetails, setting: &str) -> Option<&'a HeaderValue> {
+    queue.arguments.get(&format!("x-{setting}"))
+}
+
+/// The argument, or else the value from a policy or operator policy.
+pub(super) fn value<'a>(queue: &'a QueueDetails, setting: &str) -> Option<&'a HeaderValue> {
+    argument(queue, setting).or_else(|| queue.effective_policy.get(setting))
+}
+
+/// For a delay queue of retries or scheduled messages, the queue that it leads to.
+pub(super) fn delay_target(queue: &QueueDetails) -> Option<&str> {
+    let name = &queue.name;
+    let is_delay_queue = (name.contains(".retry.") || name.starts_with("acemq.schedule."))
+        && argument(queue, "message-ttl").is_some()
+        && home_of(name).is_none();
+    value(queue, "dead-letter-routing-key")?.as_str().filter(|_| is_delay_queue)
+}
+
+/// Whether the queue is set to keep an expired message until its target confirms it.
+pub(super) fn is_at_least_once(queue: &QueueDetails) -> bool {
+    let strategy = value(queue, "dead-letter-strategy").and_then(HeaderValue::as_str);
+    queue.kind == "quorum" && strategy == Some("at-least-once")
+}
+
+/// Whether a full queue rejects new messages instead of dropping old ones.
+pub(super) fn rejects_overflow(queue: &QueueDetails) -> bool {
+    let overflow = value(queue, "overflow");
+    if queue.kind == "quorum" {
+        // Here the policy overrides the argument, and reject-publish-dlx acts as drop-head.
+        let overflow = queue.effective_policy.get("overflow").or(overflow);
+        return overflow.and_then(HeaderValue::as_str) == Some("reject-publish");
+    }
+    overflow.and_then(HeaderValue::as_str).is_some_and(|it| it.starts_with("reject-publish"))
+}
+
+/// The delivery limit in effect on that broker version, if a message can reach it.
+pub(super) fn delivery_limit(queue: &QueueDetails, version: &str) -> Option<i64> {
+    let set = [argument(queue, "delivery-limit"), queue.effective_policy.get("delivery-limit")];
+    let limits = set.into_iter().flatten().filter_map(HeaderValue::as_i64);
+    let limit = match set {
+        _ if version.starts_with("3.") => limits.min(),
+        // RabbitMQ 4 has a default, and a negative value disables it.
+        [None, None] => Some(20),
+        _ => limits.filter(|limit| *limit >= 0).min(),
+    };
+    limit.filter(|limit| queue.kind == "quorum" && *limit < i32::MAX.into())
+}
