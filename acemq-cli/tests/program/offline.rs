@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::support::{Run as _, acemq};
+use crate::support::{Run as _, acemq, closed_port};
 
 #[test]
 fn a_command_line_that_cannot_be_used_ends_with_2_and_says_why() {
@@ -54,6 +54,7 @@ fn an_error_is_json_where_the_output_is() {
 
 #[test]
 fn a_file_of_settings_is_the_last_to_be_asked_and_never_quoted() {
+    let (closed, _reserved) = closed_port();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("config.toml");
     let config = file.to_str().unwrap();
@@ -61,7 +62,7 @@ fn a_file_of_settings_is_the_last_to_be_asked_and_never_quoted() {
         fs::write(&file, text).unwrap();
         acemq(["--config", config, "consume", "q"]).ended()
     };
-    let ended = consume("url = \"amqp://ada:s3cret@127.0.0.1:1\"");
+    let ended = consume(&format!("url = \"amqp://ada:s3cret@127.0.0.1:{closed}\""));
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(!ended.stderr.contains("s3cret"), "{ended:?}");
     for broken in
@@ -74,16 +75,18 @@ fn a_file_of_settings_is_the_last_to_be_asked_and_never_quoted() {
     }
     fs::write(&file, "url = \"http://of-the-file\"").unwrap();
     let mut command = acemq(["--config", config, "consume", "q"]);
-    let ended = command.env("ACEMQ_URL", "amqp://127.0.0.1:1").ended();
+    let ended = command.env("ACEMQ_URL", format!("amqp://127.0.0.1:{closed}")).ended();
     assert_eq!(ended.code, Some(3), "the environment goes before the file: {ended:?}");
     let mut command = acemq(["consume", "q", "--url", "http://of-the-flag"]);
-    let ended = command.env("ACEMQ_URL", "amqp://127.0.0.1:1").ended();
+    let ended = command.env("ACEMQ_URL", format!("amqp://127.0.0.1:{closed}")).ended();
     assert_eq!(ended.code, Some(2), "a flag goes before the environment: {ended:?}");
 }
 
 #[test]
 fn a_password_on_the_command_line_is_warned_of_and_not_shown() {
-    let ended = acemq(["consume", "q", "--url", "amqp://ada:s3cret@127.0.0.1:1"]).ended();
+    let (closed, _reserved) = closed_port();
+    let ended =
+        acemq(["consume", "q", "--url", &format!("amqp://ada:s3cret@127.0.0.1:{closed}")]).ended();
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(ended.stderr.contains("warning: ") && ended.stderr.contains("ACEMQ_URL"), "{ended:?}");
     assert!(!ended.stderr.contains("s3cret"), "{ended:?}");
@@ -131,7 +134,10 @@ fn certificates_are_made_where_they_are_wanted() {
 
 #[test]
 fn a_warning_is_json_where_the_output_is() {
-    let ended = acemq(["consume", "q", "--json", "--url", "amqp://ada:pw@127.0.0.1:1"]).ended();
+    let (closed, _reserved) = closed_port();
+    let ended =
+        acemq(["consume", "q", "--json", "--url", &format!("amqp://ada:pw@127.0.0.1:{closed}")])
+            .ended();
     let said: Vec<serde_json::Value> =
         ended.stderr.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     assert!(said[0]["warning"].is_string() && said[1]["error"].is_object(), "{said:?}");

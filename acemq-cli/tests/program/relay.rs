@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::{
     broker::{Broker, on_every_broker},
     database::Database,
-    support::{Finish as _, Run as _, acemq},
+    support::{Finish as _, Run as _, acemq, closed_port},
 };
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -174,6 +174,7 @@ async fn a_table_that_is_missing_or_of_another_shape_is_said_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_that_are_away_at_the_start_end_it_with_3_or_are_waited_for() {
+    let (closed, _reserved) = closed_port();
     let database = Database::sqlite();
     database.with_table().await;
     let away = |arguments: &[&str], broker: &str, database: &str| {
@@ -182,9 +183,10 @@ async fn servers_that_are_away_at_the_start_end_it_with_3_or_are_waited_for() {
         command
     };
     let Some((_, broker)) = testkit::brokers().into_iter().next() else { return };
-    for (broker, database) in
-        [("amqp://127.0.0.1:1", &*database.url), (&*broker, "postgres://ada@127.0.0.1:1/shop")]
-    {
+    for (broker, database) in [
+        (format!("amqp://127.0.0.1:{closed}").as_str(), &*database.url),
+        (&*broker, format!("postgres://ada@127.0.0.1:{closed}/shop").as_str()),
+    ] {
         let ended = away(&[], broker, database).ended();
         assert_eq!(ended.code, Some(3), "{ended:?}");
         assert!(ended.stderr.contains("--wait"), "{ended:?}");

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     broker::{Broker, on_every_broker},
-    support::{Finish as _, Run as _, acemq},
+    support::{Finish as _, Run as _, acemq, closed_port},
 };
 
 /// The next line that it prints.
@@ -115,7 +115,12 @@ fn connecting_is_interrupted_at_once() {
 
 #[test]
 fn a_broker_that_is_not_there_ends_with_3() {
-    for url in ["amqp://127.0.0.1:1", "amqps://127.0.0.1:1", "amqp://no-such-host.invalid"] {
+    let (closed, _reserved) = closed_port();
+    for url in [
+        format!("amqp://127.0.0.1:{closed}").as_str(),
+        format!("amqps://127.0.0.1:{closed}").as_str(),
+        "amqp://no-such-host.invalid",
+    ] {
         let ended = acemq(["publish", "--queue", "q", "x", "--url", url]).ended();
         assert_eq!(ended.code, Some(3), "{url}: {ended:?}");
         assert!(ended.stderr.contains("help: "), "{url}: {ended:?}");

@@ -6,6 +6,7 @@ use std::{
 };
 
 use serde_json::Value;
+use tokio::net::TcpSocket;
 
 /// The program, about to be run with nothing of this process's environment that it would read.
 pub(crate) fn acemq<const N: usize>(arguments: [&str; N]) -> Command {
@@ -27,6 +28,13 @@ pub(crate) fn acemq<const N: usize>(arguments: [&str; N]) -> Command {
     }
     command.env("HOME", "/nonexistent").env("COLUMNS", "100");
     command
+}
+
+/// A local port that refuses connections, and the socket that keeps others from listening on it.
+pub(crate) fn closed_port() -> (u16, TcpSocket) {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    (socket.local_addr().expect("its address").port(), socket)
 }
 
 /// How a run ended.

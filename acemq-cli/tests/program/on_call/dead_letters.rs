@@ -6,6 +6,7 @@ use serde_json::json;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::{column, on_every_site};
+use crate::support::closed_port;
 use crate::{support::Finish as _, terminal::on_terminal};
 
 /// Two that a consumer of the family set aside, a bare one, and two that the broker dead-letters.
@@ -116,6 +117,7 @@ async fn a_quorum_dead_letter_queue_is_read_without_force_and_without_a_redelive
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_done_says_why_and_moves_nothing() {
+    let (closed, _reserved) = closed_port();
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
         for (code, line, said) in [
@@ -134,7 +136,11 @@ async fn what_cannot_be_done_says_why_and_moves_nothing() {
         }
         for command in ["list", "show", "replay", "discard --yes"] {
             site.fails(5, &format!("dlq {command} QUEUE-gone"), "--exact");
-            site.fails(3, &format!("dlq {command} QUEUE --url amqp://127.0.0.1:1"), "help: ");
+            site.fails(
+                3,
+                &format!("dlq {command} QUEUE --url amqp://127.0.0.1:{closed}"),
+                "help: ",
+            );
         }
         for (code, line) in [(0, "dlq list QUEUE"), (0, "dlq show QUEUE"), (1, "doctor QUEUE")] {
             let (reader, writer) = std::io::pipe().unwrap();

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Site, finding, on_every_site};
 use crate::{
     database::Database,
-    support::{Finish as _, Run as _, acemq},
+    support::{Finish as _, Run as _, acemq, closed_port},
 };
 
 impl Site {
@@ -90,6 +90,7 @@ async fn records_that_fail_are_stuck_or_wait_in_vain_are_found_in_every_database
 
 #[test]
 fn servers_that_are_away_or_silent_are_all_reported_without_their_passwords() {
+    let (closed, _reserved) = closed_port();
     let doctor = |port: u16, timeout| {
         let mut command = acemq(["doctor", "--json", "--timeout", timeout]);
         command.env("ACEMQ_URL", format!("amqp://ada:s3cret@127.0.0.1:{port}"));
@@ -102,7 +103,7 @@ fn servers_that_are_away_or_silent_are_all_reported_without_their_passwords() {
     let _accepted = [silent.accept().unwrap(), silent.accept().unwrap()];
     waiting.signal("INT");
     assert_eq!(waiting.finish().code, Some(130));
-    for (port, timeout, code) in [(1, "1m", 3), (port, "200ms", 6)] {
+    for (port, timeout, code) in [(closed, "1m", 3), (port, "200ms", 6)] {
         let ended = doctor(port, timeout).ended();
         assert_eq!(ended.code, Some(code), "{ended:?}");
         for check in ["broker", "database"] {

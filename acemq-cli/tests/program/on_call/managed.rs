@@ -7,7 +7,7 @@ use acemq::{Queue, RetryPolicy, management::Management};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
 
 use super::{PATIENCE, Site, column, finding, incident};
-use crate::support::Run as _;
+use crate::support::{Run as _, closed_port};
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +97,9 @@ async fn the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(site
 }
 
 async fn what_a_user_may_not_do_is_told(site: &mut Site, broker: &OwnBroker) {
-    for (code, url) in [(2, format!("{}/other", site.management)), (3, "http://127.0.0.1:1".into())]
+    let (closed, _reserved) = closed_port();
+    for (code, url) in
+        [(2, format!("{}/other", site.management)), (3, format!("http://127.0.0.1:{closed}"))]
     {
         let findings = site.json(code, &format!("doctor orders --management {url}"));
         finding(&findings, "management", "problem");

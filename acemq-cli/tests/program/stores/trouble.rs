@@ -8,7 +8,7 @@ use unicode_width::UnicodeWidthStr as _;
 
 use crate::{
     database::{Database, Kind},
-    support::{Finish as _, Run as _, acemq},
+    support::{Finish as _, Run as _, acemq, closed_port},
     terminal::on_terminal,
 };
 
@@ -54,7 +54,11 @@ async fn a_table_that_is_missing_or_of_another_shape_is_named_with_what_to_do() 
 
 #[test]
 fn a_server_that_is_away_is_said_without_the_password() {
-    for url in ["postgres://ada:s3cret@127.0.0.1:1/shop", "mysql://ada:s3cret@127.0.0.1:1/shop"] {
+    let (closed, _reserved) = closed_port();
+    for url in [
+        format!("postgres://ada:s3cret@127.0.0.1:{closed}/shop").as_str(),
+        format!("mysql://ada:s3cret@127.0.0.1:{closed}/shop").as_str(),
+    ] {
         let away = Database { url: url.to_owned(), ..Database::sqlite() };
         for (group, action) in READING {
             let said = fails(away.command(group).args([action, "--json"]), 3, "\"unreachable\"");
@@ -268,13 +272,17 @@ async fn a_record_retried_meanwhile_is_not_discarded_as_stuck_and_a_closed_pipe_
 
 #[tokio::test]
 async fn suggested_commands_keep_the_file_of_settings() {
+    let (closed, _reserved) = closed_port();
     let database = Database::sqlite();
     database.with_table().await;
     database.add("orders", 1).await;
     let file = tempfile::NamedTempFile::with_suffix(" staging.toml").unwrap();
-    std::fs::write(&file, format!("url = 'amqp://127.0.0.1:1'\ndatabase = '{}'", database.url))
-        .unwrap();
-    for line in [&["doctor"][..], &["outbox", "stuck"]] {
+    std::fs::write(
+        &file,
+        format!("url = 'amqp://127.0.0.1:{closed}'\ndatabase = '{}'", database.url),
+    )
+    .unwrap();
+    for line in [&["doctor", "--no-management"][..], &["outbox", "stuck"]] {
         database.run("UPDATE acemq_outbox SET attempts = 10").await;
         let ended = acemq(["--config"]).arg(file.path()).args(line).ended();
         let said = ended.text() + &ended.stderr;
