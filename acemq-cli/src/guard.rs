@@ -120,10 +120,12 @@ fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
 pub(crate) fn refusal(queue: &str, hazard: PeekHazard) -> Failure {
     Failure::usage(format!("\"{queue}\" was not read: {hazard}")).help(match hazard {
         PeekHazard::Stream => "read it with the library's stream consumer",
-        PeekHazard::AutoDelete => "--force reads it once; what is left in it is lost then",
+        PeekHazard::AutoDelete => {
+            "--force reads the queue once; its remaining messages are then lost"
+        }
         _ => {
-            "--force reads it at the cost of one delivery of each message; that is not needed \
-             where the management interface shows that it has no delivery limit"
+            "--force reads it, which counts as one delivery of each message; not needed if \
+             the management API shows no delivery limit"
         }
     })
 }

@@ -20,7 +20,7 @@ pub(crate) struct TargetArguments {
     /// Exchange to publish to
     #[arg(long, value_name = "NAME")]
     exchange: Option<String>,
-    /// Key to publish under
+    /// Routing key
     #[arg(long, value_name = "KEY", requires = "exchange")]
     routing_key: Option<String>,
 }
@@ -49,8 +49,8 @@ impl TargetArguments {
 
     pub(crate) fn required(&self) -> Result<Target> {
         self.target().ok_or_else(|| {
-            Failure::usage("it is not said where to")
-                .help("give --queue NAME, or --exchange NAME with --routing-key KEY")
+            Failure::usage("no destination given")
+                .help("pass --queue NAME, or --exchange NAME with --routing-key KEY")
         })
     }
 }
@@ -59,28 +59,28 @@ impl TargetArguments {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 pub(crate) struct EnvelopeArguments {
-    /// Message id; by default a random UUID
+    /// Message id [default: a random UUID]
     #[arg(long, value_name = "ID")]
     pub(crate) id: Option<String>,
-    /// Message type; by default the routing key
+    /// Message type [default: the routing key]
     #[arg(long, value_name = "TYPE")]
     pub(crate) r#type: Option<String>,
-    /// Version of the type's schema
+    /// Schema version of the message type
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) message_version: Option<u32>,
-    /// A header: NAME=TEXT, or NAME:=JSON for one that is no text; may be given again
+    /// Header as NAME=TEXT, or NAME:=JSON for other types; may be repeated
     #[arg(long, short = 'H', value_name = "NAME=TEXT")]
     pub(crate) header: Vec<Header>,
-    /// What the body is; by default guessed from the file's name, or from the body
+    /// Content type [default: detected from the file name or body]
     #[arg(long, value_name = "TYPE")]
     pub(crate) content_type: Option<String>,
-    /// Priority, on queues that have priorities
+    /// Message priority, for priority queues
     #[arg(long, value_name = "0-255")]
     pub(crate) priority: Option<u8>,
-    /// How long it may wait in a queue
+    /// Message time to live (TTL)
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(crate) expiration: Option<Duration>,
-    /// Does not survive a restart of the broker
+    /// Do not persist the message across broker restarts
     #[arg(long)]
     pub(crate) transient: bool,
 }
@@ -98,12 +98,12 @@ impl FromStr for Header {
     fn from_str(text: &str) -> std::result::Result<Self, String> {
         let (name, value) = text
             .split_once('=')
-            .ok_or("it has to be NAME=TEXT, or NAME:=JSON for a number, a truth value or more")?;
+            .ok_or("expected NAME=TEXT, or NAME:=JSON for numbers, booleans and other types")?;
         let (name, value) = match name.strip_suffix(':') {
             None => (name, value.into()),
             Some(name) => {
                 let value: Value = serde_json::from_str(value)
-                    .map_err(|error| format!("behind := has to be JSON: {error}"))?;
+                    .map_err(|error| format!("expected JSON after := ({error})"))?;
                 (name, header_value(&value)?)
             }
         };
@@ -170,7 +170,7 @@ pub(crate) fn header_value(value: &Value) -> std::result::Result<HeaderValue, St
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(integer), _) => integer.into(),
             (None, Some(float)) if number.is_f64() => float.into(),
-            _ => return Err(format!("{number} does not fit 64 bits with a sign")),
+            _ => return Err(format!("{number} does not fit a signed 64-bit integer")),
         },
         Value::String(text) => text.as_str().into(),
         Value::Array(values) => HeaderValue::List(
@@ -235,7 +235,7 @@ mod tests {
         assert!(header("tenant").unwrap_err().contains("NAME=TEXT"));
         assert!(header("n:=x").unwrap_err().contains("JSON"));
         assert!(header("=x").unwrap_err().contains("no name"));
-        assert!(header("n:=18446744073709551615").unwrap_err().contains("64 bits"));
+        assert!(header("n:=18446744073709551615").unwrap_err().contains("signed 64-bit"));
     }
 
     #[test]

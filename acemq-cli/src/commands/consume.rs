@@ -31,37 +31,36 @@ const QUIET: Duration = Duration::from_millis(200);
 /// How many messages are looked at unless --count says otherwise.
 const LOOKED_AT: u64 = 100;
 
-/// Take messages out of a queue and print them
+/// Consume messages from a queue and print them
 ///
-/// It ends when the queue is empty, or with --follow when it is stopped. A message leaves the queue
-/// once it is printed; one that could not be printed goes back. With --peek all of them stay. A
-/// quorum queue counts that against its delivery limit, so it needs --force unless the management
-/// interface shows that it has none.
+/// Exits when the queue is empty, unless --follow is set. A message is acknowledged once printed,
+/// and requeued if printing fails. --peek leaves all messages in the queue. On a quorum queue other
+/// than a .dlq or .parked that counts as a delivery, so it needs --force unless the management API
+/// shows no delivery limit.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
-    /// Queue to take them from
+    /// Queue to consume from
     queue: String,
-    /// At most so many messages; exactly so many leave the queue
+    /// Maximum number of messages; no others are removed
     #[arg(long, short = 'n', value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Wait for more messages when the queue is empty
     #[arg(long, short)]
     follow: bool,
-    /// Only look: the messages stay; 100 unless --count says otherwise
+    /// Leave the messages in the queue; --count defaults to 100
     #[arg(long, conflicts_with_all = ["follow", "prefetch", "timeout"])]
     peek: bool,
-    /// Look even if that may lose messages: a quorum queue with a delivery limit, an auto-delete
-    /// queue
+    /// Peek even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
     #[arg(long, requires = "peek", conflicts_with_all = ["follow", "prefetch", "timeout"])]
     force: bool,
-    /// Stop after that long; with --follow and --count it ends with 6 if fewer came
+    /// Stop after this time; with --follow and --count, exit with 6 if fewer arrived
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     timeout: Option<Duration>,
-    /// Print only the bodies: text with a line break after it, anything else byte for byte
+    /// Print only the bodies: text with a trailing newline, binary data unchanged
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
-    /// How many messages are on their way at once, without --count
+    /// Maximum unacknowledged messages; ignored with --count
     #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     prefetch: u16,
     #[command(flatten)]
@@ -176,8 +175,8 @@ impl Consume {
             End::Interrupted => Err(Failure::interrupted()),
             End::TimedOut => match self.count {
                 Some(count) if self.follow => {
-                    let text = format!("{printed} of {count} messages came in time");
-                    Err(Failure::new(Exit::TimedOut, text).help("wait longer with --timeout"))
+                    let text = format!("timed out after {printed} of {count} messages");
+                    Err(Failure::new(Exit::TimedOut, text).help("increase --timeout"))
                 }
                 _ => Ok(()),
             },
@@ -204,7 +203,7 @@ impl Consume {
                 () = until(deadline) => return Ok(End::TimedOut),
                 arrival = arrivals.recv() => match arrival {
                     Some(arrival) => arrival,
-                    None => return Err(Failure::new(Exit::Unreachable, "the consumer has ended")),
+                    None => return Err(Failure::new(Exit::Unreachable, "the consumer stopped")),
                 },
                 () = sleep(QUIET), if !self.follow => {
                     // Asked twice: what the broker has handed over may still be on its way.

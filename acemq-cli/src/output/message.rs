@@ -139,7 +139,7 @@ impl MessageView<'_> {
 
     fn print_block(&self, output: &Output) -> Result {
         let envelope = self.envelope;
-        let again = if self.redelivered { ", delivered before" } else { "" };
+        let again = if self.redelivered { ", redelivered" } else { "" };
         output.line(
             Line::new()
                 .strong(envelope.id())
@@ -153,7 +153,7 @@ impl MessageView<'_> {
         let replayed = envelope.replayed();
         let replays = (replayed.count > 0).then(|| {
             let from = replayed.from.as_deref().unwrap_or("an unknown queue");
-            format!("{}, last out of {from}", crate::store::counted(replayed.count, "time"))
+            format!("{}, last from {from}", crate::store::counted(replayed.count, "time"))
         });
         let exchange =
             if self.original_exchange.is_empty() { "(default)" } else { self.original_exchange };

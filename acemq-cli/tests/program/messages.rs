@@ -114,7 +114,7 @@ async fn a_line_that_is_no_message_stops_the_rest_and_is_named() {
         let ended = broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n2\nthree\n4\n");
         assert_eq!(ended.code, Some(2), "{ended:?}");
         assert!(ended.stderr.contains("line 3 is not JSON"), "{ended:?}");
-        assert!(ended.stderr.contains("published 2 messages before it failed"), "{ended:?}");
+        assert!(ended.stderr.contains("published 2 messages before the failure"), "{ended:?}");
         assert_eq!(broker.ready().await, 2);
     })
     .await;

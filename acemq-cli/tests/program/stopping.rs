@@ -74,7 +74,7 @@ async fn too_few_messages_in_time_end_with_6() {
             ["consume", queue, "--follow", "--count", "2", "--timeout", "1s", "--body-only"];
         let ended = broker.acemq(consume).ended();
         assert_eq!((ended.code, &*ended.text()), (Some(6), "1\n"), "{ended:?}");
-        assert!(ended.stderr.contains("1 of 2 messages came in time"), "{ended:?}");
+        assert!(ended.stderr.contains("timed out after 1 of 2 messages"), "{ended:?}");
     })
     .await;
 }

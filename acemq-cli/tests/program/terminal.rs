@@ -52,7 +52,7 @@ fn tables_fit_a_terminal_of_40_columns() {
     let certs = acemq(["certs", "--color", "never", "--out", out.to_str().unwrap()]);
     for columns in [40, 60] {
         let text = on_terminal(&python, columns, &certs);
-        assert!(text.contains("authority"), "{text}");
+        assert!(text.contains("private"), "{text}");
         let widest = text.lines().map(|line| line.chars().count()).max();
         assert!(widest <= Some(columns.into()), "{columns}:\n{text}");
     }

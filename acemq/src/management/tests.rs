@@ -90,7 +90,7 @@ async fn what_is_no_management_interface_is_said_to_be_none() {
     ] {
         let error = failure(&Server::answering(status, kind, body).await.management()).await;
         assert_eq!(error.kind(), ErrorKind::Config, "{status}: {error}");
-        assert!(error.to_string().contains("is not RabbitMQ's management interface"), "{error}");
+        assert!(error.to_string().contains("is not from RabbitMQ's management API"), "{error}");
     }
 }
 

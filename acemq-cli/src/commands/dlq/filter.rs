@@ -16,28 +16,28 @@ use crate::output::header_value;
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Filters")]
 pub(super) struct Filter {
-    /// Only the message of this id; may be repeated
+    /// Match this message id; may be repeated
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     id: Vec<String>,
-    /// Only the message at this place in the queue, counted from 1; may be repeated
+    /// Match this queue position, starting at 1; may be repeated
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     position: Vec<u64>,
-    /// Only those whose reason contains this text
+    /// Match reasons that contain this text
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: Option<String>,
-    /// Only those of this type
+    /// Match this message type
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
     message_type: Option<String>,
-    /// Only those with this header; may be repeated
+    /// Match this header; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
-    /// Only those that the broker dead-lettered out of this queue
+    /// Match messages that the broker dead-lettered from this queue
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     died_in: Option<String>,
-    /// Only those first published longer ago than this
+    /// Match messages first published longer ago than this
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     older_than: Option<Duration>,
-    /// Only those first published within this time
+    /// Match messages first published within this time
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     newer_than: Option<Duration>,
 }
@@ -114,6 +114,6 @@ pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> 
 }
 
 fn header(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

@@ -12,9 +12,9 @@ use clap::{Args, Subcommand};
 pub(super) use self::queues::{DEAD_LETTERS, PARKED, home_of};
 use crate::{context::Context, failure::Result};
 
-/// Look at dead letters and parked messages, put them back, or throw them away
+/// Inspect, replay or discard dead letters and parked messages
 ///
-/// What has used up its attempts in QUEUE is in QUEUE.dlq, what could not be decoded in QUEUE.parked.
+/// QUEUE.dlq holds messages that exhausted their attempts. QUEUE.parked holds undecodable messages.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dlq {

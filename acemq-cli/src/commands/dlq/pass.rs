@@ -23,18 +23,18 @@ use crate::{
 /// How often the progress bar is told how far the pass is.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Put dead letters back into the queue they failed in
+/// Replay dead letters to the queue in which they failed
 ///
-/// They keep their order, and their attempts are counted anew. Each leaves the dead letters only
-/// once the broker has confirmed its copy. Ctrl-C stops between two messages; a kill loses nothing,
-/// and may leave some in both queues.
+/// Order is kept and attempt counts are reset. A dead letter is removed only after the broker
+/// confirms its copy. Ctrl-C stops cleanly. Killing the process loses nothing, but may leave
+/// messages in both queues.
 #[derive(Args, Debug)]
 #[command(after_help = REPLAY_EXAMPLES)]
 pub(super) struct Replay {
-    /// Send them to this queue instead
+    /// Replay to this queue instead
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     to: Option<String>,
-    /// Leave the attempt and the reason on them
+    /// Keep the attempt count and failure reason
     #[arg(long)]
     keep_attempts: bool,
     #[command(flatten)]
@@ -48,13 +48,13 @@ Examples:
   acemq dlq replay orders.parked
   acemq dlq replay graveyard --exact --died-in orders --to orders";
 
-/// Throw dead letters away, for good
+/// Delete dead letters permanently
 ///
-/// Without --yes it removes nothing, says how many it would, and ends with 2.
+/// Without --yes, prints how many would be deleted and exits with 2.
 #[derive(Args, Debug)]
 #[command(after_help = DISCARD_EXAMPLES)]
 pub(super) struct Discard {
-    /// Do it: it cannot be taken back
+    /// Confirm the deletion
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -69,16 +69,16 @@ Examples:
 // What the two commands share.
 #[derive(Args, Debug)]
 struct Pass {
-    /// Queue whose .dlq is meant, or the .dlq or .parked itself
+    /// Queue whose .dlq to read, or the .dlq or .parked itself
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     queue: String,
-    /// At most so many messages [default: all that are there when it begins]
+    /// Maximum number of messages [default: all present at the start]
     #[arg(long, short = 'n', value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Stop after that long, and end with 6
+    /// Stop after this time and exit with 6
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     timeout: Option<Duration>,
-    /// Only say how many it would be
+    /// Only count the matching messages
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -101,8 +101,8 @@ impl Replay {
         let Self { to, keep_attempts, pass } = self;
         let from = &pass.queues.dead_letters_of(&pass.queue);
         let to = to.as_deref().or_else(|| home_of(from)).ok_or_else(|| {
-            Failure::usage(format!("the name \"{from}\" does not say where its messages belong"))
-                .help("give --to QUEUE; --died-in QUEUE chooses those that came from there")
+            Failure::usage(format!("cannot derive a target queue from the name \"{from}\""))
+                .help("pass --to QUEUE; --died-in QUEUE selects the messages from that queue")
         })?;
         let plan = Plan { from, to: Some(to), keep_attempts, dry_run: pass.dry_run };
         pass.run(&plan, context).await.map(drop)
@@ -115,8 +115,10 @@ impl Discard {
         let from = &pass.queues.dead_letters_of(&pass.queue);
         let plan = Plan { from, to: None, keep_attempts: false, dry_run: pass.dry_run || !yes };
         if pass.run(&plan, context).await? > 0 && !yes && !pass.dry_run {
-            return Err(Failure::usage("nothing was discarded, since that cannot be taken back")
-                .help("run it again with --yes"));
+            return Err(Failure::usage(
+                "nothing was discarded: deletion is permanent and needs confirmation",
+            )
+            .help("run it again with --yes"));
         }
         Ok(())
     }
@@ -167,16 +169,16 @@ impl Pass {
             Some(hazard @ PeekHazard::AutoDelete) if plan.dry_run => {
                 let text = format!("\"{}\" was not read: {hazard}", plan.from);
                 return Err(Failure::usage(text).help(
-                    "counting what matches would delete all of it; replay it without a filter, \
-                     with --force, --to a queue that stays",
+                    "counting matches would delete the queue; replay it to a durable queue \
+                     with --to and --force, without a filter",
                 ));
             }
             Some(hazard) if queues.guard.accepts(hazard) => return Ok(true),
             Some(PeekHazard::Quorum) if queues.guard.can_republish(plan.from).await? => {}
             Some(PeekHazard::Quorum | PeekHazard::UnknownType) if self.filter.is_empty() => {
                 output.note(format!(
-                    "\"{}\" may have a delivery limit: stopping halfway costs the messages in hand \
-                     one delivery",
+                    "\"{}\" may have a delivery limit: an interruption counts as one delivery \
+                     of each message in flight",
                     plan.from
                 ));
             }
@@ -245,11 +247,13 @@ impl Pass {
         let failure = match (outcome.error(), outcome.reason) {
             (Some(error), _) => Failure::new(Exit::of(error.kind()), error.to_string()),
             (None, ReplayReason::Cancelled) => Failure::interrupted(),
-            (None, ReplayReason::Deadline) => Failure::new(Exit::TimedOut, "the time ran out"),
+            (None, ReplayReason::Deadline) => Failure::new(Exit::TimedOut, "timed out"),
             (None, ReplayReason::Drained) if !missing.is_empty() => {
                 let text = format!("there is no such message in \"{}\": {missing}", plan.from);
-                return Err(Failure::new(Exit::NotFound, text)
-                    .help("`acemq dlq list QUEUE` shows what is there; parked messages are in QUEUE.parked"));
+                return Err(Failure::new(Exit::NotFound, text).help(
+                    "list the messages with `acemq dlq list QUEUE`; parked messages are in \
+                     QUEUE.parked",
+                ));
             }
             _ => return Ok(()),
         };

@@ -12,21 +12,21 @@ use crate::{
     output::MessageView,
 };
 
-/// Show one dead letter: its envelope, reason, headers and body
+/// Show a dead letter's envelope, reason, headers and body
 ///
-/// It stays where it is. It and the messages read on the way to it are marked as redelivered.
+/// The message stays in the queue. It and the messages before it may be marked as redelivered.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Show {
-    /// Queue whose .dlq and then .parked is searched, or one of those two
+    /// Queue whose .dlq and then .parked to search, or one of those two
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     queue: String,
-    /// Id of the message [default: the first message]
+    /// Message id [default: the first message]
     id: Option<String>,
-    /// The message at this place in the queue, counted from 1, for those that have no id
+    /// Queue position, starting at 1, for messages without an id
     #[arg(long, value_name = "NUMBER", conflicts_with = "id", value_parser = clap::value_parser!(u64).range(1..))]
     position: Option<u64>,
-    /// Print only the body; into a file or a pipe, byte for byte
+    /// Print only the body; unchanged when written to a file or pipe
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
     #[command(flatten)]
@@ -51,7 +51,9 @@ impl Show {
             inspect::explain_frames(message.body(), message.content_type(), output)?;
         }
         if !message.has_id() {
-            output.note("it carries no id, and the one above is made up: name it by --position");
+            output.note(
+                "the message has no id (the one shown is generated); select it with --position",
+            );
         }
         Ok(())
     }
@@ -79,6 +81,7 @@ impl Show {
             searched.push(format!("\"{}\"", queue.name));
         }
         let text = format!("there is no message {which} in {}", searched.join(" or "));
-        Err(Failure::new(Exit::NotFound, text).help("`acemq dlq list QUEUE` shows what is there"))
+        Err(Failure::new(Exit::NotFound, text)
+            .help("list the messages with `acemq dlq list QUEUE`"))
     }
 }

@@ -139,7 +139,7 @@ mod tests {
         };
         assert_eq!(said(json!({ "name": "a", "running": false })), "a is not running");
         let cut_off = json!({ "name": "a", "running": true, "partitions": ["b"] });
-        assert_eq!(said(cut_off), "a is cut off from b");
+        assert_eq!(said(cut_off), "a is partitioned from b");
         let full = json!({ "name": "a", "running": true, "disk_free_alarm": true });
         assert_eq!(said(full), "all publishing is blocked: a is low on disk");
         assert_eq!(said(json!({ "name": "a", "running": true })), Value::Null);

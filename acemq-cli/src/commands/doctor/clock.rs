@@ -62,7 +62,7 @@ mod tests {
             (Some(now), Status::Ok, "within 5s"),
             (Some(now + off), Status::Warning, "1h 1m ahead of"),
             (Some(now - off), Status::Warning, "1h 1m behind"),
-            (None, Status::Unknown, "did not tell"),
+            (None, Status::Unknown, "did not report"),
         ] {
             let finding = compare("broker", async { time }).await;
             assert!(

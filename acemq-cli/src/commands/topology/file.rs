@@ -172,7 +172,7 @@ pub(super) fn read(file: &Path) -> Result<Topology> {
     let shown = file.display();
     let text = fs::read_to_string(file).map_err(|error| {
         Failure::usage(format!("read the topology in {shown}: {error}"))
-            .help("name a file that is there, and that this user may read")
+            .help("check that the file exists and is readable")
     })?;
     let extension = file.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
     let parsed = match extension.to_ascii_lowercase().as_str() {
@@ -180,14 +180,14 @@ pub(super) fn read(file: &Path) -> Result<Topology> {
         "yaml" | "yml" => serde_saphyr::from_str(&text).map_err(|error| error.to_string()),
         _ => {
             return Err(Failure::usage(format!(
-                "read the topology in {shown}: it is in neither form"
+                "read the topology in {shown}: unsupported file extension"
             ))
-            .help("call it NAME.toml or NAME.yaml"));
+            .help("rename it to NAME.toml or NAME.yaml"));
         }
     };
     let topology = parsed.and_then(|file: TopologyFile| file.topology()).map_err(|why| {
         Failure::usage(format!("read the topology in {shown}: {why}"))
-            .help("what a topology's file may say is in docs/reference/cli.md")
+            .help("see docs/reference/cli.md for the topology file format")
     })?;
     topology.check()?;
     Ok(topology)
@@ -267,13 +267,15 @@ impl QueueEntry {
                 ("segment-bytes", self.segment_bytes.is_some()),
             ] {
                 if set {
-                    return Err(format!("queue \"{name}\": {key} is of streams only"));
+                    return Err(format!("queue \"{name}\": {key} applies only to streams"));
                 }
             }
         }
         if self.auto_delete {
             if self.r#type != QueueType::Classic {
-                return Err(format!("queue \"{name}\": auto-delete is of classic queues only"));
+                return Err(format!(
+                    "queue \"{name}\": auto-delete applies only to classic queues"
+                ));
             }
             queue = queue.auto_delete();
         }
@@ -356,16 +358,16 @@ impl BindingEntry {
         let Some(how) = r#match else {
             if by_headers {
                 return Err(format!(
-                    "the binding of queue \"{queue}\" to exchange \"{exchange}\" asks for headers: \
-                     say match = all, any, all-with-x or any-with-x"
+                    "the binding of queue \"{queue}\" to exchange \"{exchange}\" has headers: \
+                     set match = all, any, all-with-x or any-with-x"
                 ));
             }
             return Ok(topology.bind(queue, exchange, routing_key.unwrap_or_default()));
         };
         if routing_key.is_some() {
             return Err(format!(
-                "the binding of queue \"{queue}\" to exchange \"{exchange}\" has a routing-key beside \
-                 match, and headers exchanges look at no key"
+                "the binding of queue \"{queue}\" to exchange \"{exchange}\" has both \
+                 routing-key and match, but headers exchanges ignore the key"
             ));
         }
         let mut asked = match how {
@@ -390,7 +392,7 @@ fn duration<'de, D: Deserializer<'de>>(
     let text = String::deserialize(deserializer)?;
     crate::duration::parse(&text)
         .map(Some)
-        .map_err(|error| D::Error::custom(format!("{text:?} is no duration: {error}")))
+        .map_err(|error| D::Error::custom(format!("invalid duration {text:?}: {error}")))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::{
     secret::Secret,
 };
 
-/// Compare exchanges, queues and bindings in a file with a broker's, and make them
+/// Plan, apply or validate a file of exchanges, queues and bindings
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Topology {
@@ -28,25 +28,25 @@ pub(crate) struct Topology {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Say what would be made, and what is there in another form; change nothing
+    /// Show missing and conflicting objects without changing anything
     #[command(after_help = PLAN_EXAMPLES)]
     Plan(Asked),
-    /// Make what is missing, unless something is there in another form
+    /// Create missing objects, unless there is a conflict
     #[command(after_help = APPLY_EXAMPLES)]
     Apply(Asked),
-    /// Say whether all exchanges and queues are there in this form; change nothing
+    /// Check that all exchanges and queues match the file, without changing anything
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate(Asked),
 }
 
 #[derive(Args, Debug)]
 struct Asked {
-    /// File of the topology: NAME.toml or NAME.yaml
+    /// Topology file: NAME.toml or NAME.yaml
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
     broker: BrokerArguments,
-    /// Management interface, which tells of bindings, policies and every argument:
+    /// Management API URL, to compare bindings, policies and all arguments:
     /// http://user:password@host:15672/vhost [env: ACEMQ_MANAGEMENT_URL]
     #[arg(long, value_name = "URL", help_heading = "Broker")]
     management: Option<Secret>,
@@ -58,7 +58,7 @@ Examples:
   acemq topology apply topology.yaml
   acemq topology validate topology.toml --json
 
-Exit code 1 means that something is there in another form.";
+Exit code 1 means that an object exists with different settings.";
 
 const PLAN_EXAMPLES: &str = "\
 Examples:
@@ -75,7 +75,7 @@ Examples:
   acemq topology validate topology.toml
   acemq topology validate topology.toml --quiet
 
-It ends with 1 if something is there in another form, and with 5 if something is missing.";
+Exits with 1 if an object exists with different settings, and with 5 if one is missing.";
 
 impl Topology {
     pub(crate) async fn run(self, context: &Context) -> Result {
@@ -111,7 +111,7 @@ impl Asked {
                 Doing::Apply => {
                     client.apply(&topology).await?;
                     let made = plan.changes().count();
-                    context.output.note(Line::new().good(format!("{made} made or bound")));
+                    context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
                 Doing::Validate => client.validate(&topology).await?,
             }
@@ -146,7 +146,7 @@ fn show(plan: &TopologyPlan, context: &Context) -> Result {
     for other in plan.other_bindings() {
         table.row(["other".to_owned(), other.to_string(), "not in the file".to_owned()]);
     }
-    output.table(&table, "the file says nothing")?;
+    output.table(&table, "the topology is empty")?;
     for note in plan.notes() {
         output.note(Line::new().faint("note: ").text(note));
     }
@@ -156,8 +156,8 @@ fn show(plan: &TopologyPlan, context: &Context) -> Result {
 fn verdict(plan: &TopologyPlan, doing: Doing) -> Result {
     if plan.has_drift() {
         let text = match doing {
-            Doing::Apply => "something is there in another form, and nothing was made",
-            Doing::Plan | Doing::Validate => "something is there in another form",
+            Doing::Apply => "an object exists with different settings; nothing was created",
+            Doing::Plan | Doing::Validate => "an object exists with different settings",
         };
         return Err(Failure::new(Exit::Failed, text).help(
             "change the file, or delete the object (a queue with its messages) and apply the file \

@@ -81,7 +81,7 @@ async fn records_that_fail_are_stuck_or_wait_in_vain_are_found_in_every_database
             database.run(old).await;
             assert_eq!(
                 finding(&site.json(1, doctor), "outbox", "problem")["message"],
-                "outgoing holds 2 waiting records, and none went out lately"
+                "outgoing holds 2 waiting records, and none was published recently"
             );
         }
     })

@@ -123,7 +123,7 @@ async fn a_hostile_id_runs_nothing_when_a_suggestion_is_pasted_with_or_without_i
         _ = saga.run(id, &1).await.unwrap();
         let said = database.command("saga resolve --retry s").arg(id).ended().stderr;
         let (_, help) = said.split_once("help: ").expect(&said);
-        let (suggested, _) = help.split_once(" shows where").expect(help);
+        let (suggested, _) = help.split_once(" shows its current").expect(help);
         for pasted in [suggested, suggested.trim_matches('`')] {
             let script = format!("acemq() {{ printf %s \"$3\" >&2; }}; {pasted}");
             let ran = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();

@@ -106,7 +106,7 @@ async fn a_login_without_permission_is_told_so() {
                 command.env("ACEMQ_DATABASE_URL", format!("{}?mode=ro", database.url));
             }
         }
-        fails(&mut command, 4, "have the permission granted");
+        fails(&mut command, 4, "grant this user the permission");
     }
 }
 
