@@ -55,8 +55,11 @@ impl<'a> Guard<'a> {
         if !queue.ends_with(".dlq") && !queue.ends_with(".parked") {
             return Ok(false);
         }
-        let limit = self.mq.peek(queue).delivery_limit().await?;
-        Ok(limit.is_none_or(|limit| limit >= LOWEST_SAFE_LIMIT))
+        let declared = self.mq.peek(queue).delivery_limit().await?;
+        let details = self.details(queue).await;
+        let policy = details.and_then(|it| it.effective_policy.get("delivery-limit")?.as_i64());
+        let policy = policy.and_then(|limit| u32::try_from(limit).ok());
+        Ok(declared.into_iter().chain(policy).all(|limit| limit >= LOWEST_SAFE_LIMIT))
     }
 
     pub(crate) fn accepts(&self, hazard: PeekHazard) -> bool {

@@ -89,7 +89,7 @@ pub(super) async fn is_resolved_as_the_documents_say(site: &mut Site, python: &s
     let retries = RetryPolicy::fixed(2, Duration::from_secs(3600));
     let with_retries = Queue::new("orders").classic().dead_letters().retries(retries);
     site.mq.declare_queue(&with_retries).await.expect("a queue for retries");
-    site.mq.send_to_queue("orders.retry.1h", "waits").await.expect("sent");
+    site.mq.send_to_queue("orders.retry.quorum.1h", "waits").await.expect("sent");
     site.mq.declare_stream(&Stream::new("events")).await.expect("a stream");
 
     let is_mended = Arc::new(AtomicBool::new(false));

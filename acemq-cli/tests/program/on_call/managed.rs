@@ -39,14 +39,14 @@ async fn on(version: BrokerVersion, unlimited: fn(Queue) -> Queue) {
     })
     .await;
     incident::is_resolved_as_the_documents_say(&mut site, &python).await;
-    a_quorum_queue_is_read_only_without_a_delivery_limit(&site, &broker, unlimited).await;
+    a_quorum_queue_is_read_only_without_a_low_delivery_limit(&site, &broker, unlimited).await;
     retries_that_a_restart_would_lose_are_warned_of(&site).await;
     the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(&site).await;
     what_a_user_may_not_do_is_told(&mut site, &broker).await;
     an_alarm_is_found_with_and_without_the_interface(&site, &broker).await;
 }
 
-async fn a_quorum_queue_is_read_only_without_a_delivery_limit(
+async fn a_quorum_queue_is_read_only_without_a_low_delivery_limit(
     site: &Site,
     broker: &OwnBroker,
     unlimited: fn(Queue) -> Queue,
@@ -59,7 +59,7 @@ async fn a_quorum_queue_is_read_only_without_a_delivery_limit(
         site.mq.peek(&*site.dlq).messages().await.expect("a look");
         site.holds(&site.dlq, 2).await;
     }
-    broker.ctl(&["set_policy", "limit", "dlq$", r#"{"delivery-limit": 5000}"#]).await;
+    broker.ctl(&["set_policy", "limit", "dlq$", r#"{"delivery-limit": 5}"#]).await;
     testkit::eventually("it is left alone", PATIENCE, async || list().code == Some(2)).await;
     site.with_dlq(Queue::classic).await;
 }
@@ -67,9 +67,9 @@ async fn a_quorum_queue_is_read_only_without_a_delivery_limit(
 async fn retries_that_a_restart_would_lose_are_warned_of(site: &Site) {
     let policy = || RetryPolicy::fixed(3, Duration::from_secs(60));
     for queue in [
-        Queue::new("exposed").retries(policy()),
-        Queue::new("safe").retries(policy().wait_in_quorum_queues()),
-        Queue::new("classic").classic().retries(policy()),
+        Queue::new("exposed").retries(policy().wait_in_classic_queues()),
+        Queue::new("safe").retries(policy()),
+        Queue::new("classic").classic().retries(policy().wait_in_classic_queues()),
     ] {
         site.mq.declare_queue(&queue).await.expect("the queues");
     }
@@ -82,7 +82,7 @@ async fn retries_that_a_restart_would_lose_are_warned_of(site: &Site) {
         findings.retain(|it| it["check"] == "retries");
         assert_eq!(column(&findings, "subject"), serde_json::json!(queues), "{line}");
     }
-    assert!(site.ends(0, "doctor exposed").text().contains("wait_in_quorum_queues"));
+    assert!(site.ends(0, "doctor exposed").text().contains("remove `wait_in_classic_queues()`"));
 }
 
 async fn the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(site: &Site) {

@@ -25,7 +25,7 @@ fn findings_of(site: &Site, check: &str) -> Vec<Value> {
 }
 
 fn with_retries(name: &str) -> Queue {
-    let policy = RetryPolicy::fixed(2, Duration::from_secs(3600)).wait_in_quorum_queues();
+    let policy = RetryPolicy::fixed(2, Duration::from_secs(3600));
     Queue::new(name).dead_letters().retries(policy)
 }
 
@@ -74,14 +74,14 @@ async fn declare_under_policies(broker: &OwnBroker, site: &Site) {
         Queue::new("bytes.dlq").classic().argument("x-max-length-bytes", 99),
         Queue::new("default.dlq"),
         Queue::new("limited.parked").argument("x-delivery-limit", i32::MAX),
-        Queue::new("unlimited.dlq").argument("x-delivery-limit", i32::MAX),
+        Queue::new("replicated").quorum_dead_letters(),
     ];
     for queue in
         ["head", "ttl", "safe", "expires", "length"].map(with_retries).iter().chain(&others)
     {
         site.mq.declare_queue(queue).await.expect("the queues");
     }
-    let scheduler = site.mq.scheduler().wait_in_quorum_queues().await.expect("a scheduler");
+    let scheduler = site.mq.scheduler().await.expect("a scheduler");
     scheduler.close().await.expect("closed");
 }
 
