@@ -239,7 +239,7 @@ async fn a_body_of_many_megabytes_is_shown_in_part_and_sent_whole() {
         let body = format!("\"{}\"", "x".repeat(14 << 20));
         broker.acemq(["publish", "--queue", queue]).fed(&body).done();
         let text = broker.acemq(["consume", queue, "--peek", "--force"]).ended().done().text();
-        assert!(text.len() < 10_000 && text.contains("14 MiB in all"), "{}", text.len());
+        assert!(text.len() < 10_000 && text.contains("14 MiB in total"), "{}", text.len());
         let bytes = broker.acemq(["consume", queue, "--body-only"]).ended().done().stdout;
         assert!(bytes == format!("{body}\n").as_bytes(), "{} bytes", bytes.len());
         let ended = broker.acemq(["publish", "--queue", queue]).fed(vec![0xff; 130 << 20]);
