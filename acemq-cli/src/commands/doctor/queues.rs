@@ -40,7 +40,7 @@ pub(super) async fn check(
 ) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let listed = match management {
-        Some(management) => match list(management).await {
+        Some(management) => match list(management, &mut findings).await {
             Err(error) if !names.is_empty() => {
                 let unknown = |check| Status::Unknown.of(check, error.to_string());
                 findings.extend(["retries", "policies"].map(unknown));
@@ -84,10 +84,16 @@ pub(super) async fn check(
 }
 
 /// All queues, with policies from the statistics and message counts from the queues themselves.
-async fn list(management: &Management) -> acemq::Result<Vec<QueueDetails>> {
-    let (queues, totals) = tokio::join!(management.queues(), management.queue_totals());
-    // One unresponsive queue can fail the totals. Unacknowledged counts are then unknown.
-    let (mut queues, totals) = (queues?, totals.unwrap_or_default());
+async fn list(
+    management: &Management,
+    findings: &mut Vec<Finding>,
+) -> acemq::Result<Vec<QueueDetails>> {
+    let mut queues = management.queues().await?;
+    // One unresponsive queue can fail this request; the other checks do not need it.
+    let totals = management.queue_totals().await.unwrap_or_else(|error| {
+        findings.push(Status::Unknown.of("queues", format!("no current message counts: {error}")));
+        Vec::new()
+    });
     let totals: BTreeMap<_, _> = totals.iter().map(|it| (&it.name, it)).collect();
     for queue in &mut queues {
         let total = totals.get(&queue.name);
