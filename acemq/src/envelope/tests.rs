@@ -139,6 +139,7 @@ fn a_text_field_is_read_from_whatever_says_it() {
         (true.into(), Some("true")),
         (1.5_f64.into(), Some("1.5")),
         (HeaderValue::Decimal { scale: 2, value: 5 }, Some("0.05")),
+        (HeaderValue::decimal(-5, 2), Some("-0.05")),
         ("".into(), None),
         (HeaderValue::Null, None),
         (HeaderValue::List(vec!["o@h".into()]), None),

@@ -36,7 +36,7 @@ impl Run {
             );
         }
         run.entry("o-6", Posted).number = 2;
-        run.entry("o-1", Reminded).number = NOW + 999_000;
+        run.entry("o-1", Reminded).number = NOW;
         run.set_aside("billing.dlq", "o-3");
         run.set_aside("fulfilment.pick.dlq", "o-4");
         run.set_aside("postings.p1.parked", "o-5:garbled");
