@@ -1,15 +1,14 @@
-//! Trips of a flight, a hotel and a payment, of which nothing is left behind, whatever is killed.
+//! Books trips (a flight, a hotel and a payment) with durable sagas that survive a crash.
 //!
 //! ```text
 //! cargo run --example booking
-//! kill -9 … and run it again: it goes on from where it stood
+//! # kill -9 it and run it again: the sagas resume
 //! ```
 //!
-//! Each trip is a durable saga, begun in the transaction that writes the trip down. The airline and
-//! the hotel are asked under the step's key, so that a second attempt books nothing twice; the payment
-//! is written in the saga's own transaction, exactly once. Every third card is declined: then the
-//! hotel and the flight are cancelled. At the end it says what became of the trips, and looks into the
-//! books of all three.
+//! Each saga starts in the transaction that saves its trip. Bookings use the step's idempotency
+//! key, so a retry does not book twice. The payment is written in the saga's own transaction,
+//! exactly once. Every third card is declined, which cancels the hotel and the flight. Finally the
+//! program checks each outcome against the records of the airline, the hotel and the bank.
 
 mod world;
 
@@ -24,19 +23,19 @@ use sqlx::Sqlite;
 
 use self::world::World;
 
-/// Books trips, and finishes what an earlier run of it has begun.
+/// Books trips, and resumes those of an earlier run.
 #[derive(Parser)]
 struct Arguments {
-    /// sqlite://FILE, which is made if it is not there.
+    /// sqlite://FILE, created if missing.
     #[arg(long, default_value = "sqlite://booking.sqlite")]
     database: String,
-    /// How many trips there are.
+    /// The number of trips.
     #[arg(long, default_value_t = 6)]
     trips: u32,
-    /// A point at which to wait, so that it can be killed there: "flight", "flight is booked", …
+    /// Pause at this point, to be killed there: "flight", "flight is booked", …
     #[arg(long)]
     linger: Option<String>,
-    /// The hotel cancels nothing.
+    /// Make hotel cancellations fail.
     #[arg(long)]
     stubborn_hotel: bool,
 }
@@ -71,12 +70,12 @@ fn booking(world: &World, store: SqliteSagaStore) -> acemq::Result<Booking> {
                 return Err(HandlerError::fatal("the card was declined"));
             }
             world.pay(&mut transaction, &step.key()).await?;
-            Ok((trip, transaction)) // the payment and the note of it commit together
+            Ok((trip, transaction)) // the payment and the saga's progress commit together
         }
     };
     let patiently = RetryPolicy::fixed(3, Duration::from_millis(50));
     Saga::durable("booking", store)
-        .lease(Duration::from_secs(1)) // how long a crash holds its trips up
+        .lease(Duration::from_secs(1)) // after a crash, trips resume when this expires
         .step("flight", book("flight"))
         .compensate_with(cancel("flight"))
         .compensation_retry(patiently.clone())
@@ -112,7 +111,7 @@ async fn main() -> Result<()> {
     report(&booking, &world).await
 }
 
-/// Says what became of the trips, and compares that with everybody's books.
+/// Prints the outcomes and checks them against each party's records.
 async fn report(booking: &Booking, world: &World) -> Result<()> {
     let mut counts = [0; 3];
     for trip in booking.instances().list(&SagaFilter::new().limit(usize::MAX)).await? {

@@ -1,5 +1,4 @@
-//! What the trips are about: the airline, the hotel, the bank, and their books. All of them in one
-//! database, for the sake of an example.
+//! A simulated airline, hotel and bank. For simplicity they share one database.
 
 use std::{str::FromStr, time::Duration};
 
@@ -44,7 +43,7 @@ impl World {
         &self.pool
     }
 
-    /// The airline or the hotel: asked twice under one key, it books once.
+    /// Books a flight or a hotel, at most once per key.
     pub(crate) async fn book(&self, what: &str, key: &str) -> Result<(), HandlerError> {
         self.point(what).await;
         sqlx::query("INSERT INTO bookings VALUES ($1, 'booked') ON CONFLICT (key) DO NOTHING")
@@ -55,7 +54,7 @@ impl World {
         Ok(())
     }
 
-    /// Cancels what is booked under a key, if anything is.
+    /// Cancels the booking with this key, if any.
     pub(crate) async fn cancel(&self, what: &str, key: &str) -> Result<(), HandlerError> {
         self.point(&format!("cancel {what}")).await;
         if self.stubborn_hotel && what == "hotel" {
@@ -83,7 +82,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether the flight, the hotel and the payment of a trip are in the books, the payment once.
+    /// Whether a trip's flight, hotel and payment are recorded. Fails if it was paid twice.
     pub(crate) async fn books(&self, trip: &str) -> Result<[bool; 3]> {
         let mut found = [false; 3];
         for (place, sql) in [
@@ -102,7 +101,7 @@ impl World {
         Ok(found)
     }
 
-    /// Waits for ever where it was asked to.
+    /// Waits forever if this is the requested pause point.
     async fn point(&self, point: &str) {
         if self.linger.as_deref() == Some(point) {
             println!("at {point}");
@@ -111,7 +110,7 @@ impl World {
     }
 }
 
-/// The business's own write, with which a saga begins.
+/// The application's write that commits with the start of the saga.
 pub(crate) async fn write_down(
     transaction: &mut Transaction<'_, Sqlite>,
     number: u32,

@@ -1,13 +1,13 @@
-//! A pipeline of four steps, one of which only large orders pass.
+//! A pipeline of four steps, one of which applies only to large orders.
 //!
 //! ```text
 //! cargo run --example fulfilment
 //! cargo run --example fulfilment -- --broker amqp://guest:guest@localhost
 //! ```
 //!
-//! Ten orders go in. One is of nothing and ends at once; large ones are looked at by somebody, who
-//! turns one of them down; the stock fails now and then and is asked again. At the end it says what
-//! each step has done.
+//! Ten orders are sent. One is empty and stops at the first step. Large orders are reviewed, and
+//! one is rejected. Stock reservation sometimes fails and is retried. Finally the program prints
+//! the counters of each step.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},
@@ -19,16 +19,16 @@ use anyhow::Result;
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 
-/// Orders from this sum on are looked at by somebody.
+/// Orders of this amount or more are reviewed.
 const LARGE: u64 = 100_000;
 
 /// Sends ten orders through a pipeline.
 #[derive(Parser)]
 struct Arguments {
-    /// amqp://user:password@host:port/vhost, or memory://NAME for a broker inside this process.
+    /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
     #[arg(long, default_value = "memory://fulfilment")]
     broker: String,
-    /// The pipeline's name, which is its exchange's and the beginning of its queues' names.
+    /// The pipeline's name, used for its exchange and as the prefix of its queues.
     #[arg(long, default_value = "fulfilment")]
     name: String,
 }
@@ -46,7 +46,7 @@ struct Reservation {
     boxes: u32,
 }
 
-/// `false` ends the run, which is a decision and no failure.
+/// Returning `false` ends the run without an error.
 async fn validate(order: Message<Order>) -> Result<bool, HandlerError> {
     Ok(order.payload().quantity > 0)
 }
@@ -57,11 +57,11 @@ async fn approve(order: Message<Order>) -> Result<bool, HandlerError> {
     Ok(approved)
 }
 
-/// What it returns is what the next step receives.
+/// The return value is the next step's input.
 async fn reserve(order: Message<Order>) -> Result<Option<Reservation>, HandlerError> {
     static ASKED: AtomicU32 = AtomicU32::new(0);
     if ASKED.fetch_add(1, Ordering::Relaxed).is_multiple_of(4) {
-        return Err(HandlerError::transient("the stock does not answer")); // it is asked again
+        return Err(HandlerError::transient("the stock service is unavailable")); // retried
     }
     let Order { id, quantity, .. } = order.into_payload();
     Ok(Some(Reservation { order: id, boxes: quantity.div_ceil(12) }))
@@ -82,7 +82,7 @@ async fn main() -> Result<()> {
         .pipeline(name)
         .filter("validate", validate)
         .filter("approve", approve)
-        .described_as("somebody looks at large orders")
+        .described_as("review large orders")
         .step("reserve", reserve)
         .described_as("hold stock for 15 minutes so payment cannot oversell")
         .retry(RetryPolicy::fixed(5, Duration::from_millis(20)))
@@ -101,7 +101,7 @@ async fn main() -> Result<()> {
     }
     report(&fulfilment).await?;
 
-    // Nothing is left behind on the broker.
+    // Delete the topology.
     fulfilment.close().await?;
     for step in fulfilment.steps() {
         for suffix in ["", ".dlq", ".parked"] {
@@ -112,7 +112,7 @@ async fn main() -> Result<()> {
     Ok(mq.close().await?)
 }
 
-/// Waits until every run is over, and says what each step has done.
+/// Waits for every run to end and prints each step's counters.
 async fn report(fulfilment: &Pipeline<Order>) -> acemq::Result<()> {
     let unfinished = || {
         let runs = fulfilment.counters();
@@ -124,7 +124,7 @@ async fn report(fulfilment: &Pipeline<Order>) -> acemq::Result<()> {
     for step in fulfilment.steps() {
         let stats = step.stats().await?;
         println!(
-            "{}: {} completed, {} ended here, {} failed and were tried again",
+            "{}: {} completed, {} ended here, {} retried",
             step.name(),
             stats.completed,
             stats.ended_early,

@@ -1,15 +1,11 @@
-//! The shop's tables, on PostgreSQL, SQLite or MariaDB. What SQL they do not share is in the
-//! constants of [`Database`].
+//! The shop's tables. [`Database`] holds the differences between SQL dialects.
 
 use std::{str::FromStr, time::Duration};
 
 use acemq_sql::SqlDatabase;
 use anyhow::Result;
 use sqlx::{
-    AssertSqlSafe, MySql, MySqlConnection, PgConnection, Pool, Postgres, Row, Sqlite,
-    SqliteConnection,
-    mysql::MySqlPoolOptions,
-    postgres::PgPoolOptions,
+    AssertSqlSafe, Pool, Row, Sqlite, SqliteConnection,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteSynchronous},
 };
 
@@ -28,17 +24,17 @@ const TABLES: [&str; 5] = [
 ];
 
 /// How long to wait for a connection.
-const PATIENCE: Duration = Duration::from_secs(10);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A database that the shop runs on.
 pub trait Database: SqlDatabase {
     /// How many orders are placed, and how many charged, at once.
-    const AT_ONCE: usize;
+    const CONCURRENCY: usize;
 
-    /// What a table ends with, so that text is compared byte for byte.
+    /// Table options that make text compare byte for byte.
     const TABLE: &str = "";
 
-    /// What an insert ends with, so that it adds to the sum of an account that is there.
+    /// The upsert clause that adds to an existing account's total.
     const ADD: &str = " ON CONFLICT (customer, currency) \
                        DO UPDATE SET charged = shop_accounts.charged + excluded.charged";
 
@@ -52,28 +48,28 @@ pub trait Database: SqlDatabase {
         values: &[Value<'_>],
     ) -> impl Future<Output = sqlx::Result<()>> + Send;
 
-    /// Runs an insert without an end; `false` when the row is there already, which stays as it is.
+    /// Runs an insert. Returns `false`, and changes nothing, if the row exists.
     fn insert(
         connection: &mut Self::Connection,
         sql: &str,
         values: &[Value<'_>],
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// The one row of a query, all numbers.
+    /// Fetches one row of integers.
     fn numbers<const N: usize>(
         connection: &mut Self::Connection,
         sql: String,
     ) -> impl Future<Output = sqlx::Result<[i64; N]>> + Send;
 }
 
-/// A value of a statement.
+/// A bind parameter.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
     Text(&'a str),
     Number(i64),
 }
 
-/// A statement with its values: the same words for each database, but of other types.
+/// Binds values to a statement. A macro, because each driver has its own query type.
 macro_rules! query {
     ($sql:expr, $values:expr) => {
         $values.iter().fold(sqlx::query(AssertSqlSafe($sql)), |query, value| match *value {
@@ -83,37 +79,12 @@ macro_rules! query {
     };
 }
 
-impl Database for Postgres {
-    const AT_ONCE: usize = 16;
-
-    async fn run(
-        connection: &mut PgConnection,
-        sql: String,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<()> {
-        query!(sql, values).execute(connection).await.map(drop)
-    }
-
-    async fn insert(
-        connection: &mut PgConnection,
-        sql: &str,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<bool> {
-        let sql = format!("{sql} ON CONFLICT DO NOTHING");
-        Ok(query!(sql, values).execute(connection).await?.rows_affected() > 0)
-    }
-
-    async fn numbers<const N: usize>(
-        connection: &mut PgConnection,
-        sql: String,
-    ) -> sqlx::Result<[i64; N]> {
-        let row = query!(sql, []).fetch_one(connection).await?;
-        Ok(std::array::from_fn(|column| row.get(column)))
-    }
-}
+// Declared after `query!`, which it uses.
+#[cfg(feature = "servers")]
+pub mod servers;
 
 impl Database for Sqlite {
-    const AT_ONCE: usize = 4;
+    const CONCURRENCY: usize = 4;
 
     async fn run(
         connection: &mut SqliteConnection,
@@ -141,87 +112,22 @@ impl Database for Sqlite {
     }
 }
 
-impl Database for MySql {
-    const AT_ONCE: usize = 16;
-    const TABLE: &str = " CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin";
-    const ADD: &str = " ON DUPLICATE KEY UPDATE charged = charged + VALUES(charged)";
-    const INTEGER: &str = "SIGNED";
-
-    async fn run(
-        connection: &mut MySqlConnection,
-        sql: String,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<()> {
-        query!(question_marks(&sql), values).execute(connection).await.map(drop)
-    }
-
-    async fn insert(
-        connection: &mut MySqlConnection,
-        sql: &str,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<bool> {
-        // MariaDB's transactions go on after an error, and only an error tells the two apart.
-        match query!(question_marks(sql), values).execute(connection).await {
-            Ok(_) => Ok(true),
-            Err(sqlx::Error::Database(error)) if error.is_unique_violation() => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn numbers<const N: usize>(
-        connection: &mut MySqlConnection,
-        sql: String,
-    ) -> sqlx::Result<[i64; N]> {
-        let row = query!(sql, []).fetch_one(connection).await?;
-        Ok(std::array::from_fn(|column| row.get(column)))
-    }
-}
-
-/// SQL with `?` for `$1`, `$2`, …
-fn question_marks(sql: &str) -> String {
-    let mut marked = String::with_capacity(sql.len());
-    for part in sql.split_inclusive('$') {
-        let part = part.trim_start_matches(|c: char| c.is_ascii_digit());
-        marked.push_str(&part.replace('$', "?"));
-    }
-    marked
-}
-
-pub async fn open_postgres(url: &str) -> sqlx::Result<Pool<Postgres>> {
-    PgPoolOptions::new().max_connections(40).acquire_timeout(PATIENCE).connect(url).await
-}
-
-pub async fn open_mariadb(url: &str) -> sqlx::Result<Pool<MySql>> {
-    // At its default level MariaDB locks the gaps between rows, too, and charges of different
-    // customers would meet there.
-    let level = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
-    MySqlPoolOptions::new()
-        .max_connections(40)
-        .acquire_timeout(PATIENCE)
-        .after_connect(move |connection, _| {
-            Box::pin(async move { sqlx::raw_sql(level).execute(connection).await.map(drop) })
-        })
-        .connect(url)
-        .await
-}
-
-/// One connection, since SQLite has one writer: they queue for it in turn. A file that is to be
-/// thrown away need not outlive a power cut.
-pub async fn open_sqlite(url: &str, throw_away: bool) -> sqlx::Result<Pool<Sqlite>> {
-    let safety = if throw_away { SqliteSynchronous::Off } else { SqliteSynchronous::Full };
+/// Opens one connection, since SQLite has a single writer. A temporary database skips fsync.
+pub async fn open_sqlite(url: &str, temporary: bool) -> sqlx::Result<Pool<Sqlite>> {
+    let safety = if temporary { SqliteSynchronous::Off } else { SqliteSynchronous::Full };
     let options = SqliteConnectOptions::from_str(url)?
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(safety);
     SqlitePoolOptions::new()
         .max_connections(1)
-        .acquire_timeout(PATIENCE)
+        .acquire_timeout(ACQUIRE_TIMEOUT)
         .connect_with(options)
         .await
 }
 
-/// Makes the tables that are not there, and says when the shop was opened: microseconds since
-/// 1970, the same in every later run on this database.
+/// Creates missing tables. Returns the shop's creation time in Unix microseconds, which identifies
+/// this database across runs.
 pub async fn open_shop<DB: Database>(pool: &Pool<DB>) -> Result<i64> {
     let mut connection = pool.acquire().await?;
     for table in TABLES {
@@ -234,7 +140,7 @@ pub async fn open_shop<DB: Database>(pool: &Pool<DB>) -> Result<i64> {
     Ok(opened)
 }
 
-/// Saves an order; `false` when it is there already.
+/// Saves an order. Returns `false` if it exists.
 pub async fn insert_order<DB: Database>(
     connection: &mut DB::Connection,
     order: &Order,
@@ -251,7 +157,7 @@ pub async fn insert_order<DB: Database>(
     DB::insert(connection, sql, &values).await
 }
 
-/// Saves a payment; `false` when it is there already.
+/// Saves a payment. Returns `false` if it exists.
 pub async fn insert_payment<DB: Database>(
     connection: &mut DB::Connection,
     order: &Order,
@@ -284,9 +190,9 @@ pub async fn insert_failure<DB: Database>(
     DB::insert(connection, sql, &values).await.map(drop)
 }
 
-/// What the tables say, over all runs on this database.
+/// Totals over all runs on this database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Books {
+pub struct Totals {
     pub orders: u64,
     pub payments: u64,
     pub dead_lettered: u64,
@@ -297,7 +203,7 @@ pub struct Books {
     pub charged_cents: u64,
 }
 
-impl Books {
+impl Totals {
     pub async fn read<DB: Database>(pool: &Pool<DB>) -> Result<Self> {
         let sql = format!(
             "SELECT (SELECT count(*) FROM shop_orders), \
@@ -315,7 +221,7 @@ impl Books {
         Ok(Self { orders, payments, dead_lettered, parked, due_cents, charged_cents })
     }
 
-    /// How many orders have not come to their end.
+    /// Orders that are not yet charged, dead-lettered or parked.
     pub fn unsettled(&self) -> u64 {
         self.orders.saturating_sub(self.payments + self.dead_lettered + self.parked)
     }

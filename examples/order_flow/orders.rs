@@ -1,4 +1,4 @@
-//! The input: orders in a file, one JSON object a line, read as they are needed.
+//! Streams orders from a JSON Lines file.
 
 use std::{
     fs::File,
@@ -18,7 +18,7 @@ pub struct Order {
     pub date: String,
     pub currency: String,
     pub items: Vec<Item>,
-    /// What is to go wrong with this order; nothing, for nearly all of them.
+    /// The failure to simulate, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<Trouble>,
 }
@@ -28,7 +28,7 @@ pub struct Order {
 pub struct Item {
     pub name: String,
     pub quantity: u16,
-    /// The price of one, in the currency's smallest unit.
+    /// The unit price, in the currency's smallest unit.
     pub cents: u32,
 }
 
@@ -52,7 +52,7 @@ impl Order {
     }
 }
 
-/// The orders of a file. With a count it ends there, and begins again where the file ends.
+/// The orders of a file. With a count, the file repeats until that many are read.
 pub struct Orders {
     path: PathBuf,
     lines: Lines<BufReader<File>>,

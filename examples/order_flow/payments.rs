@@ -1,4 +1,4 @@
-//! The payment service: charges an order once in effect, however often its event arrives.
+//! The payment service: charges an order once, however often its event arrives.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,32 +9,31 @@ use sqlx::Pool;
 
 use crate::{
     database::{self, Database},
-    on_the_way::OnTheWay,
+    in_flight::InFlight,
     orders::{Order, Trouble},
 };
 
-/// How often it is tried to charge an order.
+/// Attempts per order, including the first.
 pub const ATTEMPTS: u32 = 4;
 
 pub struct Payments<DB: Database> {
     pub pool: Pool<DB>,
-    pub on_the_way: OnTheWay,
+    pub in_flight: InFlight,
     pub progress: ProgressBar,
     pub charged: AtomicU64,
     pub crash_after: Option<u64>,
 }
 
 impl<DB: Database> Payments<DB> {
-    /// Charges an order. An error means: try again later.
+    /// Charges an order. An error triggers a retry.
     ///
-    /// The consumer's idempotency store keeps duplicates away. One case it cannot see is a crash
-    /// between the commit below and the store's note of it: the order comes again, and the
-    /// payment's own key recognises it.
+    /// The idempotency store filters duplicates. If the process crashes between the commit below
+    /// and the store's update, the order is redelivered and the payment's primary key catches it.
     pub async fn charge(&self, message: Message<Order>) -> Result<(), HandlerError> {
         let order = message.payload();
         match order.trouble {
             Some(Trouble::FailsTwice) if message.attempt() <= 2 => {
-                return Err(HandlerError::transient("the bank does not answer"));
+                return Err(HandlerError::transient("the bank is unavailable"));
             }
             Some(Trouble::AlwaysFails) => {
                 return Err(HandlerError::transient("the card is blocked"));
@@ -50,21 +49,21 @@ impl<DB: Database> Payments<DB> {
 
         let charged = 1 + self.charged.fetch_add(1, Ordering::Relaxed);
         if self.crash_after == Some(charged) {
-            eprintln!("crashing after {charged} orders; run the same again to finish");
+            eprintln!("crashing after {charged} orders; run again to finish");
             std::process::abort();
         }
-        self.on_the_way.handled(&order.id);
+        self.in_flight.handled(&order.id);
         self.progress.inc(1);
         Ok(())
     }
 
-    /// Customer care: notes what the payment service has set aside, and why.
+    /// Records a dead-lettered or parked order and the reason.
     pub async fn note_failure(&self, message: Message<Bytes>) -> Result<(), HandlerError> {
         let parked = message.queue().ends_with(".parked");
         let reason = message.envelope().error().unwrap_or("no reason given");
         let mut connection = self.pool.acquire().await?;
         database::insert_failure::<DB>(&mut connection, message.id(), parked, reason).await?;
-        self.on_the_way.failed(message.id());
+        self.in_flight.failed(message.id());
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What came of it, and whether the numbers add up.
+//! The final report and its consistency checks.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,8 @@ use anyhow::{Result, bail, ensure};
 use serde::Serialize;
 
 use crate::{
-    database::{Books, Database},
-    on_the_way::PATIENCE,
+    database::{Database, Totals},
+    in_flight::STALL_TIMEOUT,
     orders::{Order, Trouble},
     payments,
     shop::{Outcome, Shop},
@@ -51,7 +51,7 @@ impl Tally {
 
 /// A run that has placed its orders.
 pub struct Run {
-    pub before: Books,
+    pub before: Totals,
     pub tally: Tally,
     pub in_memory: bool,
     pub started: Instant,
@@ -77,16 +77,16 @@ pub struct Report {
     wrong: Vec<String>,
 }
 
-/// One look at all that still moves.
+/// The run's progress at one moment.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Look {
-    books: Books,
+struct Snapshot {
+    totals: Totals,
     unpublished: u64,
     counters: ConsumerCounters,
 }
 
 impl Run {
-    /// Waits until every placed order is published and has come to its end.
+    /// Waits until every placed order is published and settled.
     pub async fn finish<DB: Database>(
         &self,
         shop: &Shop<DB>,
@@ -97,22 +97,22 @@ impl Run {
         let mut last = None;
         let mut moved = Instant::now();
         loop {
-            let look = Look {
-                books: Books::read(&shop.pool).await?,
+            let snapshot = Snapshot {
+                totals: Totals::read(&shop.pool).await?,
                 unpublished: shop.outbox.pending_count().await?,
                 counters: charging.counters(),
             };
-            if look.books.unsettled() == 0
-                && look.unpublished == 0
-                && look.counters.in_flight == 0
-                && look.counters.duplicates >= duplicates
+            if snapshot.totals.unsettled() == 0
+                && snapshot.unpublished == 0
+                && snapshot.counters.in_flight == 0
+                && snapshot.counters.duplicates >= duplicates
             {
-                return Ok(self.report(shop, &look, relay.published()));
+                return Ok(self.report(shop, &snapshot, relay.published()));
             }
-            if last.replace(look) != Some(look) {
+            if last.replace(snapshot) != Some(snapshot) {
                 moved = Instant::now();
-            } else if moved.elapsed() > PATIENCE {
-                bail!("nothing has moved for {PATIENCE:?}, and this is not the end: {look:?}");
+            } else if moved.elapsed() > STALL_TIMEOUT {
+                bail!("no progress for {STALL_TIMEOUT:?}: {snapshot:?}");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -123,28 +123,28 @@ impl Run {
         self.before.orders == 0
     }
 
-    fn report<DB: Database>(&self, shop: &Shop<DB>, look: &Look, published: u64) -> Report {
-        let Look { books, unpublished, counters } = look;
+    fn report<DB: Database>(&self, shop: &Shop<DB>, snapshot: &Snapshot, published: u64) -> Report {
+        let Snapshot { totals, unpublished, counters } = snapshot;
         let seconds = self.started.elapsed().as_secs_f64();
-        let milliseconds = |percent| shop.on_the_way.latency(percent).as_secs_f64() * 1_000.0;
+        let milliseconds = |percent| shop.in_flight.latency(percent).as_secs_f64() * 1_000.0;
         Report {
-            placed: books.orders,
+            placed: totals.orders,
             rolled_back: self.tally.rolled_back,
-            published: books.orders - unpublished,
-            handled: books.payments,
+            published: totals.orders - unpublished,
+            handled: totals.payments,
             duplicates_suppressed: counters.duplicates,
             retried: counters.retried,
-            dead_lettered: books.dead_lettered,
-            parked: books.parked,
+            dead_lettered: totals.dead_lettered,
+            parked: totals.parked,
             seconds,
-            handled_per_second: (books.payments - self.before.payments) as f64 / seconds,
+            handled_per_second: (totals.payments - self.before.payments) as f64 / seconds,
             p50_milliseconds: milliseconds(50.0),
             p99_milliseconds: milliseconds(99.0),
-            wrong: self.wrong(books, counters, published),
+            wrong: self.wrong(totals, counters, published),
         }
     }
 
-    fn wrong(&self, books: &Books, counters: &ConsumerCounters, published: u64) -> Vec<String> {
+    fn wrong(&self, totals: &Totals, counters: &ConsumerCounters, published: u64) -> Vec<String> {
         let Self { before, tally, .. } = self;
         let mut wrong = Vec::new();
         let mut sum = |what: &str, left: u64, right: u64| {
@@ -159,15 +159,15 @@ impl Run {
         );
         sum(
             "orders in the database = those before + placed now",
-            books.orders,
+            totals.orders,
             before.orders + tally.placed,
         );
         sum(
             "placed = handled + dead-lettered + parked",
-            books.orders,
-            books.payments + books.dead_lettered + books.parked,
+            totals.orders,
+            totals.payments + totals.dead_lettered + totals.parked,
         );
-        sum("cents charged = cents due", books.charged_cents, books.due_cents);
+        sum("cents charged = cents due", totals.charged_cents, totals.due_cents);
         if self.is_first() {
             // A real broker promises at least once: after a lost connection there may be more.
             let counted =
@@ -183,7 +183,7 @@ impl Run {
                 counted(counters.retried, tally.to_retry),
                 tally.to_retry,
             );
-            let done = books.payments + tally.sent_twice;
+            let done = totals.payments + tally.sent_twice;
             sum("acknowledged = handled + duplicates", counted(counters.acknowledged, done), done);
         }
         wrong
@@ -209,7 +209,7 @@ impl Report {
         ] {
             println!("{what:<26}{number:>10}");
         }
-        println!("{:<26}{:>10.0}", "handled a second", self.handled_per_second);
+        println!("{:<26}{:>10.0}", "handled per second", self.handled_per_second);
         println!("{:<26}{:>10.1} ms", "commit to handled, p50", self.p50_milliseconds);
         println!("{:<26}{:>10.1} ms", "commit to handled, p99", self.p99_milliseconds);
     }

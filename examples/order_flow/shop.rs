@@ -1,6 +1,9 @@
 //! The order service: an order and its event commit together, or neither does.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 
 use acemq::{Client, Envelope, OutboxRecord, Publisher};
 use acemq_sql::SqlOutbox;
@@ -10,19 +13,19 @@ use tokio::task::JoinSet;
 
 use crate::{
     database::{self, Database},
-    on_the_way::OnTheWay,
+    in_flight::{InFlight, STALL_TIMEOUT},
     orders::{Order, Orders, Trouble},
     report::Tally,
 };
 
-/// Nobody may owe more than this for one order.
+/// Orders above this amount, in cents, are rolled back.
 const CREDIT_LIMIT: i64 = 500_000;
 
 pub struct Shop<DB: Database> {
     pub pool: Pool<DB>,
     pub outbox: SqlOutbox<DB>,
     pub placed: Publisher<Order>,
-    pub on_the_way: OnTheWay,
+    pub in_flight: InFlight,
 }
 
 /// What became of an order.
@@ -35,18 +38,18 @@ pub enum Outcome {
 }
 
 impl<DB: Database> Shop<DB> {
-    pub fn new(mq: &Client, exchange: &str, pool: Pool<DB>, on_the_way: OnTheWay) -> Self {
+    pub fn new(mq: &Client, exchange: &str, pool: Pool<DB>, in_flight: InFlight) -> Self {
         Self {
             outbox: SqlOutbox::new(pool.clone()),
             placed: mq.publisher(exchange, "order.placed"),
             pool,
-            on_the_way,
+            in_flight,
         }
     }
 
-    /// Saves an order and its event in one transaction. From there on it is the relay's.
+    /// Saves an order and its event in one transaction. The relay publishes the event.
     pub async fn place(&self, order: &Order) -> Result<Outcome> {
-        let place = self.on_the_way.place().await?;
+        let slot = self.in_flight.reserve().await?;
         let record = self.event(order).await?;
 
         let mut transaction = self.pool.begin().await?;
@@ -58,20 +61,32 @@ impl<DB: Database> Shop<DB> {
             transaction.rollback().await?; // and the event is gone with the order
             return Ok(Outcome::RolledBack);
         }
-        place.take(&order.id);
+        slot.take(&order.id);
         transaction.commit().await.with_context(|| format!("commit order {}", order.id))?;
 
         if order.trouble == Some(Trouble::SentTwice) {
-            // As by a producer that is not sure whether its first try arrived.
-            self.placed.send(order).id(&order.id).await?;
+            self.send_duplicate(order).await?;
         }
         Ok(Outcome::Placed)
+    }
+
+    /// Simulates a producer that resends after a lost confirm. This bypasses the outbox, so it has
+    /// to retry by itself while the broker is unavailable.
+    async fn send_duplicate(&self, order: &Order) -> Result<()> {
+        let started = Instant::now();
+        while let Err(error) = self.placed.send(order).id(&order.id).await {
+            if !error.is_transient() || started.elapsed() > STALL_TIMEOUT {
+                return Err(error.into());
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        Ok(())
     }
 
     /// The event of an order, under the order's own id.
     async fn event(&self, order: &Order) -> Result<OutboxRecord> {
         if order.trouble == Some(Trouble::Undecodable) {
-            // As by a producer with a bug: says it is JSON, and is not.
+            // Simulates a producer that sends invalid JSON.
             let envelope = Envelope::new("order.placed").with_id(&order.id);
             let exchange = self.placed.exchange();
             let body = "{\"id\":";
@@ -83,12 +98,12 @@ impl<DB: Database> Shop<DB> {
     }
 }
 
-/// Places all orders, as many at once as the database likes.
+/// Places all orders, `DB::CONCURRENCY` at a time.
 pub async fn place_all<DB: Database>(shop: &Arc<Shop<DB>>, orders: Orders) -> Result<Tally> {
     let orders = Arc::new(Mutex::new(orders));
     let tally = Arc::new(Mutex::new(Tally::default()));
     let mut workers = JoinSet::new();
-    for _ in 0..DB::AT_ONCE {
+    for _ in 0..DB::CONCURRENCY {
         let (shop, orders, tally) = (Arc::clone(shop), Arc::clone(&orders), Arc::clone(&tally));
         workers.spawn(async move {
             let next = || orders.lock().unwrap_or_else(PoisonError::into_inner).next();

@@ -1,11 +1,11 @@
-//! Request and reply: a shop asks what its articles cost, a pricing service answers.
+//! Request/reply (RPC): a shop requests prices from a pricing service.
 //!
 //! ```text
 //! cargo run --example pricing
 //! cargo run --example pricing -- --broker amqp://guest:guest@localhost book dragon
 //! ```
 //!
-//! It prints a line for each article: its price, or why it has none.
+//! It prints the price or the error for each article.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const QUEUE: &str = "pricing.requests";
 /// Asks a pricing service what articles cost.
 #[derive(Parser)]
 struct Arguments {
-    /// amqp://user:password@host:port/vhost, or memory://NAME for a broker inside this process.
+    /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
     #[arg(long, default_value = "memory://pricing")]
     broker: String,
     /// How long to wait for each price, in seconds.
     #[arg(long, default_value_t = 5.0)]
     timeout: f64,
-    /// What to ask for.
+    /// The articles to price.
     #[arg(default_values = ["book", "lamp", "dragon"])]
     articles: Vec<String>,
 }
@@ -45,12 +45,12 @@ async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let timeout = Duration::try_from_secs_f64(arguments.timeout)?;
 
-    // A service of its own, in life.
+    // In production, this is a separate service.
     let service = acemq::connect(&arguments.broker).client_name("pricing").await?;
     let responder = answer(&service).await?;
 
     let shop = acemq::connect(&arguments.broker).client_name("shop").await?;
-    // One for all that the shop asks, of whomever.
+    // One requester serves all of the shop's requests.
     let requester = shop.requester().timeout(timeout).await?;
     let prices = requester.to::<PriceWanted, Price>("", QUEUE);
     for article in arguments.articles {
@@ -60,7 +60,7 @@ async fn main() -> Result<()> {
             Err(error) if error.kind() == ErrorKind::Responder => {
                 error.get_ref().map_or_else(|| error.to_string(), ToString::to_string)
             }
-            // The service may have done its work, and nobody knows.
+            // The service may still have handled the request.
             Err(error) if error.kind() == ErrorKind::Timeout => "no answer in time".to_owned(),
             Err(error) => return Err(error.into()),
         };
@@ -72,7 +72,7 @@ async fn main() -> Result<()> {
     Ok(service.close().await?)
 }
 
-/// Starts to answer.
+/// Starts the responder.
 async fn answer(service: &Client) -> Result<Responder> {
     service.declare_queue(&Queue::new(QUEUE).dead_letters()).await?;
     Ok(service.consumer::<PriceWanted>(QUEUE).concurrency(8).respond(price).await?)
@@ -82,7 +82,7 @@ async fn price(message: Message<PriceWanted>) -> Result<Price, HandlerError> {
     match &*message.payload().article {
         "book" => Ok(Price { cents: 1_250 }),
         "lamp" => Ok(Price { cents: 4_999 }),
-        // Told to the shop at once; the request is in `pricing.requests.dlq`.
+        // The shop gets the error immediately, and the request goes to `pricing.requests.dlq`.
         article => Err(HandlerError::fatal(format!("there is no {article} in the catalogue"))),
     }
 }

@@ -4,12 +4,10 @@
 //! cargo run --example sea_orm_shop
 //! ```
 //!
-//! What works: SeaORM and acemq share one pool, and the insert of a record, which
-//! [`SqlOutbox::statement`](acemq_sql::SqlOutbox::statement) hands out as SQL and values, runs in a
-//! transaction of SeaORM's like any other statement. What does not: `outbox.add` cannot have that
-//! transaction, because SeaORM does not give away its connection; so it is on you to run the
-//! statement on the transaction, and not on the pool. With Diesel it is the same, with
-//! `diesel::sql_query` and one `bind::<Text, _>` a value.
+//! SeaORM and acemq share one pool. SeaORM does not expose the connection of a transaction, so
+//! `outbox.add` cannot use it. Instead, [`SqlOutbox::statement`](acemq_sql::SqlOutbox::statement)
+//! returns the insert as SQL and values. Run it on the transaction, not on the pool. The same
+//! works in Diesel, with `diesel::sql_query` and one `bind::<Text, _>` per value.
 
 #![expect(unreachable_pub, reason = "nothing is outside of a program")]
 
@@ -64,7 +62,7 @@ async fn main() -> Result<()> {
 
     let placed = mq.publisher("shop", "order.placed");
     for (id, item, paid) in [("o-1", "a book", true), ("o-2", "a lamp", false)] {
-        // Both before the transaction opens: the first statement looks at the table, over the pool.
+        // Before the transaction opens: the first `statement` call inspects the table via the pool.
         let record = placed.record(&OrderPlaced { id, item }).id(id).await?;
         let event = outbox.statement(&record).await?;
 
@@ -88,7 +86,7 @@ async fn main() -> Result<()> {
     Ok(mq.close().await?)
 }
 
-/// What `outbox.add` does, in a transaction of SeaORM's.
+/// The equivalent of `outbox.add` for a SeaORM transaction.
 async fn add(transaction: &DatabaseTransaction, event: RecordStatement) -> Result<()> {
     let values = event.values.into_iter().map(Into::into);
     let insert = Statement::from_sql_and_values(DbBackend::Sqlite, event.sql, values);

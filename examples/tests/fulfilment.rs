@@ -22,15 +22,15 @@ fn runs_on(broker: &str) {
     assert_eq!((count(": approved"), count(": turned down")), (3, 1), "{said}");
     assert_eq!(said.lines().filter(|line| line.contains("dispatched in")).count(), 8, "{said}");
     for line in [
-        "validate: 9 completed, 1 ended here, 0 failed and were tried again",
-        "approve: 3 completed, 1 ended here, 0 failed and were tried again",
-        "reserve: 8 completed, 0 ended here, 3 failed and were tried again",
-        "dispatch: 8 completed, 0 ended here, 0 failed and were tried again",
+        "validate: 9 completed, 1 ended here, 0 retried",
+        "approve: 3 completed, 1 ended here, 0 retried",
+        "reserve: 8 completed, 0 ended here, 3 retried",
+        "dispatch: 8 completed, 0 ended here, 0 retried",
     ] {
         assert!(said.lines().any(|said| said == line), "no line says {line:?}:\n{said}");
     }
     let declared = format!(
-        "pipeline {name} declared with 4 steps: validate | approve (somebody looks at large \
+        "pipeline {name} declared with 4 steps: validate | approve (review large \
          orders) | reserve (hold stock for 15 minutes so payment cannot oversell) | dispatch"
     );
     assert!(log.contains(&declared), "{log}");

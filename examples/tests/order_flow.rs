@@ -8,14 +8,15 @@ use std::{
     path::PathBuf,
     process::{Command, Output, Stdio},
     sync::LazyLock,
+    time::Duration,
 };
 
 use serde_json::Value;
-use testkit::{MariaDbDatabase, PostgresDatabase};
+use testkit::{BrokerOptions, BrokerVersion, MariaDbDatabase, OwnBroker, PostgresDatabase};
 
 use self::support::example;
 
-fn order_flow(arguments: &[&str]) -> Output {
+fn command(arguments: &[&str]) -> Command {
     static EXAMPLE: LazyLock<PathBuf> = LazyLock::new(|| example("order_flow"));
     let mut command = Command::new(&*EXAMPLE);
     command
@@ -23,7 +24,11 @@ fn order_flow(arguments: &[&str]) -> Output {
         .stdin(Stdio::null())
         .env_remove("RUST_LOG")
         .env_remove("RUST_BACKTRACE");
-    command.output().expect("run the example")
+    command
+}
+
+fn order_flow(arguments: &[&str]) -> Output {
+    command(arguments).output().expect("run the example")
 }
 
 fn errors(output: &Output) -> String {
@@ -113,6 +118,51 @@ fn after_a_crash_the_next_run_finishes_with_no_order_lost_and_none_charged_twice
         );
         assert_eq!(numbers["wrong"], Value::Array(Vec::new()), "money included");
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_restart_in_mid_run_loses_no_order_and_charges_none_twice() {
+    const ROUNDS: u64 = 3;
+    const DEADLINE: Duration = Duration::from_secs(300);
+    let Some(database) = PostgresDatabase::create().await else { return };
+    let options = BrokerOptions {
+        version: BrokerVersion::V4,
+        all_schedulers: true,
+        ..BrokerOptions::default()
+    };
+    let Some(mut broker) = OwnBroker::start_with(options).await else { return };
+    let (url, count) = (broker.url(), (ROUNDS * 1_000).to_string());
+    let arguments = ["--json", "--count", &count, "--broker", &url, "--database", database.url()];
+    let run = tokio::process::Command::from(command(&arguments))
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("run the example");
+
+    let pool = sqlx::PgPool::connect(database.url()).await.expect("connect");
+    let charged = async || {
+        let query = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM shop_payments");
+        // The table does not exist at first.
+        query.fetch_one(&pool).await.unwrap_or(0)
+    };
+    testkit::eventually("orders are charged", DEADLINE, async || charged().await >= 100).await;
+    broker.stop().await;
+    let before_restart = charged().await;
+    broker.restart().await;
+
+    let output = tokio::time::timeout(DEADLINE, run.wait_with_output()).await;
+    let numbers = numbers(&output.expect("the run ends").expect("its output"));
+    assert!(charged().await > before_restart, "the run ended before the restart");
+    for (name, value) in SHIPPED {
+        let (actual, expected) = (number(&numbers, name), ROUNDS * value);
+        let counts_redeliveries = matches!(name, "retried" | "duplicates_suppressed");
+        assert!(
+            actual == expected || (counts_redeliveries && actual > expected),
+            "{name}: {numbers}"
+        );
+    }
+    assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
 }
 
 #[test]

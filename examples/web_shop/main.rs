@@ -1,8 +1,8 @@
-//! A web service on axum: `POST /orders` saves an order and the event that says so in the
-//! transaction of the request. An answer other than 201 means that neither is there.
+//! An axum service. `POST /orders` saves an order and its event in one transaction, so either
+//! both are saved or neither is.
 //!
-//! `GET /ready` and `GET /live` are for the probes of Kubernetes, `GET /health` for people. SIGTERM and
-//! Ctrl-C end it in order, a second one at once.
+//! `GET /ready` and `GET /live` are Kubernetes probes, and `GET /health` is a readable report.
+//! SIGTERM or Ctrl-C starts a graceful shutdown, and a second signal stops it immediately.
 //!
 //! ```text
 //! cargo run --example web_shop
@@ -35,7 +35,7 @@ struct Arguments {
     /// Where to listen.
     #[arg(long, default_value = "127.0.0.1:3000")]
     listen: String,
-    /// amqp://user:password@host:port/vhost, or memory://NAME for a broker inside this process.
+    /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
     #[arg(long, default_value = "memory://web_shop")]
     broker: String,
     /// The SQLite file with the orders and the outbox.
@@ -49,7 +49,7 @@ struct Order {
     item: String,
 }
 
-/// What every request works with.
+/// State shared by all requests.
 struct Shop {
     mq: Client,
     pool: SqlitePool,
@@ -61,7 +61,7 @@ struct Shop {
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let file = SqliteConnectOptions::new().filename(&arguments.database).create_if_missing(true);
-    // One connection, since SQLite has one writer; one in memory has to stay for the same reason.
+    // One connection: SQLite has a single writer, and an in-memory database ends with it.
     let pool = SqlitePoolOptions::new()
         .max_connections(1)
         .idle_timeout(None)
@@ -74,7 +74,7 @@ async fn main() -> Result<()> {
     outbox.create_table_if_absent().await?; // in production, a migration does this
 
     let mq = acemq::connect(&arguments.broker).await?;
-    let running = mq.run_until_signal(); // from here on nothing is cut off by a signal
+    let running = mq.run_until_signal(); // from here on, a signal starts a graceful shutdown
     let topology = Topology::new()
         .exchange(Exchange::topic("shop"))
         .queue(Queue::new("shop.packing"))
@@ -101,13 +101,13 @@ async fn main() -> Result<()> {
     let listener = TcpListener::bind(&arguments.listen).await?;
     println!("listening on http://{}", listener.local_addr()?);
 
-    // Requests come to their end first; then the relay, and the consumer with its handlers. What was
-    // committed and the relay did not publish any more goes out at the next start.
+    // Requests finish first, then the relay, then the consumer. Events that are committed but not
+    // yet published go out after the next start.
     let serve = |stop| axum::serve(listener, service).with_graceful_shutdown(stop);
     Ok(running.serving(serve).await?)
 }
 
-/// What a probe looks at.
+/// The status code for a probe.
 fn code(is_well: bool) -> StatusCode {
     if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
@@ -125,12 +125,12 @@ async fn place(
     State(shop): State<Arc<Shop>>,
     Json(order): Json<Order>,
 ) -> Result<StatusCode, Failure> {
-    // Before the transaction opens, since encoding may take its time. The order's id is the
-    // message's, so that a consumer recognises what it has seen.
+    // Encode before the transaction opens, to keep it short. The order ID is the message ID, so
+    // consumers can deduplicate.
     let record = shop.placed.record(&order).id(&order.id).await?;
 
-    // Dropped on any way out but the last, or when the client hangs up: it rolls back then, and
-    // the record with it.
+    // On an early return or a client disconnect, the transaction is dropped and rolls back,
+    // including the outbox record.
     let mut transaction = shop.pool.begin().await?;
     sqlx::query("INSERT INTO orders (id, item) VALUES ($1, $2)")
         .bind(&order.id)
@@ -148,7 +148,7 @@ async fn pack(message: Message<Order>) -> Result<(), HandlerError> {
     Ok(())
 }
 
-/// What went wrong, as the answer to a request.
+/// An error as an HTTP response.
 struct Failure(anyhow::Error);
 
 impl<E: Into<anyhow::Error>> From<E> for Failure {

@@ -1,13 +1,14 @@
-//! Where the examples are that the tests run.
+//! Locates the example programs.
 
 use std::{path::PathBuf, process::Command};
 
-/// A built example. Cargo builds examples together with the tests, except when it is told to run
-/// one test alone. Of the whole workspace, since its packages alone would be built with other
-/// features, and all they stand on once more.
+/// Builds an example and returns its path; `cargo test --test NAME` does not build examples.
+/// Selecting the whole workspace keeps the feature set, so dependencies are not rebuilt.
 pub(crate) fn example(name: &str) -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
+    // Set by `./test --times`. Build scripts watch it, so it would trigger a rebuild.
+    cargo.env_remove("RUSTC_BOOTSTRAP");
     cargo.args(["build", "--quiet", "--workspace", "--all-features", "--example", name]);
     if !cfg!(debug_assertions) {
         cargo.arg("--release");

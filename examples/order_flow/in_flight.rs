@@ -1,4 +1,4 @@
-//! The orders between their commit and their end: so many and no more, however many there are.
+//! Limits the orders that are committed but not yet handled, and measures their latency.
 
 use std::{
     collections::HashMap,
@@ -13,15 +13,15 @@ use tokio::{
     time::timeout,
 };
 
-/// How many orders may be on the way.
-const MOST: usize = 250;
+/// How many orders may be in flight.
+const LIMIT: usize = 250;
 
-/// Nothing may stand still for longer than this.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// The run fails if it makes no progress for this long.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
-pub struct OnTheWay {
-    places: Arc<Semaphore>,
+pub struct InFlight {
+    slots: Arc<Semaphore>,
     orders: Arc<Mutex<Orders>>,
 }
 
@@ -31,44 +31,44 @@ struct Orders {
     latency: Histogram<u64>,
 }
 
-/// A place for an order that is about to be committed.
-pub struct Place<'a> {
+/// A slot for an order that is about to be committed.
+pub struct Slot<'a> {
     permit: OwnedSemaphorePermit,
-    on_the_way: &'a OnTheWay,
+    in_flight: &'a InFlight,
 }
 
-impl OnTheWay {
+impl InFlight {
     pub fn new() -> Result<Self> {
         // From a microsecond to an hour, to three digits.
         let latency = Histogram::new_with_bounds(1, 3_600_000_000, 3)?;
         let orders = Orders { committed: HashMap::new(), latency };
-        Ok(Self { places: Arc::new(Semaphore::new(MOST)), orders: Arc::new(Mutex::new(orders)) })
+        Ok(Self { slots: Arc::new(Semaphore::new(LIMIT)), orders: Arc::new(Mutex::new(orders)) })
     }
 
-    /// Waits for a place.
-    pub async fn place(&self) -> Result<Place<'_>> {
-        let permit = timeout(PATIENCE, Arc::clone(&self.places).acquire_owned())
+    /// Waits for a free slot.
+    pub async fn reserve(&self) -> Result<Slot<'_>> {
+        let permit = timeout(STALL_TIMEOUT, Arc::clone(&self.slots).acquire_owned())
             .await
-            .with_context(|| format!("no order has come to its end for {PATIENCE:?}"))??;
-        Ok(Place { permit, on_the_way: self })
+            .with_context(|| format!("no order has completed for {STALL_TIMEOUT:?}"))??;
+        Ok(Slot { permit, in_flight: self })
     }
 
-    /// An order was handled: its place is free, and the time it took is kept.
+    /// Frees a handled order's slot and records its latency.
     pub fn handled(&self, order_id: &str) {
         self.with(|orders| {
-            if let Some((committed, _place)) = orders.committed.remove(order_id) {
+            if let Some((committed, _slot)) = orders.committed.remove(order_id) {
                 let micros = committed.elapsed().as_micros();
                 orders.latency.saturating_record(u64::try_from(micros).unwrap_or(u64::MAX));
             }
         });
     }
 
-    /// An order has failed for good: its place is free.
+    /// Frees the slot of an order that failed permanently.
     pub fn failed(&self, order_id: &str) {
         self.with(|orders| orders.committed.remove(order_id));
     }
 
-    /// The time from commit to handled that so many percent of the orders stayed within.
+    /// A percentile of the time from commit to handled.
     pub fn latency(&self, percent: f64) -> Duration {
         self.with(|orders| Duration::from_micros(orders.latency.value_at_percentile(percent)))
     }
@@ -78,11 +78,11 @@ impl OnTheWay {
     }
 }
 
-impl Place<'_> {
-    /// Takes the place for an order. Called right before its commit, since it may be handled
+impl Slot<'_> {
+    /// Takes the slot for an order. Called right before its commit, since it may be handled
     /// before the commit has returned.
     pub fn take(self, order_id: &str) {
-        self.on_the_way.with(|orders| {
+        self.in_flight.with(|orders| {
             orders.committed.insert(order_id.to_owned(), (Instant::now(), self.permit))
         });
     }
