@@ -7,7 +7,7 @@ mod plots;
 
 use std::{fmt, fs, path::Path};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{markdown::Page, origin::Origin};
@@ -33,11 +33,17 @@ pub(crate) struct Entry {
 }
 
 impl Report {
-    /// What was written to that file; nothing if there is none.
+    /// Reads the data of the report at `file`. Empty if there is no such report.
     pub(crate) fn read(file: &Path) -> Result<Self> {
         let file = file.with_extension("json");
         let doing = || format!("read {}", file.display());
         if !file.try_exists().with_context(doing)? {
+            // The data is not in git. Without it, an update would drop the page's other rows.
+            ensure!(
+                !file.with_extension("md").exists(),
+                "cannot update the report: {} is missing; run ./bench once without --update",
+                file.display()
+            );
             return Ok(Self::default());
         }
         serde_json::from_slice(&fs::read(&file).with_context(doing)?).with_context(doing)
@@ -113,6 +119,15 @@ mod tests {
 
     fn faster(times: f64) -> Finding {
         Finding::Comparison(compared(Measure::throughput_at_least(0.95), &[(times, 1.0); 6]))
+    }
+
+    #[test]
+    fn a_page_without_its_data_cannot_be_updated() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("report.md");
+        fs::write(&file, "results").unwrap();
+        let error = Report::read(&file).map(drop).unwrap_err().to_string();
+        assert!(error.contains("report.json is missing"), "{error}");
     }
 
     #[test]
