@@ -276,8 +276,10 @@ async fn frames_of(url: &str, size: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_smallest_frames_carry_what_large_ones_do() {
-    for (_, url) in testkit::brokers() {
-        frames_of(&format!("{url}?frame_max=4096"), 4_096).await;
+    for (name, url) in testkit::brokers() {
+        // Current RabbitMQ 4 rejects frames below 8,192 bytes.
+        let smallest = if name == "rabbitmq3" { 4_096 } else { 8_192 };
+        frames_of(&format!("{url}?frame_max={smallest}"), smallest).await;
     }
 }
 
@@ -294,6 +296,9 @@ async fn a_broker_s_small_frames_are_kept_to() {
         // The lower of the two counts.
         frames_of(&format!("{}?frame_max=100000", broker.url()), 8_192).await;
         drop(broker);
+        if version == BrokerVersion::V4 {
+            continue; // 8,192 is its minimum
+        }
         // Of less than that the address has to say so.
         let Some(broker) = own(4_096).await else { continue };
         frames_of(&format!("{}?frame_max=4096", broker.url()), 4_096).await;
