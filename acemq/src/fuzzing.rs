@@ -1,4 +1,4 @@
-//! The ways to the private parsers for the targets in `fuzz/`; no part of the API.
+//! The ways to the private parsers for the targets in `tools/fuzz/`; no part of the API.
 //!
 //! Each function takes any bytes and panics if something that must hold does not. The tests run
 //! them on the kept corpus, so they are compiled whenever the parsers are.
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn replay(target: &str, check: impl Fn(&[u8])) {
-        let path = format!("{}/../fuzz/seeds/{target}.base64", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../tools/fuzz/seeds/{target}.base64", env!("CARGO_MANIFEST_DIR"));
         let seeds = std::fs::read_to_string(&path).unwrap();
         assert!(!seeds.is_empty(), "{path} is empty");
         seeds.lines().for_each(|line| check(&STANDARD.decode(line).unwrap()));

@@ -1,6 +1,8 @@
 # The servers that the tests share, for machines where ./test cannot install them:
 #
-#     docker compose up --detach --wait && ./test
+#     docker compose --file scripts/compose.yaml up --detach --wait && ./test
+name: acemq-test
+
 services:
   rabbitmq:
     image: rabbitmq:3.13
