@@ -2,7 +2,7 @@
 # Starts the distribution's servers on Debian and Ubuntu, with or without systemd.
 # Sourced by servers.sh.
 
-# Prints the packages that the named servers need and that are not installed, one per line.
+# Prints the missing packages of the named servers and tools, one per line.
 packages_for() {
     local name
     command -v cc >/dev/null || echo build-essential
@@ -12,6 +12,8 @@ packages_for() {
         rabbitmq4) rabbitmq4_is_installed || has_venv || echo python3-venv ;;
         postgres) command -v pg_ctlcluster >/dev/null || echo postgresql ;;
         mariadb) [ -x /usr/sbin/mariadbd ] || echo mariadb-server ;;
+        python) has_venv || echo python3-venv ;;
+        shellcheck | valgrind) command -v "$name" >/dev/null || echo "$name" ;;
         chaos)
             PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || echo iproute2
             compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime

@@ -87,7 +87,7 @@ postgres_answers() {
     if command -v psql >/dev/null; then
         psql "$(postgres_url)" -qtc 'SELECT 1' >/dev/null 2>&1
     else
-        port_is_open $postgres_port
+        port_is_open "$postgres_port"
     fi
 }
 
@@ -110,7 +110,7 @@ start_shared_servers() {
         for name in "${missing[@]}"; do "start_$name"; done
     elif [ ${#missing[@]} -gt 0 ] && has_docker; then
         say compose.yaml "starting ${missing[*]}"
-        quietly docker compose up --detach --wait "${missing[@]}"
+        quietly docker compose --file "$scripts/compose.yaml" up --detach --wait "${missing[@]}"
     elif [ "${missing[*]}" = rabbitmq4 ]; then
         start_rabbitmq4
     fi
@@ -151,18 +151,19 @@ find_missing() {
 explain_missing() {
     fail "These servers are not running: ${missing[*]}.
 On Debian or Ubuntu, run ./test as root or with passwordless sudo, and it installs them.
-Elsewhere, start the servers of compose.yaml (docker compose up --detach --wait), or name
+Elsewhere, run docker compose --file scripts/compose.yaml up --detach --wait, or name
 your own by ACEMQ_TEST_AMQP_URL, ACEMQ_TEST_AMQP4_URL, ACEMQ_TEST_POSTGRES_URL and
-ACEMQ_TEST_MARIADB_URL."
+ACEMQ_TEST_MARIADB_URL. ./test --quick needs no servers."
 }
+
+in_namespaces() { unshare --net --pid --fork --mount-proc "$@" 2>/dev/null; }
 
 # Installs the tools of a chaos run. Returns 1 if this user cannot create its namespaces.
 prepare_chaos() {
-    local sandbox=(unshare --net --pid --fork --mount-proc)
-    "${sandbox[@]}" true 2>/dev/null || return 1
+    in_namespaces true || return 1
     [ -z "$(packages_for chaos)" ] || can_install || return 1
     install_packages_for chaos
-    "${sandbox[@]}" sh -c 'ip link add type bridge && ip link add type veth' 2>/dev/null
+    in_namespaces sh -c 'ip link add type bridge && ip link add type veth'
 }
 
 # Lists the servers without which a test fails: all of the shared ones, and for tests
@@ -193,4 +194,40 @@ require_servers() {
     if [ "$ACEMQ_TEST_AMQP_URL" = "amqp://guest:guest@127.0.0.1:$rabbitmq_port" ]; then
         case $version in 3.*) ;; *) say NOTE "the RabbitMQ here is $version: nothing runs on 3.x" ;; esac
     fi
+}
+
+# Prints what a tier of ./test will install, start and create. Changes nothing.
+print_plan() {
+    local tier=$1 missing=() needs=() packages name
+    [ "$tier" != quick ] || return 0
+    if [ "$tier" != lints ]; then
+        find_missing
+        needs=("${missing[@]}")
+        if python_is_missing; then needs+=(python); fi
+        if in_namespaces true; then needs+=(chaos); fi
+    fi
+    [ "$tier" = default ] || needs+=(shellcheck python)
+    [ "$tier" != all ] || needs+=(valgrind)
+    packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
+    if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi
+
+    for name in "${missing[@]}"; do
+        if ! can_install && has_docker; then
+            say "will start" "$name from scripts/compose.yaml, and leave it running"
+        elif [ "$name" = rabbitmq4 ]; then
+            rabbitmq4_is_installed ||
+                say "will install" "RabbitMQ $rabbitmq4_version from conda-forge into $cache (330 MB)"
+            say "will start" "RabbitMQ 4 on port $rabbitmq4_port, and stop it afterwards"
+        elif can_install; then
+            say "will start" "the system's $name if it is stopped, and leave it running"
+            [ "$name" = rabbitmq ] || say "will create" "the user and database acemq_test in $name"
+        else
+            say "cannot start" "$name without Docker, or apt and root"
+        fi
+    done
+    if [ "$tier" != lints ] && python_is_missing; then
+        say "will install" "the Python packages of scripts/python.txt into $cache"
+    fi
+    [ "$tier" = default ] || say "will install" "ruff into $cache, if missing"
+    [ "$tier" != all ] || say "will install" "cargo-deny into $cache, if missing"
 }

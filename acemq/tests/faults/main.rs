@@ -1,5 +1,5 @@
 //! What the library promises when something breaks, on servers that are broken for it and through
-//! lines that are cut. `docs/failures.md` says the same in tables, and names these tests.
+//! lines that are cut. `docs/contributing/failure-tests.md` says the same in tables, and names these tests.
 //!
 //! ```sh
 //! cargo test -p acemq --all-features --test faults -- --nocapture

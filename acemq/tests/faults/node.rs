@@ -24,8 +24,9 @@ pub(crate) async fn own(version: BrokerVersion) -> Option<OwnBroker> {
 /// A node that tests share which add users, virtual hosts and queues of their own, and neither stop
 /// it nor fill it. It goes with the process.
 pub(crate) async fn shared(version: BrokerVersion) -> Option<&'static OwnBroker> {
-    static NODES: [OnceCell<Option<OwnBroker>>; 2] = [OnceCell::const_new(), OnceCell::const_new()];
-    NODES[version as usize].get_or_init(|| own(version)).await.as_ref()
+    static NODES: [OnceCell<OwnBroker>; 2] = [OnceCell::const_new(), OnceCell::const_new()];
+    // Absence is not cached, so that every test reports that it was left out.
+    NODES[version as usize].get_or_try_init(async || own(version).await.ok_or(())).await.ok()
 }
 
 /// An address with a short heartbeat.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::ports::Port;
 use crate::process::Process;
-use crate::shared::{Server, missing};
+use crate::shared::{Server, may_start_servers, missing};
 
 const INSTALLED: Server = Server {
     name: "own-postgres",
@@ -49,7 +49,7 @@ impl OwnPostgres {
     /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
     /// `own-postgres`.
     pub async fn start() -> Option<Self> {
-        let Some(programs) = programs() else {
+        let Some(programs) = programs().filter(|_| may_start_servers()) else {
             return missing(&INSTALLED);
         };
         let process = Process::new();

@@ -89,6 +89,11 @@ pub fn python() -> Option<String> {
     variable("ACEMQ_TEST_PYTHON").or_else(|| missing(&PYTHON))
 }
 
+/// Whether tests may start servers. `./test --quick` forbids it.
+pub(crate) fn may_start_servers() -> bool {
+    variable("ACEMQ_TEST_NO_SERVERS").is_none()
+}
+
 /// An environment variable, where an empty one counts as not set.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())

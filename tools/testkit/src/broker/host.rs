@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::shared::{Server, missing};
+use crate::shared::{Server, may_start_servers, missing};
 
 const NAMESPACES: Server = Server {
     name: "namespaces",
@@ -72,6 +72,9 @@ pub(super) fn mount_disk(folder: &Path) {
 ///
 /// When either is missing and `ACEMQ_TEST_REQUIRE` lists `namespaces`.
 pub fn namespaces_and_faketime() -> Option<PathBuf> {
+    if !may_start_servers() {
+        return missing(&NAMESPACES);
+    }
     let probe = Command::new("unshare")
         .args(["--net", "--pid", "--fork", "--mount-proc", "sh", "-c"])
         .arg("ip link add type bridge && ip link add type veth")

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use super::BrokerVersion;
-use crate::shared::{Server, missing, variable};
+use crate::shared::{Server, may_start_servers, missing, variable};
 
 /// On Debian and Ubuntu, a link to `<home>/sbin/rabbitmq-server`.
 const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
@@ -34,10 +34,11 @@ pub(super) struct Install {
 impl Install {
     /// Finds `version`, or reports that the test is left out.
     pub(super) fn find(version: BrokerVersion) -> Option<Self> {
-        match version {
-            BrokerVersion::V3 => Self::distribution().or_else(|| missing(&DISTRIBUTION)),
-            BrokerVersion::V4 => Self::conda().or_else(|| missing(&CONDA)),
-        }
+        let (install, server) = match version {
+            BrokerVersion::V3 => (Self::distribution(), DISTRIBUTION),
+            BrokerVersion::V4 => (Self::conda(), CONDA),
+        };
+        install.filter(|_| may_start_servers()).or_else(|| missing(&server))
     }
 
     fn distribution() -> Option<Self> {
