@@ -316,6 +316,10 @@ impl OwnBroker {
             );
             sleep(Duration::from_millis(50)).await;
         }
+        if self.management.is_some() {
+            // RabbitMQ 4.2 listens before it has finished booting, and answers 500 until then.
+            self.ctl(&["await_startup", "--timeout", &START.as_secs().to_string()]).await;
+        }
     }
 
     async fn answers(&self) -> bool {
@@ -345,6 +349,7 @@ impl OwnBroker {
             command
                 .env_remove("ERL_EPMD_ADDRESS")
                 .env("ERL_FLAGS", self.scheduler_flags)
+                .env("RABBITMQ_CTL_ERL_ARGS", ONE_SCHEDULER)
                 .env("RABBITMQ_USE_LONGNAME", "true");
         }
         command
@@ -363,6 +368,8 @@ impl OwnBroker {
             .env("detached", "true")
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")
             .env("ERL_FLAGS", [self.scheduler_flags, ON_LOOPBACK, REPEATS_SOON].join(" "))
+            // The rabbitmqctl of 4.2 overwrites ERL_FLAGS.
+            .env("RABBITMQ_CTL_ERL_ARGS", [ONE_SCHEDULER, ON_LOOPBACK].join(" "))
             .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
             // Else the distribution's settings would be read.
             .env("RABBITMQ_CONF_ENV_FILE", home.join("environment"))
