@@ -20,6 +20,11 @@ pub fn amqp_stream(input: &[u8]) {
     amqp::stream(input);
 }
 
+/// The broker's side of the opening handshake.
+pub fn amqp_handshake(input: &[u8]) {
+    amqp::handshake(input);
+}
+
 /// The type and the payload of one frame.
 pub fn amqp_frame(input: &[u8]) {
     amqp::frame(input);
@@ -83,6 +88,7 @@ mod tests {
     async fn the_private_parsers_pass_their_kept_corpus() {
         let client = crate::connect("memory://fuzzing").await.unwrap();
         replay("amqp_stream", amqp_stream);
+        replay("amqp_handshake", amqp_handshake);
         replay("amqp_frame", amqp_frame);
         replay("amqp_address", amqp_address);
         replay("envelope", envelope);

@@ -73,7 +73,7 @@ impl Default for Options {
 /// | `heartbeat` | heartbeat interval in seconds, 10 by default. The connection is dropped after two silent intervals. 0 uses the broker's value; if that is also 0, a dead peer is not detected |
 /// | `connection_timeout` | milliseconds for DNS lookup and TCP connect, capped by [`connect_timeout`](Connect::connect_timeout) |
 /// | `channel_max` | maximum channels per connection |
-/// | `frame_max` | maximum frame size in bytes, 4,096 to 1,048,576 (0 selects the maximum). 131,072 by default, capped by the broker's limit |
+/// | `frame_max` | maximum frame size in bytes, 4,096 to 1,048,576 (0 selects the maximum). 131,072 by default, capped by the broker's limit. RabbitMQ 4.2 requires at least 8,192 |
 /// | `auth_mechanism` | `plain` (default) or `external`: see [`Connect::external_login`] |
 /// | `cacertfile` | PEM file of CAs that replace the system trust store |
 /// | `certfile`, `keyfile` | PEM files of a client certificate and its key |

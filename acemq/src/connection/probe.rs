@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{Client, ConnectionState, keeper::LinkKeeper};
-use crate::error::ErrorKind;
-
-/// Every virtual host has it, and nobody can delete it. To a question whose answer is no the broker
-/// would close a channel, and log that each time.
-const ALWAYS_THERE: &str = "amq.direct";
+use crate::{error::ErrorKind, transport::stall::timeout};
 
 /// What a probe of one connection has found.
 #[derive(Debug)]
@@ -81,10 +77,8 @@ async fn asked(keeper: &LinkKeeper) -> Probed {
         () = states.wait_for(|state| *state != ConnectionState::Connected) => {
             told(states.current())
         }
-        answer = link.exchange_exists(ALWAYS_THERE) => match answer {
-            Ok(_) => Probed::Answered(began.elapsed()),
-            // It may not be asked for; that was said by the broker.
-            Err(error) if error.kind() == ErrorKind::Refused => Probed::Answered(began.elapsed()),
+        answer = link.ping() => match answer {
+            Ok(()) => Probed::Answered(began.elapsed()),
             Err(error) if error.kind() == ErrorKind::LimitReached => {
                 Probed::Unasked(error.to_string())
             }

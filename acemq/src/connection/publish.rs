@@ -10,7 +10,7 @@ use tokio::{
 use super::Client;
 use crate::{
     error::{Error, ErrorKind, Result},
-    transport::{Link, LinkState, Outgoing, Publish, PublishAnswer, PublishFailure},
+    transport::{Link, LinkState, Outgoing, Publish, PublishAnswer, PublishFailure, stall},
 };
 
 impl Client {
@@ -184,6 +184,7 @@ impl InFlight {
         let Self { client, message, link, verdict, pause, .. } = self;
         let confirm_timeout = client.options().confirm_timeout;
         let mut states = link.state();
+        let mut restarted = false;
         loop {
             let paused = match &*states.borrow_and_update() {
                 LinkState::Blocked(reason) => Some(reason.clone()),
@@ -203,6 +204,11 @@ impl InFlight {
                 }
                 Ok(()) = states.changed() => {}
                 () = sleep_until(bound) => {
+                    // A stalled runtime may have kept the message from being sent.
+                    if !restarted && bound.elapsed() > stall::LATE {
+                        restarted = true;
+                        continue;
+                    }
                     return Err(match paused {
                         Some(reason) => {
                             blocked(&reason, client.options().blocked_timeout, true, message)

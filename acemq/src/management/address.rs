@@ -7,7 +7,7 @@ use url::Url;
 use crate::{
     error::{Error, ErrorKind, Result},
     security::{Credentials, Tls},
-    transport::{Place, decode, virtual_host},
+    transport::{Endpoint, decode, virtual_host},
 };
 
 /// An interface, who we are there, and the virtual host that is meant. Shown without the password.
@@ -59,7 +59,7 @@ impl Target {
     /// # Errors
     /// `Config`, as for a broker's address.
     pub(super) fn beside(address: &str) -> Result<Self> {
-        let Place { host, vhost, login, is_encrypted, tls } = Place::of(address)?;
+        let Endpoint { host, vhost, login, is_encrypted, tls } = Endpoint::of(address)?;
         let (scheme, port) = if is_encrypted { ("https", 15671) } else { ("http", 15672) };
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let base = Url::parse(&format!("{scheme}://{host}:{port}"));

@@ -69,6 +69,10 @@ impl fmt::Debug for Credentials {
 /// A source of credentials that overrides the URL. It is called on every connection attempt, so a
 /// rotated password takes effect at the next reconnect.
 ///
+/// If the password is an OAuth 2 token (a JWT with an `exp` claim), each connection also calls the
+/// provider whenever half of the token's remaining lifetime has passed, at most once a second. A
+/// token that expires later replaces the current one without a reconnect.
+///
 /// Pass it to [`Connect::credentials`](crate::Connect::credentials). If the provider fails,
 /// [`connect`](crate::connect()) returns the error. A reconnecting client calls the provider again
 /// on its next attempt.

@@ -13,6 +13,7 @@ mod conformance;
 mod limits;
 mod memory;
 mod message;
+pub(crate) mod stall;
 mod topology;
 
 use std::{
@@ -30,7 +31,7 @@ pub(crate) use self::amqp::AmqpTransport;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) use self::amqp::fuzzing;
 #[cfg(feature = "management")]
-pub(crate) use self::amqp::{Place, decode, virtual_host};
+pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
     memory::MemoryTransport,
@@ -197,6 +198,9 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
     /// Removes a queue's ready messages and says how many there were.
     fn purge_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<u64>>;
 
+    /// Makes a round trip that needs no permission.
+    fn ping(&self) -> BoxFuture<'_, Result<()>>;
+
     /// Closes the connection in order; afterwards the state is `Ended`. Closing twice is no error.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
@@ -351,7 +355,9 @@ impl fmt::Display for ConsumeEnd {
         f.write_str(match self {
             Self::Cancelled => "the subscription was cancelled",
             Self::CancelledByBroker => {
-                "the broker cancelled the consumer; its queue was deleted or became unavailable"
+                "the broker cancelled the consumer; its queue was deleted or became unavailable, \
+                 or (RabbitMQ 4.3 and later) a delivery exceeded consumer_timeout, in which case \
+                 set handler_timeout or lower the prefetch"
             }
             Self::Lost(reason) => reason,
         })

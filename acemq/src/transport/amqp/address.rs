@@ -1,53 +1,63 @@
 //! `amqp://` and `amqps://` addresses.
 
-pub(super) mod parts;
 #[cfg(feature = "management")]
-pub(super) mod place;
+pub(super) mod endpoint;
+pub(super) mod parts;
 pub(super) mod query;
 #[cfg(test)]
 mod tests;
 
 use std::{fmt, time::Duration};
 
-use lapin::uri::{AMQPAuthority, AMQPScheme, AMQPUri, AMQPUserInfo, SASLMechanism};
 use url::{Host, Url};
 
-use self::query::Query;
+use self::{
+    parts::{decode_part, invalid},
+    query::Query,
+};
+use super::frame::control::Tuning;
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::Result,
     security::{Credentials, Tls},
 };
 
-/// Where a broker is and who we are there. Shown without the password.
+/// A parsed broker URL. `Display` and `Debug` omit the password.
 #[derive(Clone)]
 pub(super) struct Address {
-    pub(super) uri: AMQPUri,
-    /// What the address itself says about TLS.
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) vhost: String,
+    pub(super) username: String,
+    pub(super) password: String,
+    /// Whether the client certificate authenticates the connection.
+    pub(super) is_external: bool,
+    pub(super) tuning: Tuning,
+    pub(super) wants_tls: bool,
+    /// TLS settings from the query string.
     pub(super) tls: Option<Tls>,
-    /// How long reaching the host may take at most.
+    /// The timeout for DNS and the TCP connect.
     pub(super) connection_timeout: Option<Duration>,
 }
 
 impl Address {
     /// Parses `amqp[s]://[user[:password]@]host[:port][/vhost][?name=value&…]`.
     ///
-    /// User, password and virtual host may be percent-encoded. Without a user it is `guest` with
-    /// `guest`, an empty one is refused; without a virtual host `/`, without a port 5672 or, for `amqps`, 5671. An IPv6
-    /// address stands in brackets. For the parameters see [`query`].
+    /// Parts may be percent-encoded. The defaults are `guest:guest`, port 5672 (5671 with TLS) and
+    /// virtual host `/`. See [`query`] for the parameters.
     ///
     /// # Errors
-    /// `Config`. The text never holds the address as it was given, since that holds the password.
+    /// `Config`. The message never quotes the URL, which contains the password.
     pub(super) fn parse(address: &str) -> Result<Self> {
         let url = Url::parse(address).map_err(|error| invalid(&error.to_string()))?;
-        let scheme = match url.scheme() {
-            "amqp" => AMQPScheme::AMQP,
-            "amqps" => AMQPScheme::AMQPS,
+        let wants_tls = match url.scheme() {
+            "amqp" => false,
+            "amqps" => true,
             other => {
                 return Err(invalid(&format!("its scheme is {other:?}, not amqp or amqps")));
             }
         };
         let host = match url.host() {
-            Some(Host::Domain(name)) => decode("host", name)?,
+            Some(Host::Domain(name)) => decode_part("host", name)?,
             Some(Host::Ipv4(ip)) => ip.to_string(),
             Some(Host::Ipv6(ip)) => ip.to_string(),
             None => return Err(invalid("it has no host")),
@@ -58,7 +68,7 @@ impl Address {
         if url.fragment().is_some() {
             return Err(invalid("it has a fragment; write # as %23"));
         }
-        // What ends with it is the rest of a password, which is not to be taken for anything else.
+        // The text before such an @ is part of a password and must not appear in errors.
         if url.path().contains('@') || url.query().is_some_and(|query| query.contains('@')) {
             return Err(invalid(
                 "it has an @ after the host; write / ? # @ in a password as %2f %3f %23 %40",
@@ -70,76 +80,53 @@ impl Address {
                 return Err(invalid("its user is empty; remove the @ to connect as guest"));
             }
             "" => "guest".to_owned(),
-            name => decode("user", name)?,
+            name => decode_part("user", name)?,
         };
         let password = match url.password() {
-            Some(password) => decode("password", password)?,
+            Some(password) => decode_part("password", password)?,
             None if url.username().is_empty() => "guest".to_owned(),
             None => String::new(),
         };
         if [&username, &password].iter().any(|text| text.contains('\0')) {
             return Err(invalid("its user or password contains a NUL"));
         }
-        let Query { amqp, tls, connection_timeout } = Query::of(&url, &scheme)?;
+        let Query { tuning, is_external, tls, connection_timeout } = Query::of(&url, wants_tls)?;
+        let port = url.port().unwrap_or(if wants_tls { 5671 } else { 5672 });
+        let vhost = parts::virtual_host(&path).map_err(|why| invalid(&why))?;
         Ok(Self {
+            host,
+            port,
+            vhost,
+            username,
+            password,
+            is_external,
+            tuning,
+            wants_tls,
             tls,
             connection_timeout,
-            uri: AMQPUri {
-                authority: AMQPAuthority {
-                    userinfo: AMQPUserInfo { username, password },
-                    host,
-                    port: url.port().unwrap_or_else(|| scheme.default_port()),
-                },
-                scheme,
-                vhost: parts::virtual_host(&path).map_err(|why| invalid(&why))?,
-                query: amqp,
-            },
         })
     }
 
-    /// Whom the broker sees in us; `None` where that is for a certificate to say.
+    /// `None` with certificate authentication.
     pub(super) fn user(&self) -> Option<&str> {
-        (!self.is_external()).then_some(&*self.uri.authority.userinfo.username)
+        (!self.is_external).then_some(&*self.username)
     }
 
-    pub(super) fn host(&self) -> &str {
-        &self.uri.authority.host
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        self.uri.authority.port
-    }
-
-    pub(super) fn wants_tls(&self) -> bool {
-        self.uri.scheme == AMQPScheme::AMQPS
-    }
-
-    /// Whether the client certificate is the login.
-    pub(super) fn is_external(&self) -> bool {
-        self.uri.query.auth_mechanism == Some(SASLMechanism::External)
-    }
-
-    /// Has the client certificate be the login.
-    pub(super) fn log_in_externally(&mut self) {
-        self.uri.query.auth_mechanism = Some(SASLMechanism::External);
-    }
-
-    /// The same place, with another login.
+    /// Returns a copy with other credentials.
     pub(super) fn with_login(&self, credentials: &Credentials) -> Self {
         let mut address = self.clone();
-        let userinfo = &mut address.uri.authority.userinfo;
-        credentials.password().clone_into(&mut userinfo.password);
+        credentials.password().clone_into(&mut address.password);
         if let Some(user) = credentials.user() {
-            user.clone_into(&mut userinfo.username);
+            user.clone_into(&mut address.username);
         }
         address
     }
 }
 
-/// What parsing an address as a URL does away with: whether it has a login, if an empty one, and its path
-/// as it is, in which `.` and `..` are the names of virtual hosts.
+/// Recovers what URL normalization loses: whether there is a (possibly empty) user part, and the
+/// raw path, in which `.` and `..` are virtual host names.
 fn written(address: &str) -> (bool, String) {
-    // What is no part of any URL, and is passed over by whoever parses one.
+    // URL parsers ignore these characters.
     let is_passed_over = |char: char| char <= ' ';
     let address = address.trim_matches(is_passed_over).replace(['\t', '\n', '\r'], "");
     let rest = address.split_once("://").map_or("", |(_, rest)| rest);
@@ -148,27 +135,14 @@ fn written(address: &str) -> (bool, String) {
     (authority.contains('@'), path.to_owned())
 }
 
-fn decode(what: &str, text: &str) -> Result<String> {
-    parts::decode(what, text).map_err(|why| invalid(&why))
-}
-
-fn invalid(why: &str) -> Error {
-    Error::new(
-        ErrorKind::Config,
-        format!(
-            "parse the broker URL: {why}; expected amqp://user:password@host:5672/vhost with special characters percent-encoded"
-        ),
-    )
-}
-
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let AMQPAuthority { userinfo, host, port } = &self.uri.authority;
+        let Self { username, host, port, .. } = self;
         let (open, close) = if host.contains(':') { ("[", "]") } else { ("", "") };
-        let vhost = if self.uri.vhost == "/" { "" } else { &self.uri.vhost };
-        write!(f, "{}://", self.uri.scheme)?;
-        if !self.is_external() {
-            write!(f, "{}@", userinfo.username)?;
+        let vhost = if self.vhost == "/" { "" } else { &self.vhost };
+        f.write_str(if self.wants_tls { "amqps://" } else { "amqp://" })?;
+        if !self.is_external {
+            write!(f, "{username}@")?;
         }
         write!(f, "{open}{host}{close}:{port}/{vhost}")
     }

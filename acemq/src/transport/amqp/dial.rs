@@ -1,27 +1,27 @@
-//! Making a connection, in bounded time and without leftovers.
+//! Chooses a node and connects to it.
 
 use std::{
-    io,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
-use async_rs::Runtime;
-use lapin::{AsyncTcpStream, Connection, ConnectionProperties, uri::AMQPUri};
 use tokio::time::timeout;
-use tokio_util::{compat::TokioAsyncReadCompatExt as _, task::AbortOnDropHandle};
 
 use super::{
     address::Address,
+    connection::{
+        handle::Connection,
+        handshake::{self, Negotiated},
+        socket,
+        tasks::DriverHandle,
+        token,
+    },
     error,
     limits::limits,
-    link::AmqpLink,
-    socket::Socket,
-    switch::{self, BUFFER, Tap},
-    wire::{CutOnDrop, Kit, Line, Wire, kit},
+    link::{AmqpLink, NodeCursor},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -29,30 +29,13 @@ use crate::{
     transport::{DialOptions, Link},
 };
 
-/// The addresses of a broker or of a cluster's nodes, and how to get in.
+/// The nodes of a broker or cluster, and their credentials.
 #[derive(Debug)]
 pub(super) struct Target {
     nodes: Vec<Node>,
     credentials: Option<CredentialsProvider>,
-    /// The node that is tried first: the one that let us in last, or the one behind it once its
-    /// connection was lost.
+    /// The node to try first: the last that worked, or its successor after a lost connection.
     first: Arc<AtomicUsize>,
-}
-
-/// Which of the nodes a link leads to.
-#[derive(Debug)]
-pub(super) struct Place {
-    node: usize,
-    count: usize,
-    first: Arc<AtomicUsize>,
-}
-
-impl Place {
-    /// Has the next dial begin behind this node, unless it begins elsewhere already.
-    pub(super) fn pass_over(&self) {
-        let next = (self.node + 1) % self.count;
-        let _ = self.first.compare_exchange(self.node, next, Ordering::Relaxed, Ordering::Relaxed);
-    }
 }
 
 #[derive(Debug)]
@@ -67,31 +50,31 @@ impl Target {
     /// `Config` for settings that contradict each other.
     pub(super) fn new(addresses: Vec<Address>, access: Access) -> Result<Self> {
         let Access { credentials, external, tls } = access;
-        if addresses.windows(2).any(|pair| pair[0].wants_tls() != pair[1].wants_tls()) {
-            return Err(contradiction(
+        if addresses.windows(2).any(|pair| pair[0].wants_tls != pair[1].wants_tls) {
+            return Err(invalid_config(
                 "the URLs mix amqps:// and amqp://; use one scheme for all of them",
             ));
         }
         let mut nodes = Vec::new();
         for mut address in addresses {
             if external {
-                address.log_in_externally();
+                address.is_external = true;
             }
             let tls = tls_of(&address, tls.as_ref())?;
-            if address.is_external() && !tls.as_ref().is_some_and(Tls::has_client_certificate) {
-                return Err(contradiction(
+            if address.is_external && !tls.as_ref().is_some_and(Tls::has_client_certificate) {
+                return Err(invalid_config(
                     "EXTERNAL authentication requires a client certificate; set Tls::client_certificate_files and use an amqps:// URL",
                 ));
             }
-            if address.is_external() && credentials.is_some() {
-                return Err(contradiction(
+            if address.is_external && credentials.is_some() {
+                return Err(invalid_config(
                     "EXTERNAL authentication cannot be combined with credentials; leave one of them out",
                 ));
             }
             nodes.push(Node { address, tls });
         }
         if nodes.is_empty() {
-            return Err(contradiction("no broker URL was given"));
+            return Err(invalid_config("no broker URL was given"));
         }
         Ok(Self { nodes, credentials, first: Arc::default() })
     }
@@ -103,9 +86,8 @@ impl Target {
     }
 }
 
-/// How TLS is to be with this address.
 fn tls_of(address: &Address, set: Option<&Tls>) -> Result<Option<Tls>> {
-    let why = match (address.wants_tls(), set, &address.tls) {
+    let why = match (address.wants_tls, set, &address.tls) {
         (false, None, _) => return Ok(None),
         (false, Some(tls), _) if tls.is_disabled() => {
             tls.check()?;
@@ -124,40 +106,33 @@ fn tls_of(address: &Address, set: Option<&Tls>) -> Result<Option<Tls>> {
             return Ok(Some(tls));
         }
     };
-    Err(contradiction(why))
+    Err(invalid_config(why))
 }
 
-fn contradiction(why: &str) -> Error {
+fn invalid_config(why: &str) -> Error {
     Error::new(ErrorKind::Config, format!("connect: {why}"))
 }
 
-/// Tries each address once, beginning with the one that worked last. Dropping the future, or an
-/// attempt's running out of time, cuts the wire, which ends lapin's thread and closes the socket.
+/// Tries each node once. A timeout or dropping the future closes the socket.
 pub(super) async fn dial(target: &Target, options: DialOptions) -> Result<Arc<dyn Link>> {
     let bound = options.step_timeout;
     let login = match &target.credentials {
         None => None,
-        Some(provider) => Some(
-            timeout(bound, provider.ask())
-                .await
-                .map_err(|_| error::timed_out("load credentials", bound))??,
-        ),
+        Some(provider) => Some(token::load(provider, bound).await?),
     };
     let count = target.nodes.len();
     let first = target.first.load(Ordering::Relaxed);
     let mut failures = Vec::new();
     for index in (0..count).map(|turn| (first + turn) % count) {
-        let Node { address, tls } = &target.nodes[index];
+        let address = &target.nodes[index].address;
         let address = match &login {
             Some(login) => address.with_login(login),
             None => address.clone(),
         };
-        let attempt = connect(&address, tls.as_ref(), options.clone());
+        let attempt = connect(target, index, &address, &options);
         let failure = match timeout(bound, attempt).await {
-            Ok(Ok(mut link)) => {
+            Ok(Ok(link)) => {
                 target.first.store(index, Ordering::Relaxed);
-                let first = Arc::clone(&target.first);
-                link.leads_to(Place { node: index, count, first });
                 return Ok(Arc::new(link));
             }
             Ok(Err(error)) => error,
@@ -171,88 +146,62 @@ pub(super) async fn dial(target: &Target, options: DialOptions) -> Result<Arc<dy
         }
         failures.push(failure);
     }
-    Err(none_of(failures))
+    Err(combine_failures(failures))
 }
 
 /// The error of an attempt in which every address failed.
-fn none_of(mut failures: Vec<Error>) -> Error {
+fn combine_failures(mut failures: Vec<Error>) -> Error {
     if failures.len() == 1 {
         return failures.remove(0);
     }
     let texts: Vec<_> = failures.iter().map(Error::to_string).collect();
     let text = format!("all {} addresses failed: {}", failures.len(), texts.join(" | "));
-    // What waiting does not mend says more than a node that has no room for us, and that more than one
-    // that is down.
+    // Prefer a permanent error, then a refusal such as a limit, then an unreachable node.
     let refuses = |error: &Error| !error.is_transient();
     let answers = |error: &Error| !matches!(error.kind(), ErrorKind::Connect | ErrorKind::Timeout);
-    let telling = failures.iter().position(refuses).or_else(|| failures.iter().position(answers));
-    let telling = telling.unwrap_or(0);
-    let telling = failures.swap_remove(telling);
-    Error::new(telling.kind(), text).with_quoted_source(telling)
+    let primary = failures.iter().position(refuses).or_else(|| failures.iter().position(answers));
+    let primary = primary.unwrap_or(0);
+    let primary = failures.swap_remove(primary);
+    Error::new(primary.kind(), text).with_quoted_source(primary)
 }
 
-async fn connect(address: &Address, tls: Option<&Tls>, options: DialOptions) -> Result<AmqpLink> {
-    let peer = address.to_string();
+async fn connect(
+    target: &Target,
+    node: usize,
+    address: &Address,
+    options: &DialOptions,
+) -> Result<AmqpLink> {
+    let tls = target.nodes[node].tls.as_ref();
     if tls.is_some_and(Tls::verifies_nothing) {
         tracing::warn!(
             connection = %options.connection_name, %address,
             "the broker's certificate is not verified: traffic can be intercepted and modified"
         );
     }
-    let uri = &address.uri;
-    let socket = Socket::open(address, tls, options.step_timeout).await?;
-    let line = Line::default();
-    let guard = CutOnDrop(line.clone());
-    let tap = Arc::new(Tap::default());
-    let (ours, lapins) = tokio::io::duplex(BUFFER);
-    let running = switch::run(socket, ours, Arc::clone(&tap), line.clone());
-    let switch = AbortOnDropHandle::new(tokio::spawn(running));
-    let wire = Mutex::new(Some(Wire::new(lapins.compat(), line.clone())));
-    let log_in = Connection::connector(
-        uri.clone(),
-        kit(),
-        async move |_: AMQPUri, _: Runtime<Kit>| {
-            let wire = wire.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
-            // lapin asks once; a second time there would be none left, and none is wanted.
-            wire.map(AsyncTcpStream::Plain)
-                .ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted).into())
-        },
-        properties(&options.connection_name),
-    );
-    let connection = log_in.await.map_err(|error| refused(address, tls, &line, error))?;
-    let frame_max = connection.configuration().frame_max();
-    let limits = limits(line.version(), frame_max, options.body_max);
-    let step = options.step_timeout;
-    let mut link =
-        AmqpLink::start(connection, guard, (tap, switch), limits, (peer, address.user()), step);
+    let mut socket = socket::open(address, tls, options.step_timeout).await?;
+    let Negotiated { tuning, version } =
+        handshake::run(&mut socket, address, &options.connection_name)
+            .await
+            .map_err(|error| error::of_handshake(address, tls, error))?;
+
+    let limits = limits(version.as_deref(), tuning.frame_max, options.body_max);
+    let token_expiry = token::expiry(&address.password);
+    let user = address.user().filter(|_| token_expiry.is_none());
+    let connection = Connection::new(limits, tuning.channel_max, user, options.step_timeout);
+    let heartbeat = Duration::from_secs(tuning.heartbeat.into());
+    let driver = DriverHandle::spawn(socket, &connection, heartbeat).map_err(|cause| {
+        let text = format!("connect to {address}: cannot start the watchdog thread");
+        Error::new(ErrorKind::Connect, text).with_source(cause)
+    })?;
+    if let (Some(provider), Some(expires)) = (&target.credentials, token_expiry) {
+        connection.spawn(token::renew(driver.clone(), provider.clone(), expires));
+    }
+
+    let node = NodeCursor { node, count: target.nodes.len(), first: Arc::clone(&target.first) };
+    let peer = address.to_string();
+    let mut link = AmqpLink { connection, driver, publisher: None, node, peer, version };
     if options.publishes {
         link.open_publisher().await?;
     }
     Ok(link)
-}
-
-/// Why the broker did not let us in, or who it is if no broker.
-fn refused(address: &Address, tls: Option<&Tls>, line: &Line, error: lapin::Error) -> Error {
-    let peer = address.to_string();
-    if line.speaks_tls() {
-        return error::not_plain(&peer, error);
-    }
-    // From TLS 1.3 on a broker refuses a certificate after we have begun to talk.
-    match (tls, line.failure()) {
-        (Some(tls), Some(failure)) if error::is_of_tls(failure) => {
-            error::of_tls(&peer, tls.name_for(address.host()), failure)
-        }
-        _ => error::of_dial(address, error),
-    }
-}
-
-fn properties(connection_name: &str) -> ConnectionProperties {
-    ConnectionProperties::default()
-        // One dial is one attempt; who tries again is `connection`.
-        .configure_backoff(|backoff| {
-            backoff.with_max_times(0).with_max_delay(Duration::from_millis(1))
-        })
-        .with_connection_name(connection_name.into())
-        .with_client_property("product".into(), "acemq".into())
-        .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into())
 }

@@ -1,41 +1,45 @@
-//! What went wrong, from lapin's terms to ours.
+//! Maps AMQP reply codes and handshake failures to errors.
 
 mod tls;
 
-use std::sync::Arc;
+use std::io;
 
-use lapin::ErrorKind as Lapin;
-
-pub(super) use self::tls::{is_of_tls, of_tls};
+pub(super) use self::tls::of_tls;
 use super::address::Address;
-use crate::error::{Conflict, Error, ErrorKind};
+use crate::{
+    error::{Conflict, Error, ErrorKind},
+    security::Tls,
+};
 
-/// How RabbitMQ's "not found" ends for a queue that exists: its node was killed, or shut down.
-const QUEUE_IS_DOWN: [&str; 2] = ["is down or inaccessible", "process is stopped by supervisor"];
-
-/// What the broker said when it closed a channel or the connection.
-pub(super) struct Reply<'a> {
-    pub(super) code: u16,
-    pub(super) text: &'a str,
+/// Why the AMQP handshake failed.
+#[derive(Debug)]
+pub(super) enum HandshakeError {
+    Closed {
+        code: u16,
+        text: String,
+    },
+    /// The broker offers only these other SASL mechanisms.
+    Mechanisms(String),
+    Challenged,
+    ExpectsTls,
+    NotAmqp,
+    Io(io::Error),
 }
 
-impl<'a> Reply<'a> {
-    pub(super) fn of(error: &'a lapin::Error) -> Option<Self> {
-        match error.kind() {
-            Lapin::ProtocolError(error) => {
-                Some(Self { code: error.get_id(), text: error.get_message().as_str() })
-            }
-            _ => None,
-        }
-    }
+/// Whether a 404 is about a queue that exists. Reply texts are cut at 255 bytes, so they are
+/// matched by their start where that is distinctive.
+fn is_queue_unavailable(text: &str) -> bool {
+    let starts = ["NOT_FOUND - home node", "NOT_FOUND - failed to perform operation on"];
+    let ends = ["is down or inaccessible", "stopped by supervisor", "and failed to restart"];
+    starts.iter().any(|start| text.starts_with(start)) || ends.iter().any(|end| text.ends_with(end))
 }
 
-/// What the broker's closing of a channel says about what was done on it.
+/// Classifies a `channel.close` from the broker.
 pub(super) fn of_reply(action: &str, code: u16, text: &str) -> Error {
     let kind = match code {
         311 => ErrorKind::TooLarge,
         403 | 405 => ErrorKind::Refused,
-        404 if QUEUE_IS_DOWN.iter().any(|ending| text.ends_with(ending)) => {
+        404 if is_queue_unavailable(text) => {
             let message = format!("{action}: {text}; it exists but is unavailable, retry later");
             return Error::new(ErrorKind::Lost, message).with_queue_down();
         }
@@ -49,7 +53,7 @@ pub(super) fn of_reply(action: &str, code: u16, text: &str) -> Error {
     Error::new(kind, format!("{action}: {text}"))
 }
 
-/// A 406 says that something exists with other properties, or that the request cannot be met.
+/// Classifies a 406: a conflicting declaration or an invalid request.
 fn of_precondition(action: &str, text: &str) -> Error {
     let message = format!("{action}: {text}");
     match conflict(text) {
@@ -81,7 +85,7 @@ fn of_precondition(action: &str, text: &str) -> Error {
 pub(super) fn conflict(text: &str) -> Option<Conflict> {
     let rest = text.split_once("inequivalent arg '")?.1;
     let (argument, rest) = rest.split_once('\'')?;
-    // The names of queues and virtual hosts come first and may hold anything, so from the end.
+    // Search from the end, because the queue and virtual host names can contain anything.
     let (before, existing) = rest.rsplit_once(" but current is ")?;
     let declared = before.rsplit_once("received ")?.1;
     Some(Conflict::new(argument, value(declared), value(existing)))
@@ -100,84 +104,81 @@ fn value(text: &str) -> &str {
     }
 }
 
-/// An error of logging in.
-pub(super) fn of_dial(address: &Address, error: lapin::Error) -> Error {
-    let vhost = &address.uri.vhost;
-    let check = match address.is_external() {
+pub(super) fn of_handshake(address: &Address, tls: Option<&Tls>, error: HandshakeError) -> Error {
+    let failed = |kind, why: &str| Error::new(kind, format!("connect to {address}: {why}"));
+    let check = match address.is_external {
         true => {
             "check that rabbitmq_auth_mechanism_ssl is enabled, auth_mechanisms includes EXTERNAL, and the certificate names a user"
         }
         false => "check the user and the password",
     };
-    let (kind, why) = match Reply::of(&error) {
-        Some(Reply { code: 403, text }) => {
-            (ErrorKind::Authentication, format!("{text}; {check}"))
+    match error {
+        HandshakeError::Closed { code, text } => {
+            let (kind, why) = of_refusal(code, text, &address.vhost, check);
+            failed(kind, &why)
         }
-        Some(Reply { text, .. }) if text.contains("authentication mechanism") => {
-            (ErrorKind::Authentication, format!("{text}; {check}"))
+        HandshakeError::Mechanisms(offered) => {
+            let why = format!("the broker only offers the mechanisms {offered:?}; {check}");
+            failed(ErrorKind::Authentication, &why)
         }
-        Some(Reply { code: 530, text }) if text.contains("not found") => {
-            (ErrorKind::NotFound, format!("the virtual host {vhost:?} does not exist: {text}"))
+        HandshakeError::Challenged => {
+            let why = "the broker sent a SASL challenge; only PLAIN and EXTERNAL are supported";
+            failed(ErrorKind::Authentication, why)
         }
-        Some(Reply { code: 530, text }) if says_limit(text) => {
-            let remedy = "close unused connections or raise the limit (each client uses two)";
-            (ErrorKind::LimitReached, format!("{text}; {remedy}"))
+        HandshakeError::ExpectsTls => {
+            failed(ErrorKind::Tls, "the port expects TLS; use amqps:// or the plain AMQP port")
         }
-        Some(Reply { code: 530, text }) if text.contains("negotiated frame_max") => {
-            (ErrorKind::Config, format!("{text}; change it in the URL or on the broker"))
+        HandshakeError::NotAmqp => failed(ErrorKind::Connect, "the peer does not speak AMQP 0-9-1"),
+        HandshakeError::Io(cause) => {
+            let hint = match tls {
+                // In TLS 1.3 a client certificate is rejected after the TLS handshake.
+                Some(tls) if tls::is_of_tls(&cause) => {
+                    return of_tls(&address.to_string(), tls.name_for(&address.host), &cause);
+                }
+                _ if address.tuning.frame_max < 8192 => {
+                    "RabbitMQ 4.2 also does this if frame_max is below 8192"
+                }
+                // RabbitMQ 3.10 sometimes rejects a certificate without sending an alert.
+                Some(_) => "If it requires a client certificate, provide one that it trusts",
+                None => "For a TLS port, use amqps://",
+            };
+            let why = format!(
+                "the peer closed the connection during the handshake; is this RabbitMQ's AMQP port? {hint}"
+            );
+            failed(ErrorKind::Connect, &why).with_source(cause)
         }
-        Some(Reply { code: 530, text }) => {
-            (ErrorKind::Refused, format!("no access to the virtual host {vhost:?}: {text}"))
-        }
-        Some(Reply { text, .. }) => (ErrorKind::Connect, text.to_owned()),
-        None => match error.kind() {
-            Lapin::ParsingError(_) | Lapin::InvalidProtocolVersion(_) => {
-                (ErrorKind::Connect, "the peer does not speak AMQP 0-9-1".to_owned())
-            }
-            Lapin::AuthProviderError(why) => (ErrorKind::Authentication, why.clone()),
-            // Erlang does not always send the alert that tells of a client certificate before it
-            // closes the socket (seen with RabbitMQ 3.10 and TLS 1.3).
-            _ if address.wants_tls() => (
-                ErrorKind::Connect,
-                "the peer closed the connection during the handshake; is this RabbitMQ's AMQP port? If it requires a client certificate, provide one that it trusts"
-                    .to_owned(),
-            ),
-            _ => (
-                ErrorKind::Connect,
-                "the peer closed the connection during the handshake; is this RabbitMQ's AMQP port? For a TLS port, use amqps://"
-                    .to_owned(),
-            ),
-        },
-    };
-    let is_said = Reply::of(&error).is_some();
-    let failed = Error::new(kind, format!("connect to {address}: {why}"));
-    match error.kind() {
-        Lapin::AuthProviderError(_) => failed.with_quoted_source(error),
-        // Around this one lapin says the same again.
-        Lapin::IOError(cause) => failed.with_source(Arc::clone(cause)),
-        // lapin says it again, and with another word in front once more.
-        _ if is_said => failed,
-        _ => failed.with_source(error),
     }
 }
 
-/// Whether a 530 is about a limit, and not about something that is only called so.
+/// Classifies a `connection.close` during the handshake.
+fn of_refusal(code: u16, text: String, vhost: &str, check: &str) -> (ErrorKind, String) {
+    match code {
+        _ if code == 403 || text.contains("authentication mechanism") => {
+            (ErrorKind::Authentication, format!("{text}; {check}"))
+        }
+        530 if text.contains("not found") => {
+            (ErrorKind::NotFound, format!("the virtual host {vhost:?} does not exist: {text}"))
+        }
+        530 if says_limit(&text) => {
+            let remedy = "close unused connections or raise the limit (each client uses two)";
+            (ErrorKind::LimitReached, format!("{text}; {remedy}"))
+        }
+        530 if text.contains("negotiated frame_max") => {
+            (ErrorKind::Config, format!("{text}; change it in the URL or on the broker"))
+        }
+        530 => (ErrorKind::Refused, format!("no access to the virtual host {vhost:?}: {text}")),
+        _ => (ErrorKind::Connect, text),
+    }
+}
+
+/// Whether a 530 reports a limit, as opposed to a name that contains the word.
 fn says_limit(text: &str) -> bool {
     text.contains("limit") && (text.contains("is reached") || text.contains("cannot be queried"))
 }
 
-/// The error of a plain connection to a peer that speaks TLS.
-pub(super) fn not_plain(peer: &str, error: lapin::Error) -> Error {
-    Error::new(
-        ErrorKind::Tls,
-        format!("connect to {peer}: the port expects TLS; use amqps:// or the plain AMQP port"),
-    )
-    .with_source(error)
-}
-
-/// Why the broker closed a channel, for people.
+/// Describes why the broker closed a channel.
 pub(super) fn of_close(code: u16, text: &str) -> String {
-    // What RabbitMQ says has changed: the first until 3.8, the second since.
+    // RabbitMQ changed the wording after 3.8.
     let times_out = ["consumer ack timed out", "delivery acknowledgement on channel"];
     let advice = match times_out.iter().any(|words| text.contains(words)) {
         true => {
@@ -192,7 +193,7 @@ pub(super) fn lost(action: &str, reason: &str) -> Error {
     Error::new(ErrorKind::Lost, format!("{action}: the connection was lost: {reason}"))
 }
 
-/// All channels were in use, and none came back in time.
+/// No channel number became free in time.
 pub(super) fn no_channel(action: &str, after: std::time::Duration) -> Error {
     Error::new(
         ErrorKind::LimitReached,
@@ -204,14 +205,6 @@ pub(super) fn no_channel(action: &str, after: std::time::Duration) -> Error {
 
 pub(super) fn timed_out(action: &str, after: std::time::Duration) -> Error {
     Error::new(ErrorKind::Timeout, format!("{action}: no answer within {after:?}"))
-}
-
-/// Why a connection or channel ended, for people.
-pub(super) fn reason(error: &lapin::Error) -> String {
-    match Reply::of(error) {
-        Some(reply) => format!("{} ({})", reply.text, reply.code),
-        None => error.to_string(),
-    }
 }
 
 #[cfg(test)]

@@ -1,31 +1,33 @@
-//! What must hold of frames and addresses, whatever their bytes are.
+//! Invariants of the parsers for arbitrary input.
 #![expect(clippy::expect_used, reason = "a panic is how a fuzzer is told")]
-
-use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 
 use super::{
     address::Address,
-    assembly::Assembly,
-    channels::{Channels, Use},
-    decode::{self, Method, Payload},
-    encode, error,
-    switch::{OwnChannel, Tap, incoming::Incoming},
+    connection::{handshake, token},
+    error,
+    frame::{
+        FRAME_MIN,
+        assembly::Assembly,
+        decode::{self, Method, Payload},
+        encode,
+        split::Splitter,
+    },
 };
 use crate::transport::{Delivery, Outgoing, Properties, check_texts, properties_frame_len};
 
 /// A frame's type and payload.
 type Frame = (u8, Vec<u8>);
 
-/// A stream has the same frames however the socket cuts it up, which the first byte decides.
+/// Frames do not depend on the read size, which the first byte selects.
 pub(crate) fn stream(input: &[u8]) {
     let Some((piece, bytes)) = input.split_first() else { return };
     let whole = split(bytes, usize::MAX);
     assert_eq!(split(bytes, usize::from(*piece) + 1), whole);
     let mut assembly = Assembly::default();
-    for (kind, payload) in &whole.ours {
+    for (kind, payload) in &whole.frames {
         match decode::read(*kind, payload) {
             Some(Payload::Method(method)) => assembly.begin(method),
             Some(Payload::Content { size, properties }) => {
@@ -39,7 +41,21 @@ pub(crate) fn stream(input: &[u8]) {
     }
 }
 
-/// Any reason for closing becomes an error, and properties that came can be sent on.
+/// The handshake ends with usable limits or an error, and writes only whole frames.
+pub(crate) fn handshake(input: &[u8]) {
+    let address = Address::parse("amqp://host").expect("a valid URL");
+    let mut socket = tokio::io::join(input, Vec::new());
+    match handshake::run(&mut socket, &address, "fuzz").now_or_never().expect("no waiting") {
+        Ok(negotiated) => {
+            assert!((FRAME_MIN..=address.tuning.frame_max).contains(&negotiated.tuning.frame_max));
+            assert_ne!(negotiated.tuning.channel_max, 0);
+        }
+        Err(failure) => drop(error::of_handshake(&address, None, failure)),
+    }
+    assert!(split(&socket.writer()[8..], usize::MAX).is_amqp);
+}
+
+/// Any close reason becomes an error, and decoded properties can be encoded again.
 pub(crate) fn frame(input: &[u8]) {
     let Some((kind, payload)) = input.split_first() else { return };
     match decode::read(*kind, payload) {
@@ -56,12 +72,13 @@ pub(crate) fn frame(input: &[u8]) {
     }
 }
 
-/// Whatever stands beside it in a password, a secret is shown neither by address nor by error.
+/// No password appears in a formatted address or error.
 pub(crate) fn address(text: &str) {
     const SECRET: &str = "s3cr3t";
     let shown = |address: &str| format!("{:?}", Address::parse(address));
     let with = |secret: &str| shown(&format!("amqp://user:{text}{secret}@host"));
     shown(text);
+    token::expiry(text);
     assert!(!with(SECRET).contains(SECRET) || with("other").contains(SECRET));
 }
 
@@ -91,38 +108,19 @@ fn written(properties: Properties) -> Vec<u8> {
     check_texts(&message).expect("what came in a frame fits one");
     let mut out = BytesMut::new();
     encode::publish(&mut out, 1, &message, 4096);
-    split(&out, usize::MAX).ours.remove(1).1
+    split(&out, usize::MAX).frames.remove(1).1
 }
 
 #[derive(Debug, PartialEq)]
 struct Split {
-    /// The frames of channel 1.
-    ours: Vec<Frame>,
-    lapin: BytesMut,
+    frames: Vec<Frame>,
     is_amqp: bool,
 }
 
 fn split(bytes: &[u8], piece: usize) -> Split {
-    let (tap, recorder) = (Tap::default(), Arc::new(Recorder::default()));
-    let channels = Channels::new(1);
-    let place = tokio::task::unconstrained(channels.take(Use::Lasting, "listen")).now_or_never();
-    tap.connect(place.expect("no wait").expect("a free channel"), recorder.clone());
-    let (mut incoming, mut lapin) = (Incoming::default(), BytesMut::new());
-    let is_amqp = bytes.chunks(piece).all(|piece| incoming.pass(piece, &tap, &mut lapin).is_ok());
-    incoming.give_up(&mut lapin);
-    let ours = std::mem::take(&mut *recorder.0.lock().expect("no panic so far"));
-    Split { ours, lapin, is_amqp }
-}
-
-#[derive(Default)]
-struct Recorder(Mutex<Vec<Frame>>);
-
-impl OwnChannel for Recorder {
-    fn take_outgoing(&self, _: &mut BytesMut) {}
-
-    fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {
-        self.0.lock().expect("no panic so far").push((kind, payload.to_vec()));
-    }
-
-    fn end(self: Arc<Self>, _: &str) {}
+    let (mut splitter, mut frames) = (Splitter::default(), Vec::new());
+    let is_amqp = bytes.chunks(piece).all(|piece| {
+        splitter.feed(piece, |frame| frames.push((frame.kind, frame.payload.to_vec()))).is_ok()
+    });
+    Split { frames, is_amqp }
 }

@@ -8,23 +8,22 @@ use crate::transport::{Limits, Streams};
 
 /// RabbitMQ's default `max_message_size` before 4.0.
 const BODY_MAX_BEFORE_4: usize = 128 * 1024 * 1024;
-/// The same since.
+/// The default since 4.0.
 const BODY_MAX: usize = 16 * 1024 * 1024;
 
-/// The limits of a broker of this version, given the negotiated frame size (0: none) and what
-/// body the caller wants to publish at most, if not the version's default.
+/// `body_max` overrides the version's default message size limit.
 pub(super) fn limits(version: Option<&str>, frame_max: u32, body_max: Option<usize>) -> Limits {
     let version = version.and_then(numbers);
     Limits {
-        frame_max: if frame_max == 0 { usize::MAX } else { frame_max as usize },
+        frame_max: frame_max as usize,
         body_max: body_max.unwrap_or(match version {
             Some((0..4, _)) => BODY_MAX_BEFORE_4,
-            // A peer that does not say is taken for a new one: the smaller limit is the safe one.
+            // For an unknown version the smaller limit is safe.
             Some(_) | None => BODY_MAX,
         }),
         streams: match version {
             Some((0..3, _) | (3, 0..9)) => Streams::Unknown,
-            // A peer that does not say refuses a stream by itself. A filter it would ignore.
+            // An unknown broker refuses streams itself if it must, but would ignore a filter.
             Some((3, 9..13)) | None => Streams::Known,
             Some(_) => Streams::Filtered,
         },

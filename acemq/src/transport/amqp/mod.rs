@@ -1,35 +1,22 @@
-//! RabbitMQ over AMQP 0-9-1, by way of lapin.
+//! The AMQP 0-9-1 client for RabbitMQ.
 //!
-//! lapin speaks the protocol; what it leaves open is decided here: a dial that can be abandoned
-//! (`dial`, `wire`), TLS as we set it up (`socket`), and channels of our own past lapin for all that
-//! is said on channels (`switch`): one for publishing, on which returns find their own publish and a
-//! refused message does not hurt its neighbours (`publish`, `window`), one for each subscription, which
-//! does not lose acknowledgements when it closes (`consume`), and one for each question, which the
-//! broker may answer by closing it (`asking`, `declare`). lapin's own recovery stays off: a link ends
-//! once.
+//! The layers, from the bottom: `frame`, `address`, `error`, `limits`, `connection`, `channel`,
+//! `link`, `dial`. Each imports only from earlier ones, which a test enforces.
+//!
+//! A channel encodes frames into its own buffer on the caller's task. The connection's driver
+//! writes those buffers and routes incoming frames back. A link never reconnects; the client
+//! dials a new one.
 
 mod address;
-mod asking;
-mod assembly;
-mod channels;
-mod consume;
-mod declare;
-mod decode;
+mod channel;
+mod connection;
 mod dial;
-mod direct;
-mod encode;
 mod error;
-mod exchanges;
+mod frame;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) mod fuzzing;
 mod limits;
 mod link;
-mod over;
-mod publish;
-mod socket;
-mod switch;
-mod window;
-mod wire;
 
 #[cfg(test)]
 mod tests;
@@ -38,8 +25,8 @@ use std::sync::Arc;
 
 #[cfg(feature = "management")]
 pub(crate) use self::address::{
+    endpoint::Endpoint,
     parts::{decode, virtual_host},
-    place::Place,
 };
 use self::{address::Address, dial::Target};
 use super::{BoxFuture, DialOptions, Link, Transport};
@@ -52,16 +39,13 @@ pub(crate) struct AmqpTransport {
 }
 
 impl AmqpTransport {
-    /// At one address and with nothing set.
+    /// One URL with default settings.
     #[cfg(test)]
     pub(crate) fn new(url: &str) -> Result<Self> {
         Self::at([url], Access::default())
     }
 
-    /// Parses addresses; see [`Address::parse`] for what they may say.
-    ///
-    /// # Errors
-    /// `Config`, without the password.
+    /// Parses the URLs with [`Address::parse`].
     pub(crate) fn at<'a>(urls: impl IntoIterator<Item = &'a str>, access: Access) -> Result<Self> {
         let addresses: Result<_> = urls.into_iter().map(Address::parse).collect();
         Ok(Self { target: Target::new(addresses?, access)? })
@@ -74,7 +58,7 @@ impl Transport for AmqpTransport {
     }
 
     fn server(&self) -> Option<(&str, u16)> {
-        self.target.only_address().map(|address| (address.host(), address.uri.authority.port))
+        self.target.only_address().map(|address| (&*address.host, address.port))
     }
 
     fn dial(&self, options: DialOptions) -> BoxFuture<'_, Result<Arc<dyn Link>>> {

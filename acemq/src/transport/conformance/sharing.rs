@@ -96,7 +96,7 @@ async fn a_quorum_queue_does_not_look_at_whether_a_consumer_is_exclusive(bench: 
     let mut exclusive = bench.link.subscribe(exclusively(&queue)).await.unwrap();
     let another = bench.link.subscribe(exclusively(&queue)).await.unwrap();
     shared.close().await.unwrap();
-    another.close().await;
+    another.close().await.unwrap();
     bench.send(&queue, "one").await;
     assert_eq!(delivery(&mut exclusive).await.body, "one");
 }

@@ -326,6 +326,10 @@ impl Link for MemoryLink {
         ))
     }
 
+    fn ping(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { self.ask(|| "ping the broker".to_owned(), |_, _| Ok(())).await })
+    }
+
     fn exchange_exists<'a>(&'a self, exchange: &'a str) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             limits::check_exchange_name("look for", exchange)?;

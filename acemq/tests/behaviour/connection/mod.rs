@@ -6,10 +6,15 @@ mod certificates;
 mod connecting;
 mod events;
 mod in_flight;
+#[cfg(target_os = "linux")]
+mod leftovers;
 mod limits;
 mod login;
 mod names;
+#[cfg(feature = "encryption")]
+mod oauth;
 mod recovering;
 mod settings;
 #[cfg(unix)]
 mod signal;
+mod stalls;

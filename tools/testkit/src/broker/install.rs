@@ -84,6 +84,7 @@ fn needs(plugin: &str) -> &'static [&'static str] {
         "rabbitmq_management" => {
             &["base64url", "cowboy", "jose", "rabbitmq_management_agent", "rabbitmq_web_dispatch"]
         }
+        "rabbitmq_auth_backend_oauth2" => &["base64url", "jose"],
         _ => &[],
     }
 }

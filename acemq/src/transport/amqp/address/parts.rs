@@ -1,8 +1,10 @@
-//! The parts of an address, decoded. Errors say why not, and never hold the part itself.
+//! Percent-decoding of URL parts. Errors never quote the part.
 
 use percent_encoding::percent_decode_str;
 
-/// The path's only segment, decoded; `/` where there is none.
+use crate::error::{Error, ErrorKind};
+
+/// Decodes the only path segment. The default is `/`.
 pub(crate) fn virtual_host(path: &str) -> Result<String, String> {
     match path.strip_prefix('/').unwrap_or(path) {
         "" => Ok("/".to_owned()),
@@ -31,4 +33,17 @@ pub(crate) fn decode(what: &str, text: &str) -> Result<String, String> {
         Ok(decoded) => Ok(decoded.into_owned()),
         Err(_) => Err(format!("its {what} is not UTF-8 once decoded")),
     }
+}
+
+pub(super) fn decode_part(what: &str, text: &str) -> Result<String, Error> {
+    decode(what, text).map_err(|why| invalid(&why))
+}
+
+pub(super) fn invalid(why: &str) -> Error {
+    Error::new(
+        ErrorKind::Config,
+        format!(
+            "parse the broker URL: {why}; expected amqp://user:password@host:5672/vhost with special characters percent-encoded"
+        ),
+    )
 }

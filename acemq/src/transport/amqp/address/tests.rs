@@ -1,29 +1,30 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::error::ErrorKind;
 
 #[test]
 fn an_address_with_nothing_but_a_host_means_the_defaults() {
     for url in ["amqp://broker", "amqp://broker/", "amqp://guest:guest@broker:5672/%2f"] {
-        let AMQPUri { authority, vhost, query, .. } = Address::parse(url).unwrap().uri;
-        assert_eq!(authority.host, "broker");
-        assert_eq!(authority.port, 5672);
-        assert_eq!(authority.userinfo.username, "guest");
-        assert_eq!(authority.userinfo.password, "guest");
-        assert_eq!(vhost, "/");
-        assert_eq!(query.heartbeat, Some(10));
+        let address = Address::parse(url).unwrap();
+        assert_eq!(address.host, "broker");
+        assert_eq!(address.port, 5672);
+        assert_eq!(address.username, "guest");
+        assert_eq!(address.password, "guest");
+        assert_eq!(address.vhost, "/");
+        assert_eq!(address.tuning.heartbeat, 10);
     }
-    assert_eq!(Address::parse("amqps://broker").unwrap().uri.authority.port, 5671);
+    assert_eq!(Address::parse("amqps://broker").unwrap().port, 5671);
 }
 
 #[test]
 fn every_part_may_be_percent_encoded() {
-    let uri =
-        Address::parse("amqp://a%40b:p%2Fw%3A@h.example:7/shop%2Feu?heartbeat=0").unwrap().uri;
-    assert_eq!(uri.authority.userinfo.username, "a@b");
-    assert_eq!(uri.authority.userinfo.password, "p/w:");
-    assert_eq!(uri.vhost, "shop/eu");
-    assert_eq!(uri.query.heartbeat, Some(0));
+    let address =
+        Address::parse("amqp://a%40b:p%2Fw%3A@h.example:7/shop%2Feu?heartbeat=0").unwrap();
+    assert_eq!(address.username, "a@b");
+    assert_eq!(address.password, "p/w:");
+    assert_eq!(address.vhost, "shop/eu");
+    assert_eq!(address.tuning.heartbeat, 0);
 }
 
 #[test]
@@ -32,16 +33,16 @@ fn dots_are_the_names_of_virtual_hosts_and_no_way_up() {
         [("/.", "."), ("/..", ".."), ("/%2e", "."), ("/%2E.", ".."), ("/...", "..."), (" ", "/")]
     {
         let address = Address::parse(&format!("amqp://broker{path}")).unwrap();
-        assert_eq!(address.uri.vhost, vhost, "{path}");
+        assert_eq!(address.vhost, vhost, "{path}");
     }
     let address = Address::parse(" amqp://broker/a\n.b?heartbeat=5 ").unwrap();
-    assert_eq!((&*address.uri.vhost, address.uri.query.heartbeat), ("a.b", Some(5)));
+    assert_eq!((&*address.vhost, address.tuning.heartbeat), ("a.b", 5));
 }
 
 #[test]
 fn an_ipv6_host_stands_in_brackets_and_is_shown_in_them() {
     let address = Address::parse("amqp://[::1]:5673").unwrap();
-    assert_eq!(address.uri.authority.host, "::1");
+    assert_eq!(address.host, "::1");
     assert_eq!(address.to_string(), "amqp://guest@[::1]:5673/");
 }
 
@@ -110,10 +111,9 @@ fn the_parameters_are_rabbitmq_s() {
         "amqp://broker?heartbeat=5&connection_timeout=1500&channel_max=7&frame_max=8192&auth_mechanism=PLAIN",
     )
     .unwrap();
-    let AMQPUri { query, .. } = &address.uri;
-    assert_eq!(query.heartbeat, Some(5));
-    assert_eq!(query.channel_max, Some(7));
-    assert_eq!(query.frame_max, Some(8192));
+    assert_eq!(address.tuning.heartbeat, 5);
+    assert_eq!(address.tuning.channel_max, 7);
+    assert_eq!(address.tuning.frame_max, 8192);
     assert_eq!(address.connection_timeout, Some(Duration::from_millis(1500)));
     assert!(address.tls.is_none());
 
@@ -135,7 +135,7 @@ fn the_parameters_are_rabbitmq_s() {
 #[test]
 fn no_limit_of_frames_is_as_much_as_there_is_room_for_before_the_broker_is_asked() {
     let address = Address::parse("amqp://broker?frame_max=0").unwrap();
-    assert_eq!(address.uri.query.frame_max, Some(1024 * 1024));
+    assert_eq!(address.tuning.frame_max, 1024 * 1024);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn another_login_is_what_is_shown_and_a_certificate_s_is_none() {
     let address = Address::parse("amqps://ada:hush@broker").unwrap();
     let other = address.with_login(&Credentials::new("bea", "secret"));
     assert_eq!(other.to_string(), "amqps://bea@broker:5671/");
-    assert_eq!(other.uri.authority.userinfo.password, "secret");
+    assert_eq!(other.password, "secret");
     let same = address.with_login(&Credentials::password_only("secret"));
     assert_eq!(same.user(), Some("ada"));
     let external = Address::parse("amqps://ada:hush@broker?auth_mechanism=external").unwrap();
@@ -165,9 +165,8 @@ proptest! {
         };
         let url = format!("amqp://{}:{}@broker/shop", encode(&user), encode(&password));
         let address = Address::parse(&url).unwrap();
-        let userinfo = &address.uri.authority.userinfo;
-        prop_assert_eq!(&userinfo.username, &user);
-        prop_assert_eq!(&userinfo.password, &password);
+        prop_assert_eq!(&address.username, &user);
+        prop_assert_eq!(&address.password, &password);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What went wrong with TLS, in words that say what to do.
+//! Maps TLS failures to errors that suggest a fix.
 
 use std::io;
 
@@ -13,12 +13,12 @@ fn cause(error: &io::Error) -> Option<&Rustls> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Whether a stream ended for a reason of TLS.
+/// Whether rustls caused this error.
 pub(in super::super) fn is_of_tls(error: &io::Error) -> bool {
     cause(error).is_some()
 }
 
-/// An error of agreeing on TLS; `name` is the one that the certificate has to hold.
+/// `name` is the server name that the certificate must match.
 pub(in super::super) fn of_tls(peer: &str, name: &str, error: &io::Error) -> Error {
     let action = format!("negotiate TLS with {peer}");
     let (kind, why) = match (cause(error), error.kind()) {

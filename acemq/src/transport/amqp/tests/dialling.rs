@@ -49,7 +49,7 @@ async fn a_dial_that_is_dropped_leaves_no_socket() {
     let (accepted, _) = tokio::select! {
         accepted = async {
             let accepted = listener.accept().await.unwrap();
-            // The header shows that lapin's thread is at work.
+            // The header shows that the handshake has started.
             let mut header = [0; 8];
             let mut socket = accepted.0;
             socket.read_exact(&mut header).await.unwrap();

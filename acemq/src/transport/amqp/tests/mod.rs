@@ -5,10 +5,13 @@ mod consuming;
 mod crossing;
 mod declaring;
 mod dialling;
+mod handshake;
+mod layers;
 mod parting;
 mod peer;
 mod publishing;
 mod silent;
+mod versions;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,0 +1,301 @@
+//! The state of a subscription's channel, and its incoming frames.
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Waker,
+    time::Duration,
+};
+
+use bytes::BytesMut;
+use tokio::sync::oneshot;
+
+use crate::transport::{
+    ConsumeEnd, Delivery, Subscription,
+    amqp::{
+        channel::close_reason::CloseReason,
+        connection::{
+            handle::Connection,
+            ids::ChannelId,
+            registry::{self, Channel},
+        },
+        frame::{
+            NOT_AMQP,
+            assembly::Assembly,
+            decode::{self, Method, Payload},
+            encode,
+        },
+    },
+};
+
+pub(super) struct SubscriptionChannel {
+    pub(super) connection: Arc<Connection>,
+    number: u16,
+    pub(super) subscription: Subscription,
+    /// Once false, the broker requeues all unsettled deliveries.
+    open: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    /// Frames for the socket.
+    pub(super) out: BytesMut,
+    /// Whether the driver knows that `out` has frames.
+    announced: bool,
+    pub(super) arrived: VecDeque<Delivery>,
+    partial: Assembly,
+    /// The task waiting for a delivery.
+    pub(super) reader: Option<Waker>,
+    /// Requests awaiting a reply, oldest first.
+    pending: VecDeque<oneshot::Sender<()>>,
+    /// Set when deliveries have stopped but the channel is still open.
+    pub(super) cancelled: Option<ConsumeEnd>,
+    /// Whether `channel.close` was queued.
+    closing: bool,
+    pub(super) closed: Option<CloseReason>,
+    pub(super) settled: u64,
+    /// The tags of the consumers that the broker has not cancelled.
+    pub(super) consumers: Vec<String>,
+    /// The last consumer's prefetch.
+    pub(super) prefetch: u16,
+    /// Set once a cancel has completed.
+    pub(super) drain: Option<Drain>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Drain {
+    /// How long the queue took to commit.
+    pub(super) commit: Duration,
+    /// The number of settlements sent before the cancel.
+    pub(super) settled: u64,
+}
+
+/// A request awaiting its reply.
+#[must_use]
+pub(super) struct Pending(oneshot::Receiver<()>);
+
+impl SubscriptionChannel {
+    pub(super) fn start(
+        connection: &Arc<Connection>,
+        id: ChannelId,
+        subscription: Subscription,
+    ) -> Arc<Self> {
+        let inner = Arc::new(Self {
+            connection: Arc::clone(connection),
+            number: id.number(),
+            subscription,
+            open: AtomicBool::new(true),
+            state: Mutex::default(),
+        });
+        encode::channel_open(&mut inner.lock().out, inner.number);
+        connection.registry.register(id, Arc::clone(&inner) as Arc<dyn Channel>);
+        inner
+    }
+
+    /// Closes the channel and waits for the broker's answer.
+    pub(super) async fn close(&self) -> Result<(), CloseReason> {
+        let (sender, answer) = oneshot::channel();
+        self.write(|state, number| {
+            state.pending.push_back(sender);
+            encode::channel_close(&mut state.out, number);
+            // Any later frame on this channel would be a connection error.
+            state.closing = true;
+            self.open.store(false, Ordering::Release);
+            self.connection.registry.mark_closing(number);
+        })?;
+        answer.await.map_err(|_| CloseReason::Closed)
+    }
+
+    /// Queues a request. Await it with [`reply`](Self::reply).
+    pub(super) fn request(
+        &self,
+        request: impl FnOnce(&mut State, u16),
+    ) -> Result<Pending, CloseReason> {
+        let (sender, answer) = oneshot::channel();
+        self.write(|state, number| {
+            state.pending.push_back(sender);
+            request(state, number);
+        })?;
+        Ok(Pending(answer))
+    }
+
+    pub(super) async fn reply(&self, Pending(answer): Pending) -> Result<(), CloseReason> {
+        answer.await.map_err(|_| self.lock().closed.clone().unwrap_or(CloseReason::Closed))
+    }
+
+    /// Queues frames unless the channel is closing or closed.
+    pub(super) fn write(&self, write: impl FnOnce(&mut State, u16)) -> Result<(), CloseReason> {
+        let announce = {
+            let mut state = self.lock();
+            if let Some(closed) = &state.closed {
+                return Err(closed.clone());
+            }
+            if state.closing {
+                return Err(CloseReason::Closed);
+            }
+            write(&mut state, self.number);
+            state.announce()
+        };
+        if announce {
+            self.connection.registry.announce(self.number);
+        }
+        Ok(())
+    }
+
+    fn on_method(self: &Arc<Self>, method: Method<'_>) {
+        match method {
+            Method::Deliver { .. } => self.lock().partial.begin(method),
+            Method::QosOk | Method::ConsumeOk => self.lock().answer(),
+            Method::CloseOk => {
+                self.lock().answer();
+                // Keeps `out`, which may hold the reply to a crossed close.
+                self.finish(CloseReason::Closed, |_| {});
+            }
+            Method::CancelOk { consumer_tag } => {
+                let mut state = self.lock();
+                state.consumers.retain(|tag| *tag != consumer_tag);
+                if state.consumers.is_empty() {
+                    state.cancelled.get_or_insert(ConsumeEnd::Cancelled);
+                }
+                state.answer();
+                state.wake();
+            }
+            Method::Cancel => {
+                let mut state = self.lock();
+                state.cancelled.get_or_insert(ConsumeEnd::CancelledByBroker);
+                state.wake();
+            }
+            Method::Close { code, text } => self.closed(code, text.into_owned()),
+            _ => {}
+        }
+    }
+
+    fn closed(self: &Arc<Self>, code: u16, text: String) {
+        let mut state = self.lock();
+        if state.closing && !state.announced {
+            // The closes crossed, so the broker still replies to ours.
+            encode::channel_close_ok(&mut state.out, self.number);
+            state.announced = true;
+            // That reply can get lost, so callers do not wait for it.
+            state.pending.clear();
+            drop(state);
+            self.connection.registry.announce(self.number);
+            let channel = Arc::clone(self);
+            return self
+                .connection
+                .after_crossed_close(move || channel.finish(CloseReason::Closed, |_| {}));
+        }
+        drop(state);
+        let closed = CloseReason::ClosedByBroker { code, text };
+        self.finish(closed, |out| {
+            // Unsent frames belong to the closed channel.
+            out.clear();
+            encode::channel_close_ok(out, self.number);
+        });
+    }
+
+    /// Marks the channel closed, keeping the first reason. `final_frames` edits the unsent output.
+    fn finish(&self, closed: CloseReason, final_frames: impl FnOnce(&mut BytesMut)) {
+        self.open.store(false, Ordering::Release);
+        {
+            let mut state = self.lock();
+            if state.closed.is_some() {
+                return;
+            }
+            state.closed = Some(closed);
+            state.partial.clear();
+            state.arrived.clear();
+            state.pending.clear();
+            final_frames(&mut state.out);
+            // Before waking the reader, which may resubscribe immediately.
+            self.connection.registry.mark_closing(self.number);
+            state.wake();
+        }
+        self.connection.registry.unregister(self.number);
+    }
+
+    /// Tells the allocator that this channel number will be free soon.
+    pub(super) fn mark_closing(&self) {
+        let state = self.lock();
+        // After the close, the number may belong to another channel.
+        if state.closed.is_none() {
+            self.connection.registry.mark_closing(self.number);
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.open.load(Ordering::Acquire)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn announce(&mut self) -> bool {
+        !std::mem::replace(&mut self.announced, true)
+    }
+
+    fn answer(&mut self) {
+        if let Some(pending) = self.pending.pop_front() {
+            let _ = pending.send(());
+        }
+    }
+
+    fn wake(&mut self) {
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+
+    fn take(&mut self, delivery: Option<Delivery>) {
+        if let Some(delivery) = delivery.filter(|_| !self.closing) {
+            self.arrived.push_back(delivery);
+            self.wake();
+        }
+    }
+}
+
+impl Channel for SubscriptionChannel {
+    fn take_outgoing(&self, out: &mut BytesMut) {
+        let mut state = self.lock();
+        state.announced = false;
+        registry::move_frames(&mut state.out, out);
+    }
+
+    fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {
+        match decode::read(kind, payload) {
+            Some(Payload::Method(method)) => self.on_method(method),
+            Some(Payload::Content { size, properties }) => {
+                let mut state = self.lock();
+                let whole = state.partial.properties(size, properties);
+                state.take(whole);
+            }
+            Some(Payload::Body(part)) => {
+                let mut state = self.lock();
+                let whole = state.partial.body(part);
+                state.take(whole);
+            }
+            None => self.connection.end(NOT_AMQP),
+        }
+    }
+
+    fn end(self: Arc<Self>, reason: &str) {
+        self.finish(CloseReason::Link(reason.to_owned()), BytesMut::clear);
+    }
+}
+
+impl fmt::Debug for SubscriptionChannel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AmqpConsume")
+            .field("queue", &self.subscription.queue)
+            .field("channel", &self.number)
+            .finish_non_exhaustive()
+    }
+}

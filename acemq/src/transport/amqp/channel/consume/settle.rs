@@ -1,0 +1,99 @@
+//! Acks and nacks, and flushing them before a channel closes.
+//!
+//! RabbitMQ's channel process forwards 32 settlements to a quorum queue and buffers the rest until
+//! those are committed. Closing loses that buffer: 165 to 807 of 10,000 messages were redelivered,
+//! and up to 467 after a `basic.qos` round trip. `basic.cancel` does wait for the commit, and one
+//! more round trip covers the buffer: no redelivery in 20 runs of 10,000.
+
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+
+use super::channel::{Drain, State, SubscriptionChannel};
+use crate::transport::{
+    Settler,
+    amqp::{channel::close_reason::CloseReason, frame::encode},
+};
+
+impl SubscriptionChannel {
+    /// Settlements that the channel process forwards without buffering, with a margin.
+    const PASSED_ON: u64 = 16;
+    /// The minimum time allowed for a commit.
+    const PAUSE: Duration = Duration::from_millis(20);
+
+    /// Stops deliveries and flushes earlier settlements.
+    pub(super) async fn cancel(&self) -> Result<(), CloseReason> {
+        let (start, settled) = (Instant::now(), self.lock().settled);
+        self.end_consumers().await?;
+        self.lock().drain = Some(Drain { commit: start.elapsed(), settled });
+        self.round_trip().await
+    }
+
+    /// Flushes all settlements.
+    pub(super) async fn flush(&self) -> Result<(), CloseReason> {
+        let Some(drain) = self.lock().drain else { return self.cancel().await };
+        if self.lock().settled - drain.settled > Self::PASSED_ON {
+            // After the cancel, no request is left that waits for a commit.
+            self.wait_for_commit(Self::PAUSE.max(drain.commit * 2)).await?;
+        }
+        self.round_trip().await
+    }
+
+    /// Flushes by adding a consumer, which also waits for a commit. Only for queues with a single
+    /// active consumer; on others the new consumer would receive messages.
+    pub(super) async fn flush_by_second_consumer(&self) -> Result<(), CloseReason> {
+        let prefetch = self.lock().prefetch;
+        self.begin(prefetch).await?;
+        self.round_trip().await
+    }
+
+    /// Flushes without affecting how the broker distributes messages.
+    pub(super) async fn flush_by_waiting(&self) -> Result<(), CloseReason> {
+        self.wait_for_commit(Self::PAUSE).await?;
+        self.round_trip().await
+    }
+
+    /// Waits several commit times. This is best effort: a lost ack causes a redelivery.
+    async fn wait_for_commit(&self, pause: Duration) -> Result<(), CloseReason> {
+        for _ in 0..5 {
+            tokio::time::sleep(pause).await;
+            self.round_trip().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns once all earlier frames have reached the channel process.
+    async fn round_trip(&self) -> Result<(), CloseReason> {
+        let qos =
+            |state: &mut State, number| encode::basic_qos(&mut state.out, number, state.prefetch);
+        self.reply(self.request(qos)?).await
+    }
+
+    fn settle(&self, write: impl FnOnce(&mut BytesMut, u16)) -> bool {
+        let settle = |state: &mut State, number| {
+            state.settled += 1;
+            write(&mut state.out, number);
+        };
+        self.write(settle).is_ok()
+    }
+}
+
+impl Settler for SubscriptionChannel {
+    fn is_open(&self) -> bool {
+        Self::is_open(self)
+    }
+
+    fn ack(&self, tag: u64) -> bool {
+        self.settle(|out, number| encode::basic_ack(out, number, tag, false))
+    }
+
+    /// One frame is one settlement, which the broker passes to a quorum queue without waiting.
+    fn ack_oldest(&self, tags: &[u64]) -> bool {
+        tags.last()
+            .is_none_or(|tag| self.settle(|out, number| encode::basic_ack(out, number, *tag, true)))
+    }
+
+    fn nack(&self, tag: u64, requeue: bool) -> bool {
+        self.settle(|out, number| encode::basic_nack(out, number, tag, requeue))
+    }
+}

@@ -1,0 +1,156 @@
+//! Exchanges, queues and bindings.
+
+use std::sync::Arc;
+
+use super::{
+    consume,
+    rpc::{Reply, call},
+};
+use crate::{
+    envelope::Headers,
+    error::{Error, ErrorKind, Result},
+    transport::{
+        BindingSpec, ExchangeSpec, QueueInfo, QueueSpec, QueueType, STREAM_OFFSET, Streams,
+        Subscription,
+        amqp::{
+            connection::handle::Connection,
+            frame::{NOT_AMQP, request::Request},
+            limits::{
+                check_binding, check_exchange, check_exchange_name, check_queue, check_queue_name,
+            },
+        },
+    },
+};
+
+pub(crate) async fn exchange(connection: &Arc<Connection>, spec: &ExchangeSpec) -> Result<()> {
+    check_exchange(spec, connection.limits)?;
+    let action = format!("declare exchange {:?}", spec.name);
+    let reply = call(connection, action, Request::declare_exchange(spec)).await;
+    reply.map(drop).map_err(|error| error.with_exchange(&spec.name))
+}
+
+pub(crate) async fn queue(connection: &Arc<Connection>, spec: &QueueSpec) -> Result<QueueInfo> {
+    check_queue(spec, connection.limits)?;
+    let action = format!("declare queue {:?}", spec.name);
+    let reply = call(connection, action, Request::declare_queue(spec)).await;
+    reply.and_then(info).map_err(|error| error.with_queue(&spec.name))
+}
+
+pub(crate) async fn bind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
+    check_binding("bind", spec, connection.limits)?;
+    done_to_binding(
+        spec,
+        call(connection, of_binding("bind", "to", spec), Request::bind(spec)).await,
+    )
+}
+
+pub(crate) async fn unbind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
+    check_binding("unbind", spec, connection.limits)?;
+    let action = of_binding("unbind", "from", spec);
+    done_to_binding(spec, call(connection, action, Request::unbind(spec)).await)
+}
+
+fn of_binding(verb: &str, preposition: &str, spec: &BindingSpec) -> String {
+    let BindingSpec { queue, exchange, routing_key, .. } = spec;
+    format!(
+        "{verb} queue {queue:?} {preposition} exchange {exchange:?} with routing key {routing_key:?}"
+    )
+}
+
+fn done_to_binding(spec: &BindingSpec, reply: Result<Reply>) -> Result<()> {
+    reply.map(drop).map_err(|error| error.with_queue(&spec.queue).with_exchange(&spec.exchange))
+}
+
+pub(crate) async fn inspect(connection: &Arc<Connection>, name: &str) -> Result<Option<QueueInfo>> {
+    check_queue_name("inspect", name)?;
+    let reply =
+        call(connection, format!("inspect queue {name:?}"), Request::find_queue(name)).await;
+    found(reply.and_then(info)).map_err(|error| error.with_queue(name))
+}
+
+/// AMQP cannot query a queue's type. Only a stream accepts a consumer with an offset, and other
+/// queues name their type in the refusal, unless it is cut at 255 bytes.
+pub(crate) async fn queue_type(
+    connection: &Arc<Connection>,
+    name: &str,
+) -> Result<Option<QueueType>> {
+    // A broker without streams would ignore the offset and deliver messages.
+    if connection.limits.streams == Streams::Unknown {
+        return Ok(None);
+    }
+    let subscription = Subscription {
+        queue: name.to_owned(),
+        prefetch: 1,
+        exclusive: false,
+        arguments: Headers::from([(STREAM_OFFSET.to_owned(), "next".into())]),
+    };
+    let refusal = match consume::subscribe(connection, subscription).await {
+        Ok(_) => return Ok(Some(QueueType::Stream)),
+        Err(error) if error.kind() == ErrorKind::Config => error.to_string(),
+        Err(error) => return Err(error),
+    };
+    Ok(match refusal.rsplit_once("' of queue type rabbit_") {
+        Some((_, rest)) if rest.starts_with("classic") => Some(QueueType::Classic),
+        Some((_, rest)) if rest.starts_with("quorum") => Some(QueueType::Quorum),
+        _ => None,
+    })
+}
+
+pub(crate) async fn exchange_exists(connection: &Arc<Connection>, name: String) -> Result<bool> {
+    // The default exchange always exists and refuses passive declares.
+    if name.is_empty() {
+        return Ok(true);
+    }
+    check_exchange_name("look for", &name)?;
+    let action = format!("look for exchange {name:?}");
+    let reply = call(connection, action, Request::find_exchange(&name)).await;
+    found(reply).map(|found| found.is_some()).map_err(|error| error.with_exchange(name))
+}
+
+pub(crate) async fn ping(connection: &Arc<Connection>) -> Result<()> {
+    call(connection, "ping the broker".to_owned(), Request::ping()).await.map(drop)
+}
+
+pub(crate) async fn delete_queue(connection: &Arc<Connection>, name: &str) -> Result<()> {
+    check_queue_name("delete", name)?;
+    let reply =
+        call(connection, format!("delete queue {name:?}"), Request::delete_queue(name)).await;
+    found(reply).map(drop).map_err(|error| error.with_queue(name))
+}
+
+pub(crate) async fn delete_exchange(connection: &Arc<Connection>, name: &str) -> Result<()> {
+    check_exchange_name("delete", name)?;
+    let action = format!("delete exchange {name:?}");
+    let reply = call(connection, action, Request::delete_exchange(name)).await;
+    found(reply).map(drop).map_err(|error| error.with_exchange(name))
+}
+
+pub(crate) async fn purge(connection: &Arc<Connection>, name: &str) -> Result<u64> {
+    check_queue_name("purge", name)?;
+    let reply = call(connection, format!("purge queue {name:?}"), Request::purge(name)).await;
+    let purged = reply.and_then(|reply| match reply {
+        Reply::Purged(messages) => Ok(messages),
+        Reply::Done | Reply::Queue(_) => Err(unexpected_reply()),
+    });
+    purged.map_err(|error| error.with_queue(name))
+}
+
+/// Maps `NotFound` to `None`.
+fn found<T>(reply: Result<T>) -> Result<Option<T>> {
+    match reply {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn info(reply: Reply) -> Result<QueueInfo> {
+    match reply {
+        Reply::Queue(info) => Ok(info),
+        Reply::Done | Reply::Purged(_) => Err(unexpected_reply()),
+    }
+}
+
+fn unexpected_reply() -> Error {
+    Error::new(ErrorKind::Lost, NOT_AMQP)
+}

@@ -1,0 +1,193 @@
+//! Synchronous requests. Each gets its own channel, because a refusal closes the channel.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::BytesMut;
+use tokio::sync::oneshot;
+
+use super::close_reason::CloseReason;
+use crate::{
+    error::Result,
+    transport::{
+        QueueInfo,
+        amqp::{
+            connection::{
+                handle::Connection,
+                ids::{ChannelId, Lifetime},
+                registry::{self, Channel},
+            },
+            frame::{
+                NOT_AMQP,
+                decode::{self, Method, Payload},
+                encode,
+                request::Request,
+            },
+        },
+    },
+};
+
+/// A successful reply.
+#[derive(Debug)]
+pub(super) enum Reply {
+    Done,
+    Queue(QueueInfo),
+    Purged(u64),
+}
+
+/// Sends one request and waits for its reply.
+pub(super) async fn call(
+    connection: &Arc<Connection>,
+    action: String,
+    request: Request,
+) -> Result<Reply> {
+    let (owner, what) = (Arc::clone(connection), action.clone());
+    connection
+        .complete(action, async move {
+            let id = owner.allocate_channel(Lifetime::Short, &what).await?;
+            let (_guard, reply) = CloseOnDrop::start(&owner, id, &request);
+            reply.await.unwrap_or(Err(CloseReason::Closed)).map_err(|reason| reason.error(&what))
+        })
+        .await
+}
+
+/// Closes the channel if the request times out.
+struct CloseOnDrop(Arc<RpcChannel>);
+
+struct RpcChannel {
+    connection: Arc<Connection>,
+    number: u16,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// Frames for the socket.
+    out: BytesMut,
+    stage: Stage,
+}
+
+enum Stage {
+    Pending(oneshot::Sender<Result<Reply, CloseReason>>),
+    /// `true` once the driver has taken the `channel.close`.
+    Closing(bool),
+    Closed,
+}
+
+impl CloseOnDrop {
+    fn start(
+        connection: &Arc<Connection>,
+        id: ChannelId,
+        request: &Request,
+    ) -> (Self, oneshot::Receiver<Result<Reply, CloseReason>>) {
+        let (sender, reply) = oneshot::channel();
+        let number = id.number();
+        let mut out = BytesMut::new();
+        encode::channel_open(&mut out, number);
+        request.write(&mut out, number);
+        let channel = Arc::new(RpcChannel {
+            connection: Arc::clone(connection),
+            number,
+            state: Mutex::new(State { out, stage: Stage::Pending(sender) }),
+        });
+        connection.registry.register(id, Arc::clone(&channel) as Arc<dyn Channel>);
+        connection.registry.announce(number);
+        (Self(channel), reply)
+    }
+}
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.settle(Err(CloseReason::Closed));
+    }
+}
+
+impl RpcChannel {
+    /// Completes the request and closes the channel, at most once.
+    fn settle(&self, reply: Result<Reply, CloseReason>) {
+        {
+            let mut state = self.lock();
+            let Stage::Pending(_) = state.stage else { return };
+            state.reply(Stage::Closing(false), reply);
+            encode::channel_close(&mut state.out, self.number);
+        }
+        self.connection.registry.announce(self.number);
+    }
+
+    fn closed(self: &Arc<Self>, code: u16, text: String) {
+        let mut state = self.lock();
+        let crossed = matches!(state.stage, Stage::Closing(true));
+        if !crossed {
+            // Unsent frames belong to the closed channel.
+            state.out.clear();
+            state.reply(Stage::Closed, Err(CloseReason::ClosedByBroker { code, text }));
+        }
+        encode::channel_close_ok(&mut state.out, self.number);
+        drop(state);
+        if crossed {
+            // The broker still replies to our close.
+            self.connection.registry.announce(self.number);
+            let channel = Arc::clone(self);
+            self.connection.after_crossed_close(move || channel.finish(CloseReason::Closed));
+        } else {
+            self.connection.registry.unregister(self.number);
+        }
+    }
+
+    fn finish(&self, reason: CloseReason) {
+        {
+            let mut state = self.lock();
+            // The number may already belong to another channel.
+            if let Stage::Closed = state.stage {
+                return;
+            }
+            state.reply(Stage::Closed, Err(reason));
+        }
+        self.connection.registry.unregister(self.number);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Advances the stage and completes the request if it is pending.
+    fn reply(&mut self, next: Stage, reply: Result<Reply, CloseReason>) {
+        if let Stage::Pending(sender) = std::mem::replace(&mut self.stage, next) {
+            // The caller may have been cancelled.
+            let _ = sender.send(reply);
+        }
+    }
+}
+
+impl Channel for RpcChannel {
+    fn take_outgoing(&self, out: &mut BytesMut) {
+        let mut state = self.lock();
+        if let Stage::Closing(written) = &mut state.stage {
+            *written = true;
+        }
+        registry::move_frames(&mut state.out, out);
+    }
+
+    fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {
+        match decode::read(kind, payload) {
+            Some(Payload::Method(Method::Done | Method::QosOk)) => self.settle(Ok(Reply::Done)),
+            Some(Payload::Method(Method::Queue { name, messages, consumers })) => {
+                let (name, messages) = (name.into_owned(), messages.into());
+                self.settle(Ok(Reply::Queue(QueueInfo { name, messages, consumers })));
+            }
+            Some(Payload::Method(Method::Purged { messages })) => {
+                self.settle(Ok(Reply::Purged(messages.into())));
+            }
+            Some(Payload::Method(Method::Close { code, text })) => {
+                self.closed(code, text.into_owned());
+            }
+            Some(Payload::Method(Method::CloseOk)) => self.finish(CloseReason::Closed),
+            Some(_) => {}
+            None => self.connection.end(NOT_AMQP),
+        }
+    }
+
+    fn end(self: Arc<Self>, reason: &str) {
+        self.finish(CloseReason::Link(reason.to_owned()));
+    }
+}

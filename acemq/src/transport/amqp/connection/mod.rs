@@ -1,0 +1,10 @@
+//! One AMQP connection: its socket, handshake, driver and channel table.
+
+pub(super) mod driver;
+pub(super) mod handle;
+pub(super) mod handshake;
+pub(super) mod ids;
+pub(super) mod registry;
+pub(super) mod socket;
+pub(super) mod tasks;
+pub(super) mod token;

@@ -1,0 +1,167 @@
+//! Maps numbers to channels and tracks which have frames to write.
+
+use std::{
+    collections::{HashMap, VecDeque, hash_map::Entry},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Context,
+    thread::{self, Thread},
+};
+
+use bytes::BytesMut;
+use futures_util::task::AtomicWaker;
+
+use super::ids::ChannelId;
+
+/// Larger write buffers are freed after use.
+pub(crate) const MAX_REUSED: usize = 1024 * 1024;
+
+/// The driver's view of a channel. The watchdog calls it too, outside any runtime.
+pub(crate) trait Channel: Send + Sync {
+    /// Moves pending frames to `out`.
+    fn take_outgoing(&self, out: &mut BytesMut);
+
+    /// Handles one frame.
+    fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]);
+
+    fn end(self: Arc<Self>, reason: &str);
+}
+
+/// Moves a channel's frames to the driver, without copying if `to` is empty.
+pub(crate) fn move_frames(from: &mut BytesMut, to: &mut BytesMut) {
+    let frames = from.split();
+    if frames.len() > MAX_REUSED {
+        *from = BytesMut::new();
+    }
+    to.unsplit(frames);
+}
+
+/// The open channels of one connection.
+#[derive(Default)]
+pub(crate) struct ChannelRegistry {
+    state: Mutex<State>,
+    /// Wakes the driver task.
+    waker: AtomicWaker,
+}
+
+#[derive(Default)]
+struct State {
+    registered: HashMap<u16, Registered>,
+    /// Channels with pending frames, oldest first.
+    announced: VecDeque<u16>,
+    ended: Option<String>,
+    active: bool,
+    idle_watchdog: Option<Thread>,
+}
+
+struct Registered {
+    channel: Arc<dyn Channel>,
+    id: ChannelId,
+    /// Whether to remove the channel once its pending frames are taken.
+    closed: bool,
+}
+
+impl ChannelRegistry {
+    /// Adds a channel, or ends it if the connection has ended.
+    pub(crate) fn register(&self, id: ChannelId, channel: Arc<dyn Channel>) {
+        let reason = {
+            let mut state = self.lock();
+            let Some(reason) = state.ended.clone() else {
+                let number = id.number();
+                state.registered.insert(number, Registered { channel, id, closed: false });
+                return;
+            };
+            reason
+        };
+        channel.end(&reason);
+    }
+
+    /// See [`ChannelId::mark_closing`].
+    pub(crate) fn mark_closing(&self, number: u16) {
+        if let Some(registered) = self.lock().registered.get(&number) {
+            registered.id.mark_closing();
+        }
+    }
+
+    /// Stops routing to a channel, and frees its number once its final frames are taken.
+    pub(crate) fn unregister(&self, number: u16) {
+        {
+            let mut state = self.lock();
+            let Some(registered) = state.registered.get_mut(&number) else { return };
+            registered.closed = true;
+            registered.id.mark_closing();
+            // A concurrent `announce` might come too late.
+            state.announced.push_back(number);
+        }
+        self.waker.wake();
+    }
+
+    /// Tells the driver that a channel has frames to write.
+    pub(crate) fn announce(&self, number: u16) {
+        let watchdog = {
+            let mut state = self.lock();
+            state.announced.push_back(number);
+            state.active = true;
+            state.idle_watchdog.take()
+        };
+        self.waker.wake();
+        if let Some(watchdog) = watchdog {
+            watchdog.unpark();
+        }
+    }
+
+    /// Tells every channel that the link has ended.
+    pub(crate) fn end(&self, reason: &str) {
+        let channels: Vec<_> = {
+            let mut state = self.lock();
+            state.ended.get_or_insert_with(|| reason.to_owned());
+            state.registered.drain().map(|(_, registered)| registered).collect()
+        };
+        for Registered { channel, .. } in channels {
+            channel.end(reason);
+        }
+    }
+
+    /// Registers the driver task to be woken by announcements.
+    pub(crate) fn register_waker(&self, context: &Context<'_>) {
+        self.waker.register(context.waker());
+    }
+
+    /// Moves all announced frames to `out`.
+    pub(crate) fn take_outgoing(&self, out: &mut BytesMut) {
+        loop {
+            let (channel, left) = {
+                let mut state = self.lock();
+                let Some(number) = state.announced.pop_front() else { return };
+                let Entry::Occupied(registered) = state.registered.entry(number) else { continue };
+                let channel = Arc::clone(&registered.get().channel);
+                (channel, registered.get().closed.then(|| registered.remove()))
+            };
+            channel.take_outgoing(out);
+            // Frees the number only now, so that its next `channel.open` follows these frames.
+            drop(left);
+        }
+    }
+
+    /// Returns the open channel with this number.
+    pub(crate) fn get(&self, number: u16) -> Option<Arc<dyn Channel>> {
+        let state = self.lock();
+        let registered = state.registered.get(&number)?;
+        (!registered.closed).then(|| Arc::clone(&registered.channel))
+    }
+
+    pub(crate) fn wake_driver(&self) {
+        self.waker.wake();
+    }
+
+    /// Returns whether frames were announced since the last call. If not, the next announcement
+    /// unparks the calling thread.
+    pub(crate) fn take_activity(&self) -> bool {
+        let mut state = self.lock();
+        state.idle_watchdog = (!state.active).then(thread::current);
+        std::mem::take(&mut state.active)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
