@@ -91,7 +91,7 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
     /// Encodes a payload.
     ///
     /// # Errors
-    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) if the format cannot represent the value.
+    /// [`ErrorKind::Encode`] if the format cannot represent the value.
     fn encode(&self, payload: &T) -> impl Future<Output = Result<::bytes::Bytes>> + Send;
 
     /// Appends an encoded payload to `buffer` and returns the buffer. Wrapping codecs use this to
@@ -152,7 +152,7 @@ pub trait Decode<T>: Send + Sync + 'static {
     /// Decodes a body.
     ///
     /// # Errors
-    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the body is invalid; the message is
+    /// [`ErrorKind::Decode`] if the body is invalid; the message is
     /// parked. A transient error counts as a handler failure instead.
     fn decode(
         &self,

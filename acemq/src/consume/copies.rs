@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Destination, message::Received};
+use super::message::Received;
 use crate::{
     envelope::{self, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len},
     small_string::SmallString,
@@ -71,9 +71,7 @@ pub(super) fn oversized(
     reason: &str,
     frame_max: usize,
 ) -> Outgoing {
-    // Recording the destination must not push one of the application's headers out.
-    let properties = carried(received, received.properties.headers.clone());
-    let mut copy = to_queue(queue, properties, received.body.clone());
+    let mut copy = copy(received, queue, received.properties.headers.clone());
     let mut text = "its headers are too large for a copy".to_owned();
     while properties_frame_len(&copy.properties) + LEAST_REASON > frame_max {
         let headers = &mut copy.properties.headers;
@@ -86,9 +84,7 @@ pub(super) fn oversized(
     copy
 }
 
-fn copy(received: &Received, queue: &str, mut headers: HeaderTable) -> Outgoing {
-    Destination { exchange: &received.exchange, routing_key: &received.routing_key }
-        .record(&mut headers);
+fn copy(received: &Received, queue: &str, headers: HeaderTable) -> Outgoing {
     to_queue(queue, carried(received, headers), received.body.clone())
 }
 

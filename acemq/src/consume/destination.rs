@@ -3,9 +3,9 @@
 //! Retries, dead letters and replays are routed by queue name, so they carry both in headers.
 
 use crate::{
-    envelope::{HeaderTable, HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY},
+    envelope::{HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY},
     topology::{DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE},
-    transport::Delivery,
+    transport::{Delivery, Properties, properties_frame_len},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,10 +31,15 @@ impl<'a> Destination<'a> {
         })
     }
 
-    pub(crate) fn record(self, headers: &mut HeaderTable) {
-        let headers = headers.others_mut();
+    /// Writes the headers, unless they would make the message too large to publish.
+    pub(crate) fn record(self, properties: &mut Properties, frame_max: Option<usize>) {
+        let headers = properties.headers.others_mut();
         headers.insert(ORIGINAL_EXCHANGE.to_owned(), self.exchange.into());
         headers.insert(ORIGINAL_ROUTING_KEY.to_owned(), self.routing_key.into());
+        if frame_max.is_some_and(|frame_max| properties_frame_len(properties) > frame_max) {
+            properties.headers.remove(ORIGINAL_EXCHANGE);
+            properties.headers.remove(ORIGINAL_ROUTING_KEY);
+        }
     }
 
     fn recorded(headers: &'a Headers) -> Option<Self> {

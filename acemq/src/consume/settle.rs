@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Settlement, copies,
+    Destination, Settlement, copies,
     handle::{Judged, Verdict},
     message::Received,
     place::Place,
@@ -165,11 +165,13 @@ impl Settling<'_> {
     async fn replace(
         &self,
         received: &Received,
-        copy: Outgoing,
+        mut copy: Outgoing,
         reason: &str,
         mut settlement: Settlement,
     ) -> Settlement {
         let core = self.core;
+        Destination { exchange: &received.exchange, routing_key: &received.routing_key }
+            .record(&mut copy.properties, core.client.frame_max());
         let mut copy = Arc::new(copy);
         loop {
             // No number of attempts would land it, and the message would go round for ever.

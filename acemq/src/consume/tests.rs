@@ -56,7 +56,7 @@ impl Bench {
             panic!("the subscription ended")
         };
         channel.settler().ack(delivery.tag);
-        channel.close().await;
+        channel.close().await.unwrap();
         delivery
     }
 
@@ -167,6 +167,8 @@ on_every_broker! {
         let mut headers = parked.properties.headers;
         let error = headers.remove("x-acemq-error").unwrap();
         assert!(error.as_str().unwrap().starts_with("could not be decoded: "), "{error:?}");
+        assert_eq!(headers.remove("x-acemq-original-exchange"), Some("".into()));
+        assert_eq!(headers.remove("x-acemq-original-routing-key"), Some((&*bench.queue).into()));
         assert_eq!(headers, arrived.headers);
         assert_eq!(&parked.body[..], b"{\"a");
         assert_eq!(parked.properties.content_type, None);

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::{
         consume::Destination,
-        envelope::{HeaderTable, HeaderValue, ReadContext, read},
+        envelope::{HeaderValue, ReadContext, read},
         transport::{Delivery, Properties},
     };
 
@@ -67,19 +67,19 @@ mod tests {
     }
 
     fn replayed(headers: Headers, keep_attempts: bool) -> Headers {
-        let mut table = HeaderTable::from(headers);
+        let mut properties = Properties { headers: headers.into(), ..Properties::default() };
         let delivery = Delivery {
             tag: 1,
             redelivered: false,
             exchange: "".into(),
             routing_key: "orders.new.dlq".into(),
-            properties: Properties { headers: table.clone(), ..Properties::default() },
+            properties: properties.clone(),
             body: bytes::Bytes::new(),
         };
         if let Some(original) = Destination::of_queued(&delivery, "orders.new.dlq") {
-            original.record(&mut table);
+            original.record(&mut properties, None);
         }
-        let mut headers = Headers::clone(&table);
+        let mut headers = Headers::clone(&properties.headers);
         let at = UNIX_EPOCH + Duration::from_millis(1_770_091_506_789);
         stamp(&mut headers, Replay { from: "orders.new.dlq", at, keep_attempts });
         headers

@@ -132,7 +132,7 @@ fn a_message_of_any_publisher_has_every_field() {
 
 #[test]
 fn a_text_field_is_read_from_whatever_says_it() {
-    let cases: [(HeaderValue, Option<&str>); 9] = [
+    let cases: [(HeaderValue, Option<&str>); 10] = [
         ("o@h".into(), Some("o@h")),
         (Bytes::from_static("grüße".as_bytes()).into(), Some("grüße")),
         (42.into(), Some("42")),

@@ -59,7 +59,10 @@ pub(super) async fn delivery_limit(link: &dyn Link, queue: &str) -> Result<Optio
 
 /// The existing queue's value of `property`, if it differs from that of `queue`.
 async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result<Option<String>> {
-    let differences = differences(link, queue.spec).await?;
+    // The broker compares `durable`, then `auto_delete`, then the arguments.
+    let is_last =
+        |found: &str| found == property || property == "auto_delete" && found != "durable";
+    let differences = differences(link, queue.spec, is_last).await?;
     let mut conflicts = differences.iter().filter_map(Error::conflict);
     Ok(conflicts.find(|it| it.argument == property).map(|it| it.existing.clone()))
 }

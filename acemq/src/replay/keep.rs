@@ -94,13 +94,13 @@ async fn check_publishing(client: &Client, queue: &str) -> Result<()> {
 
 /// The same message for the tail of `queue`. `CC` would route it to other queues as well, and the
 /// broker refuses another user's id.
-pub(super) fn republished(queue: &str, delivery: &Delivery) -> Outgoing {
+pub(super) fn republished(queue: &str, delivery: &Delivery, frame_max: Option<usize>) -> Outgoing {
     let mut properties = Properties { user_id: None, ..delivery.properties.clone() };
     for name in ["CC", "BCC", DELIVERY_COUNT, "x-acquired-count"] {
         properties.headers.others_mut().remove(name);
     }
     if let Some(original) = Destination::of_queued(delivery, queue) {
-        original.record(&mut properties.headers);
+        original.record(&mut properties, frame_max);
     }
     to_queue(queue, properties, delivery.body.clone())
 }

@@ -173,8 +173,9 @@ impl Pass<'_> {
     /// Leaves a message in the queue. If republishing fails, it is requeued.
     async fn keep(&mut self, delivery: Delivery) -> Result<()> {
         if self.keep.republishes(&delivery) {
-            let copy = Arc::new(keep::republished(&self.core.settings.from, &delivery));
-            let published = self.core.client.hand_over(copy, &mut self.patience).await;
+            let Core { client, settings, .. } = self.core;
+            let copy = Arc::new(keep::republished(&settings.from, &delivery, client.frame_max()));
+            let published = client.hand_over(copy, &mut self.patience).await;
             let in_flight = published.inspect_err(|_| self.pull.hold(delivery.tag))?;
             self.unconfirmed.push((delivery, Target::SameQueue, in_flight));
         } else {
@@ -267,7 +268,7 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
         None => envelope::read(&properties.headers, ReadContext::default()).id,
     };
     if let Some(original) = Destination::of_queued(delivery, &settings.from) {
-        original.record(&mut properties.headers);
+        original.record(&mut properties, core.client.frame_max());
     }
     let replay = envelope::Replay {
         from: &settings.from,

@@ -14,14 +14,26 @@ const MAX_DIFFERENCES: usize = 32;
 ///
 /// AMQP cannot read a queue's arguments, but a refused declaration names the first difference. So
 /// this adopts the existing value and declares again. The list is empty without configure
-/// permission, and incomplete if the broker truncates its reply.
-pub(crate) async fn differences(link: &dyn Link, mut spec: QueueSpec) -> Result<Vec<Error>> {
+/// permission, and incomplete if the broker truncates its reply. It ends at a property that `is_last`.
+pub(crate) async fn differences(
+    link: &dyn Link,
+    mut spec: QueueSpec,
+    is_last: impl Fn(&str) -> bool,
+) -> Result<Vec<Error>> {
     let mut found: Vec<Error> = Vec::new();
     while found.len() < MAX_DIFFERENCES
         && let Err(error) = link.declare_queue(&spec).await
     {
         match error.conflict() {
-            Some(conflict) if adopt(&mut spec, conflict) => found.push(error),
+            Some(conflict) if adopt(&mut spec, conflict) => {
+                // RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII reply.
+                let is_risky = !spec.name.is_ascii() && conflict.argument != "durable";
+                let stops = is_risky || is_last(&conflict.argument);
+                found.push(error);
+                if stops {
+                    break;
+                }
+            }
             None if error.is_transient() => return Err(error),
             _ => break,
         }
@@ -75,7 +87,7 @@ pub(super) async fn declare_auxiliary(link: &dyn Link, spec: &QueueSpec) -> Resu
     if spec.arguments.keys().all(|name| name == QUEUE_TYPE) {
         return Ok(());
     }
-    for error in differences(link, spec.clone()).await? {
+    for error in differences(link, spec.clone(), |argument| is_essential(spec, argument)).await? {
         let argument = error.conflict().map_or("", |conflict| &conflict.argument);
         if is_essential(spec, argument) {
             return Err(error);

@@ -75,7 +75,7 @@ impl Bench {
             panic!("the subscription ended")
         };
         channel.settler().ack(delivery.tag);
-        channel.close().await;
+        channel.close().await.unwrap();
         delivery
     }
 

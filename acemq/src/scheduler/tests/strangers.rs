@@ -82,7 +82,7 @@ impl Bench {
             }
         };
         channel.settler().ack(found.tag);
-        channel.close().await;
+        channel.close().await.unwrap();
         found
     }
 
@@ -161,7 +161,7 @@ on_every_broker! {
             ..with(headers)
         };
         // By way of a queue in which it waits, so that there is a death that the broker saw.
-        bench.publish("acemq.schedule.1s", properties).await;
+        bench.publish("acemq.schedule.quorum.1s", properties).await;
         let delivery = bench.delivered().await;
         let properties = &delivery.properties;
         assert_eq!(properties.content_type.as_deref(), Some("application/json"));
