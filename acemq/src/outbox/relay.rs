@@ -163,6 +163,7 @@ impl OutboxRelayBuilder {
             notes: Notes::new(self.settings.lease),
             settings: self.settings,
             on_error: self.on_error,
+            sending: false.into(),
             published: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             lag: AtomicU64::new(0),
@@ -286,8 +287,8 @@ impl OutboxRelay {
     /// later republished with the same id.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expires. The relay
-    /// still stops, and later calls succeed.
+    /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expires with records
+    /// in flight or unmarked. The relay still stops, and later calls succeed.
     ///
     /// # Cancel safety
     /// Shutdown continues if the future is dropped.

@@ -29,8 +29,10 @@ impl Part for Core {
             // Past the deadline the batch in hand is left to its lease.
             let finished = tokio::time::timeout_at(deadline, ended).await.is_ok();
             self.cut_off.cancel();
+            // A relay that was only waiting for its store has nothing to drain.
+            let is_drained = finished || !self.sending.load(Ordering::SeqCst);
             // A concurrent close can end the task before it has written its marks.
-            if was_closed || (finished && self.notes.is_empty()) {
+            if was_closed || (is_drained && self.notes.is_empty()) {
                 return Ok(());
             }
             let text = format!(

@@ -4,7 +4,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -43,6 +43,8 @@ pub(super) struct Core {
     pub(super) settings: Settings,
     pub(super) on_error: Option<OnError>,
     pub(super) notes: Notes,
+    /// Whether a batch is being published.
+    pub(super) sending: AtomicBool,
     pub(super) published: AtomicU64,
     pub(super) failed: AtomicU64,
     /// How many milliseconds the record had waited that went out last; 0 once none was left.
@@ -156,7 +158,10 @@ impl Core {
             self.put_down(Some(batch));
             return Ok(false);
         }
-        self.send_and_claim_next(batch, hand).await
+        self.sending.store(true, Ordering::SeqCst);
+        let sent = self.send_and_claim_next(batch, hand).await;
+        self.sending.store(false, Ordering::SeqCst);
+        sent
     }
 
     /// Whether this relay is the active one, or need not be. Waits a while to become it.
