@@ -184,6 +184,7 @@ async fn connect(
             .await
             .map_err(|error| error::of_handshake(address, tls, error))?;
 
+    tracing::trace!(?version, ?tuning, "completed the AMQP handshake");
     let limits = limits(version.as_deref(), tuning.frame_max, options.body_max);
     let token_expiry = token::expiry(&address.password);
     let user = address.user().filter(|_| token_expiry.is_none());
