@@ -82,14 +82,18 @@ async fn processes_killed_while_they_handle_double_nothing_and_lose_nothing() {
     }
     assert!(kills >= 3, "they were too fast for the test");
 
-    let consumer = start(&shop.mq, shop.consumer(), &shop.database.pool).await.unwrap();
-    eventually("all is handled", SOON * 2, async || {
-        let idle = consumer.counters().in_flight == 0 && shop.ready("").await == 0;
-        idle && shop.confirmed().await == ORDERS
+    // A last duplicate may be on the wire when the consumer looks idle, and closing requeues it.
+    eventually("the queue stays empty", SOON * 3, async || {
+        let consumer = start(&shop.mq, shop.consumer(), &shop.database.pool).await.unwrap();
+        eventually("all is handled", SOON * 2, async || {
+            let idle = consumer.counters().in_flight == 0 && shop.ready("").await == 0;
+            idle && shop.confirmed().await == ORDERS
+        })
+        .await;
+        consumer.close().await.unwrap();
+        shop.ready("").await == 0
     })
     .await;
-    consumer.close().await.unwrap();
-    assert_eq!(shop.ready("").await, 0);
     assert_eq!(shop.ready(".dlq").await, 0);
     assert_eq!(shop.effects().await, ORDERS, "after {kills} kills");
     assert_eq!(shop.database.count("(SELECT DISTINCT id FROM effects) AS ids").await, ORDERS);

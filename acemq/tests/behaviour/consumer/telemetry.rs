@@ -113,6 +113,8 @@ async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
     let bench = Bench::new(&broker).await;
     let wait = Duration::from_secs(5);
     let policy = RetryPolicy::fixed(2, wait).wait_in_broker_from(wait);
+    let queue = acemq::Queue::new(&*bench.queue).dead_letters().retries(policy.clone());
+    bench.mq.declare_queue(&queue).await.unwrap();
     let consumer = bench
         .mq
         .consumer::<String>(&*bench.queue)
@@ -127,6 +129,7 @@ async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
         .await
         .unwrap();
     bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
+    bench.mq.delete_queue(&format!("{}.retry.quorum.5s", bench.queue)).await.unwrap();
     bench.send("reject").await;
     bench.send("retry").await;
     until("both went back", || consumer.counters().returned >= 2).await;

@@ -54,7 +54,7 @@ async fn a_ladder_of_hours_is_climbed_in_no_time_and_each_wait_is_exact() {
         .into_iter()
         .filter_map(|queue| queue.name.split_once(".retry.").map(|(_, wait)| wait.to_owned()))
         .collect();
-    assert_eq!(rungs, ["1h", "2h", "4h", "6h"]);
+    assert_eq!(rungs, ["quorum.1h", "quorum.2h", "quorum.4h", "quorum.6h"]);
     in_no_time(real);
 }
 

@@ -98,9 +98,13 @@ async fn a_copy_that_does_not_land_is_an_event_that_names_its_queue() {
     ] {
         on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
             let policy = RetryPolicy::fixed(2, Duration::from_secs(60));
+            mq.declare_queue(&acemq::Queue::new(queue).dead_letters().retries(policy.clone()))
+                .await
+                .unwrap();
             let _consumer =
                 mq.consumer(queue).declare(false).retry(policy).start(fail).await.unwrap();
             mq.delete_queue(&bench.dead_letters()).await.unwrap();
+            mq.delete_queue(&format!("{queue}.retry.quorum.1m")).await.unwrap();
             bench.send(payload).await;
 
             let [returned] = traces.named(&format!("{queue} process")).await;

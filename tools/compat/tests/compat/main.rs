@@ -1,7 +1,5 @@
 //! Checks the current code against the API and the stored data of the release. See the README.
 
-#![expect(clippy::panic_in_result_fn, reason = "tests assert, and use `?` for their setup")]
-
 mod api;
 mod broker;
 mod generate;
