@@ -95,6 +95,9 @@ impl ConsumeChannel for AmqpConsume {
             if self.inner.lock().drain.is_some() {
                 return Ok(());
             }
+            // A replay keeps hundreds of cancelled channels open.
+            self.taken.shrink_to_fit();
+            self.inner.lock().arrived.shrink_to_fit();
             let inner = Arc::clone(&self.inner);
             self.complete("stop consuming", async move { inner.cancel().await }).await
         })
