@@ -113,7 +113,7 @@ async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
     let bench = Bench::new(&broker).await;
     let wait = Duration::from_secs(5);
     let policy = RetryPolicy::fixed(2, wait).wait_in_broker_from(wait);
-    let queue = acemq::Queue::new(&*bench.queue).dead_letters().retries(policy.clone());
+    let queue = Queue::new(&*bench.queue).dead_letters().retries(policy.clone());
     bench.mq.declare_queue(&queue).await.unwrap();
     let consumer = bench
         .mq
