@@ -9,8 +9,8 @@ use std::time::UNIX_EPOCH;
 use crate::{
     Client,
     clock::Clock,
-    consume::{Received, for_queue},
     envelope::{self, ReadContext},
+    handler::{Received, copies::for_queue},
     pipeline, saga, scheduler,
     transport::{check_texts, fuzzing as amqp},
 };

@@ -101,15 +101,16 @@ pub mod envelope;
 mod error;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub mod fuzzing;
+mod handler;
 pub mod health;
 pub mod idempotency;
 pub mod itinerary;
+mod lifecycle;
 pub mod maintenance;
 #[cfg(feature = "management")]
 pub mod management;
 pub mod outbox;
 pub mod partition;
-mod patience;
 pub mod pipeline;
 pub mod publish;
 pub mod replay;
@@ -121,12 +122,16 @@ pub mod schema;
 #[cfg(any(feature = "amqp", feature = "dev-certificates"))]
 pub mod security;
 mod small_string;
+mod store_call;
 mod stream;
 pub mod streams;
 #[cfg(test)]
 #[path = "../tests/support/broker.rs"]
 mod support;
+mod sync;
 mod telemetry;
+#[cfg(test)]
+mod tests;
 pub mod topology;
 mod transport;
 
@@ -163,8 +168,8 @@ pub use self::{
     },
     consume::{
         CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerGroup,
-        ConsumerState, HaltedKey, OnFailure, Responder, ResponderCounters, Settlement,
-        StartConsumer, StartConsumerGroup, StartResponder, TransactionClaim, TransactionalStore,
+        ConsumerState, HaltedKey, OnFailure, Settlement, StartConsumer, StartConsumerGroup,
+        TransactionClaim, TransactionalStore,
     },
     envelope::{Replayed, Route},
     health::{Health, HealthComponent, HealthStatus},
@@ -189,7 +194,10 @@ pub use self::{
         BodyView, Peek, PeekHazard, QueuedMessage, ReasonCount, ReasonCounts, Replay,
         ReplayBuilder, ReplayOutcome, ReplayProgress, ReplayReason,
     },
-    request::{Requester, RequesterBuilder, RequesterCounters, Requests, SendRequest},
+    request::{
+        Requester, RequesterBuilder, RequesterCounters, Requests, Responder, ResponderCounters,
+        SendRequest, StartResponder,
+    },
     saga::{
         ClaimedSaga, DurableSaga, DurableSagaBuilder, DurableStepBuilder, JoinsTransaction,
         MemorySagaStore, NewSaga, ReplyOutcome, RunSaga, SagaBegun, SagaBuilder, SagaClaim,

@@ -26,7 +26,7 @@ use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -34,15 +34,16 @@ use std::{
 
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     clock::CENTURY,
-    connection::{Client, ComponentKind, Condition, Part, Report},
+    connection::{Client, Component, ComponentKind, Condition, Phase, Report},
     error::{Error, ErrorKind, Result},
     idempotency::IdempotencyStore,
+    lifecycle::Lifecycle,
     outbox::OutboxStore,
     saga::SagaStore,
+    sync::Mutex,
     transport::BoxFuture,
 };
 
@@ -65,7 +66,6 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 #[must_use = "dropping it stops the purges"]
 pub struct Maintenance {
     core: Arc<Core>,
-    task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 /// Configures the purges. Created by [`Maintenance::builder`].
@@ -89,8 +89,7 @@ struct Core {
     every: Duration,
     on_error: Option<OnError>,
     purged: AtomicU64,
-    closing: CancellationToken,
-    ended: CancellationToken,
+    lifecycle: Lifecycle,
 }
 
 impl MaintenanceBuilder {
@@ -154,20 +153,15 @@ impl MaintenanceBuilder {
             every: self.every,
             on_error: self.on_error,
             purged: AtomicU64::new(0),
-            closing: CancellationToken::new(),
-            ended: CancellationToken::new(),
+            lifecycle: Lifecycle::default(),
         });
-        let weak: Weak<dyn Part> = Arc::downgrade(&core) as Weak<dyn Part>;
-        if !self.client.owns_relay(weak) {
-            core.closing.cancel();
+        if !self.client.register(Phase::Producers, &core) {
+            core.lifecycle.closing.cancel();
         }
         let running = Arc::clone(&core);
-        let at_the_end = core.ended.clone().drop_guard();
-        let task = tokio::spawn(async move {
-            let _at_the_end = at_the_end;
-            running.run().await;
-        });
-        Maintenance { core, task: Mutex::new(Some(AbortOnDropHandle::new(task))) }
+        let task = async move { running.lifecycle.unless_closing(running.run()).await };
+        core.lifecycle.spawn(task, || ());
+        Maintenance { core }
     }
 }
 
@@ -196,31 +190,18 @@ impl Maintenance {
     /// # Cancel safety
     /// The task still stops if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.core.closing.cancel();
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(task) = task {
-            // The task ends by itself; that it was stopped on the way is no error.
-            let _ = task.await;
-        }
-        Ok(())
+        self.core.shutdown(Instant::now()).await
     }
 }
 
 impl Core {
     async fn run(&self) {
-        let purging = async {
-            sleep(self.every.min(FIRST).mul_f64(fastrand::f64())).await;
-            loop {
-                for job in &self.jobs {
-                    self.purge(job).await;
-                }
-                sleep(self.every.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
+        sleep(self.every.min(FIRST).mul_f64(fastrand::f64())).await;
+        loop {
+            for job in &self.jobs {
+                self.purge(job).await;
             }
-        };
-        tokio::select! {
-            biased;
-            () = self.closing.cancelled() => {}
-            () = purging => {}
+            sleep(self.every.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
         }
     }
 
@@ -233,7 +214,7 @@ impl Core {
             Err(_) => Err(failed(job, "timed out; the next purge deletes the rest")),
         };
         let failure = purged.as_ref().err().map(ToString::to_string);
-        *job.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        *job.failure.lock() = failure;
         match purged {
             Ok(rows) => {
                 tracing::debug!(rows, "purged {}", job.what);
@@ -254,25 +235,23 @@ fn failed(job: &Job, why: &str) -> Error {
     Error::new(ErrorKind::Store, format!("purge {}: {why}", job.what))
 }
 
-impl Part for Core {
-    fn stop(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+impl Component for Core {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            self.closing.cancel();
-            let _ = tokio::time::timeout_at(deadline, self.ended.cancelled()).await;
+            self.lifecycle.shutdown(deadline).await;
             Ok(())
         })
     }
 
     fn report(&self) -> Option<Report> {
-        if self.closing.is_cancelled() {
+        if self.lifecycle.is_closing() {
             return None;
         }
-        let failure =
-            |job: &Job| job.failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let failure = |job: &Job| job.failure.lock().clone();
         let condition = match self.jobs.iter().find_map(failure) {
-            _ if self.ended.is_cancelled() => Condition::Ended,
-            Some(failure) => Condition::HeldUp(failure),
-            None => Condition::Works(None),
+            _ if self.lifecycle.is_finished() => Condition::Exited,
+            Some(failure) => Condition::Degraded(failure),
+            None => Condition::Up(None),
         };
         Some(Report::new(ComponentKind::Maintenance, "maintenance", condition))
     }
@@ -280,7 +259,7 @@ impl Part for Core {
 
 impl Drop for Maintenance {
     fn drop(&mut self) {
-        self.core.closing.cancel();
+        self.core.lifecycle.stop();
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     codec::{Decode, Encode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
-    patience::patiently,
+    store_call::with_retries,
 };
 
 /// Bodies of that many bytes and more go to the store, unless set otherwise.
@@ -153,7 +153,7 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
     async fn check_in(&self, payload: Bytes) -> Result<Bytes> {
         let action = "put a payload into the claim-check store";
         let put = || self.store.put(payload.clone());
-        let key = patiently(action, self.timeout, put).await?;
+        let key = with_retries(action, self.timeout, put).await?;
         if !key::is_key(&key) {
             return Err(Error::new(
                 ErrorKind::Encode,
@@ -177,7 +177,7 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
         })?;
         key::check(key)?;
         let action = format!("fetch payload {key:?} from the claim-check store");
-        match patiently(&action, self.timeout, || self.store.get(key)).await {
+        match with_retries(&action, self.timeout, || self.store.get(key)).await {
             Ok(payload) => Ok(payload),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::new(
                 ErrorKind::NotFound,

@@ -4,31 +4,25 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Client, Part};
+use super::{Client, Component, Phase};
 use crate::{
     counted::counted,
     error::{BoxError, Result},
     transport::BoxFuture,
 };
 
-/// A question of the application's own about its health.
 pub(crate) type HealthCheck =
     Arc<dyn Fn() -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
-/// What a client has started and not yet seen the end of.
+const PHASES: [Phase; 3] = [Phase::Producers, Phase::Consumers, Phase::Requesters];
+
+/// A client's components and health checks.
 #[derive(Default)]
 pub(crate) struct Owned {
-    relays: Vec<Weak<dyn Part>>,
-    consumers: Vec<Weak<dyn Part>>,
-    requesters: Vec<Weak<dyn Part>>,
+    components: Vec<(Phase, Weak<dyn Component>)>,
     /// By their names, in the order in which they were added.
     checks: Vec<(Arc<str>, HealthCheck)>,
     closed: bool,
-}
-
-fn add(list: &mut Vec<Weak<dyn Part>>, entry: Weak<dyn Part>) {
-    list.retain(|known| known.strong_count() > 0);
-    list.push(entry);
 }
 
 impl Client {
@@ -54,15 +48,11 @@ impl Client {
     }
 
     pub(super) async fn close_by(&self, deadline: Instant) -> Result<()> {
-        let parts = {
-            let mut owned = self.owned();
-            owned.closed = true;
-            // A handler that is running out may be waiting for a reply.
-            [live(&owned.relays), live(&owned.consumers), live(&owned.requesters)]
-        };
+        self.owned().closed = true;
         let mut first_error = None;
-        for part in parts {
-            let stops = part.iter().map(|one| one.stop(deadline));
+        for phase in PHASES {
+            let components = self.components_in(&[phase]);
+            let stops = components.iter().map(|component| component.shutdown(deadline));
             for stopped in futures_util::future::join_all(stops).await {
                 if let Err(error) = stopped {
                     first_error.get_or_insert(error);
@@ -96,18 +86,21 @@ impl Client {
         self.owned().closed
     }
 
-    /// Whatever the client has started and nobody has dropped.
-    pub(crate) fn parts(&self) -> Vec<Arc<dyn Part>> {
+    /// The components of these phases whose handles still exist.
+    fn components_in(&self, phases: &[Phase]) -> Vec<Arc<dyn Component>> {
         let owned = self.owned();
-        [&owned.relays, &owned.consumers, &owned.requesters]
-            .into_iter()
-            .flat_map(|list| live(list))
-            .collect()
+        let of = |phase| owned.components.iter().filter(move |(of, _)| of == phase);
+        phases.iter().flat_map(of).filter_map(|(_, component)| component.upgrade()).collect()
     }
 
-    /// What a close that is not waited for leaves behind, in words.
-    pub(crate) fn in_hand(&self) -> Vec<String> {
-        let mut left: Vec<String> = self.parts().iter().filter_map(|part| part.in_hand()).collect();
+    pub(crate) fn components(&self) -> Vec<Arc<dyn Component>> {
+        self.components_in(&PHASES)
+    }
+
+    /// Describes the work that an interrupted shutdown abandons.
+    pub(crate) fn in_flight(&self) -> Vec<String> {
+        let mut left: Vec<String> =
+            self.components().iter().filter_map(|it| it.in_flight()).collect();
         let most = self.options().max_outstanding_publishes;
         let outstanding = most.saturating_sub(self.0.permits.available_permits());
         if outstanding > 0 && !self.0.permits.is_closed() {
@@ -133,28 +126,11 @@ impl Client {
         self.0.owned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has a relay stopped by [`close`](Self::close); `false` if that has begun already.
-    pub(crate) fn owns_relay(&self, relay: Weak<dyn Part>) -> bool {
+    /// Has [`close`](Self::close) shut a component down. Returns `false` if it has begun already.
+    pub(crate) fn register(&self, phase: Phase, component: &Arc<impl Component + 'static>) -> bool {
         let mut owned = self.owned();
-        add(&mut owned.relays, relay);
+        owned.components.retain(|(_, known)| known.strong_count() > 0);
+        owned.components.push((phase, Arc::downgrade(component) as Weak<dyn Component>));
         !owned.closed
     }
-
-    /// Has a consumer stopped by [`close`](Self::close); `false` if that has begun already.
-    pub(crate) fn owns_consumer(&self, consumer: Weak<dyn Part>) -> bool {
-        let mut owned = self.owned();
-        add(&mut owned.consumers, consumer);
-        !owned.closed
-    }
-
-    /// Has a requester stopped by [`close`](Self::close); `false` if that has begun already.
-    pub(crate) fn owns_requester(&self, requester: Weak<dyn Part>) -> bool {
-        let mut owned = self.owned();
-        add(&mut owned.requesters, requester);
-        !owned.closed
-    }
-}
-
-fn live(list: &[Weak<dyn Part>]) -> Vec<Arc<dyn Part>> {
-    list.iter().filter_map(Weak::upgrade).collect()
 }

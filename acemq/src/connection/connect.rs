@@ -17,8 +17,8 @@ use super::{
 use crate::security::{Access, CredentialsProvider, Tls};
 use crate::{
     clock::Clock,
-    consume::ConsumeInterceptor,
     error::{Error, ErrorKind, Result},
+    handler::ConsumeInterceptor,
     publish::PublishInterceptor,
     telemetry::Meters,
     transport::{BoxFuture, DialOptions, MemoryTransport, Transport},

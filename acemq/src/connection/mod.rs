@@ -17,16 +17,16 @@
 //! ```
 
 mod close;
-mod comeback;
+mod component;
 mod connect;
 mod events;
 mod flight;
 mod keeper;
 mod owned;
-mod part;
 mod pauses;
 mod probe;
 mod publish;
+mod resubscribe;
 mod signal;
 mod state;
 
@@ -39,25 +39,25 @@ use tokio::{sync::Semaphore, time::Instant};
 
 pub(crate) use self::{
     close::{HealthCheck, Owned},
-    comeback::Comeback,
+    component::{Component, Condition, Phase, Report},
     connect::Options,
     flight::Flight,
-    part::{Condition, Part, Report},
     probe::Probed,
     publish::{InFlight, Patience},
+    resubscribe::ResubscribeBackoff,
 };
 pub use self::{
+    component::ComponentKind,
     connect::{Connect, connect, connect_lazy},
     events::{ConnectionEvent, ConnectionEvents, ConnectionRole},
-    part::ComponentKind,
     signal::{RunUntilSignal, StopAsked},
     state::{ConnectionState, StateWatch},
 };
 use self::{events::Announcer, keeper::LinkKeeper, owned::OwnedTopology};
 use crate::{
     clock::Clock,
-    consume::ConsumeInterceptor,
     error::Result,
+    handler::ConsumeInterceptor,
     publish::PublishInterceptor,
     small_string::SmallString,
     telemetry::Meters,

@@ -182,7 +182,7 @@ async fn closed(clients: &[Client]) {
 }
 
 fn interrupted(signal: &str, clients: &[Client]) -> Error {
-    let left: Vec<String> = clients.iter().flat_map(Client::in_hand).collect();
+    let left: Vec<String> = clients.iter().flat_map(Client::in_flight).collect();
     let left = match &*left {
         [] => "nothing was in flight".to_owned(),
         left => {

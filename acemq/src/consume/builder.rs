@@ -1,28 +1,20 @@
 //! The consumer builder.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, time::Duration};
 
-use super::{
-    Ack, HandlerError, Message, StartConsumer, StartResponder,
-    answer::{Answering, Responding},
-    handle::{Handler, Typed},
-    key::{KeyScope, MessageKey},
-    order::{MakeOrderKey, OnFailure, OrderedBy},
-    start::{Recipe, Settings},
-    transaction::TransactionalStore,
-    transactional::Transactional,
-};
+use super::{order::OrderedBy, settings::Settings, start::StartConsumer};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    codec::{AnyFormat, Decode, Encode, Json},
+    codec::{AnyFormat, Decode},
     connection::Client,
+    handler::{
+        Ack, HandlerError, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, OnFailure,
+        Pipeline, Plain, Transactional, TransactionalStore, UserHandler,
+    },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,
 };
-
-const DEFAULT_PREFETCH: u16 = 20;
-const DEFAULT_IN_PROGRESS_WAIT: Duration = Duration::from_secs(1);
 
 /// Configures a consumer. Created by [`Client::consumer`].
 ///
@@ -59,7 +51,8 @@ const DEFAULT_IN_PROGRESS_WAIT: Duration = Duration::from_secs(1);
 /// ```
 #[must_use = "a consumer does nothing until it is started"]
 pub struct ConsumerBuilder<T, C = AnyFormat> {
-    pub(super) settings: Settings,
+    pub(crate) settings: Settings,
+    store: Option<SharedIdempotencyStore>,
     key: MessageKey<T>,
     order_key: Option<MakeOrderKey<T>>,
     codec: C,
@@ -70,21 +63,9 @@ impl Client {
     /// message into a `T` by its content type; see [`codec`](ConsumerBuilder::codec).
     pub fn consumer<T>(&self, queue: impl Into<String>) -> ConsumerBuilder<T> {
         ConsumerBuilder {
-            settings: Settings {
-                client: self.clone(),
-                queue: queue.into().into(),
-                prefetch: DEFAULT_PREFETCH,
-                concurrency: 1,
-                exclusive: false,
-                declares: true,
-                policy: RetryPolicy::none(),
-                store: None,
-                in_progress_wait: DEFAULT_IN_PROGRESS_WAIT,
-                handler_timeout: None,
-                ordered_by: None,
-                on_failure: None,
-            },
-            key: MessageKey { scope: KeyScope::Queue, make: None },
+            settings: Settings::new(self.clone(), queue.into().into()),
+            store: None,
+            key: MessageKey::new(KeyScope::Queue),
             order_key: None,
             codec: AnyFormat,
         }
@@ -173,8 +154,8 @@ impl<T, C> ConsumerBuilder<T, C> {
         self
     }
 
-    /// All messages of the queue one after the other; a failure that stops them stops the consumer.
-    pub(crate) fn one_after_the_other(mut self, single_active: bool) -> Self {
+    /// Orders the whole queue as one key, so that a failure halts the consumer.
+    pub(crate) fn ordered_by_queue(mut self, single_active: bool) -> Self {
         self.settings.ordered_by = Some(OrderedBy::Queue { single_active });
         self
     }
@@ -196,7 +177,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// Deduplicates messages: if the store has confirmed a message's id, it is acknowledged without
     /// running the handler. The key is `queue/id`, so queues can share a store.
     pub fn idempotent(mut self, store: impl IdempotencyStore) -> Self {
-        self.settings.store = Some(SharedIdempotencyStore::new(store));
+        self.store = Some(SharedIdempotencyStore::new(store));
         self
     }
 
@@ -274,7 +255,8 @@ impl<T, C> ConsumerBuilder<T, C> {
 
     /// Sets the codec, which determines the accepted content types. Default [`AnyFormat`].
     pub fn codec<D>(self, codec: D) -> ConsumerBuilder<T, D> {
-        ConsumerBuilder { settings: self.settings, key: self.key, order_key: self.order_key, codec }
+        let Self { settings, store, key, order_key, .. } = self;
+        ConsumerBuilder { settings, store, key, order_key, codec }
     }
 
     /// Starts the consumer. Resolves once the broker accepts the subscription. Call
@@ -283,7 +265,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. To share
     /// state, write `move |message| charge(app.clone(), message)`; an `async` closure that owns its
     /// captures is not accepted. An error, panic or timeout fails only that message. Move blocking
-    /// or CPU-bound work to tokio's `spawn_blocking`, or it can stall the connection.
+    /// or CPU-bound work to tokio's `spawn_blocking`, or it holds up other tasks.
     ///
     /// Each handler runs in a `consume` tracing span that records the queue, message id, type,
     /// attempt and outcome.
@@ -306,71 +288,22 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Into<Ack>,
     {
-        StartConsumer::new(self.handled_by(handler))
+        self.start_invoking(UserHandler(handler))
     }
 
-    /// What such a consumer is made of.
-    pub(crate) fn handled_by<F, Fut, R>(self, handler: F) -> Recipe
+    pub(crate) fn start_invoking(self, handler: impl Invoke<T> + 'static) -> StartConsumer
     where
         T: Send + 'static,
         C: Decode<T>,
-        F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-        R: Into<Ack>,
     {
-        let fault = self.fault();
-        let handle = Arc::new(Typed::new(self.codec, self.key, self.order_key, Handler(handler)));
-        Recipe { settings: self.settings, handle, fault }
-    }
-
-    /// Starts a request/reply (RPC) server. The handler is an
-    /// `async fn(Message<T>) -> Result<R, HandlerError>`. Its result is sent as JSON to the
-    /// request's reply address, for a [`Requester`](crate::Requester) in any AceMQ language.
-    /// [`Responder`](crate::Responder) describes failure handling.
-    ///
-    /// # Errors
-    /// See [`start`](Self::start).
-    ///
-    /// # Cancellation
-    /// Dropping the future cancels the start.
-    pub fn respond<F, Fut, R>(self, handler: F) -> StartResponder
-    where
-        T: Send + 'static,
-        C: Decode<T>,
-        F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-        R: Send + Sync + 'static,
-        Json: Encode<R>,
-    {
-        self.respond_in(Json, handler)
-    }
-
-    /// Like [`respond`](Self::respond), with a custom codec for replies.
-    ///
-    /// # Errors
-    /// See [`start`](Self::start).
-    ///
-    /// # Cancellation
-    /// Dropping the future cancels the start.
-    pub fn respond_in<D, F, Fut, R>(self, codec: D, handler: F) -> StartResponder
-    where
-        T: Send + 'static,
-        C: Decode<T>,
-        D: Encode<R>,
-        F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-        R: Send + Sync + 'static,
-    {
-        let in_order = self.settings.ordered_by.is_some().then_some(
-            "a responder cannot be ordered, because it would report a failure before retrying; \
-             remove the ordering",
-        );
-        let fault = self.fault().or(in_order);
-        let answering = Answering::new(handler, codec);
-        let counters = answering.counters();
-        let inner = Typed::new(self.codec, self.key, None, answering);
-        let handle = Arc::new(Responding::new(inner, Arc::clone(&counters)));
-        StartResponder::new(Recipe { settings: self.settings, handle, fault }, counters)
+        let Self { mut settings, store, key, order_key, codec } = self;
+        if key.make.is_some() && store.is_none() {
+            settings.fault = Some(
+                "`idempotency_key` is set but there is no idempotency store; add `idempotent`",
+            );
+        }
+        let stages = Plain::new(handler, key, store);
+        StartConsumer::new(settings, Pipeline { codec, stages, order_key })
     }
 
     /// Starts a consumer that commits the handler's writes and the idempotency record in one
@@ -405,32 +338,15 @@ impl<T, C> ConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
-        StartConsumer::new(self.handled_in_transaction(store, handler))
-    }
-
-    /// What such a consumer is made of.
-    pub(crate) fn handled_in_transaction<S, F, Fut>(self, store: S, handler: F) -> Recipe
-    where
-        T: Send + 'static,
-        C: Decode<T>,
-        S: TransactionalStore,
-        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
-    {
-        let fault = self.settings.store.is_some().then_some(
-            "it is both idempotent and transactional; remove `idempotent`, because the \
-             transaction already deduplicates",
-        );
-        let handle = Transactional::new(self.codec, self.key, self.order_key, store, handler);
-        Recipe { settings: self.settings, handle: Arc::new(handle), fault }
-    }
-}
-
-impl<T, C> ConsumerBuilder<T, C> {
-    fn fault(&self) -> Option<&'static str> {
-        (self.key.make.is_some() && self.settings.store.is_none()).then_some(
-            "`idempotency_key` is set but there is no idempotency store; add `idempotent`",
-        )
+        let Self { mut settings, store: leases, key, order_key, codec } = self;
+        if leases.is_some() {
+            settings.fault = Some(
+                "it is both idempotent and transactional; remove `idempotent`, because the \
+                 transaction already deduplicates",
+            );
+        }
+        let stages = Transactional { key, store, handler };
+        StartConsumer::new(settings, Pipeline { codec, stages, order_key })
     }
 }
 

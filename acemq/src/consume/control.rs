@@ -4,75 +4,74 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::work::Halt;
+use super::dispatch::Halt;
 
-/// What is wanted.
 #[derive(Clone, Debug)]
-pub(super) struct Wish {
+pub(super) struct DesiredState {
     pub(super) paused: bool,
-    /// The failure that has stopped it where order matters.
+    /// The failure that halted a partition.
     pub(super) halted: Option<Arc<Halt>>,
     pub(super) prefetch: u16,
-    /// Counts the wishes; a later one includes those before it.
-    number: u64,
+    version: u64,
 }
 
-impl Wish {
-    /// Whether it is to take no messages.
-    pub(super) const fn stays_away(&self) -> bool {
+impl DesiredState {
+    /// Whether the consumer must not receive messages.
+    pub(super) const fn is_suspended(&self) -> bool {
         self.paused || self.halted.is_some()
     }
 }
 
 pub(super) struct Control {
-    wish: watch::Sender<Wish>,
-    /// The number of the last wish that was acted on.
-    done: watch::Sender<u64>,
+    desired: watch::Sender<DesiredState>,
+    /// The last version that the supervisor has applied.
+    applied: watch::Sender<u64>,
 }
 
 impl Control {
     pub(super) fn new(prefetch: u16, paused: bool) -> Self {
         Self {
-            wish: watch::Sender::new(Wish { paused, halted: None, prefetch, number: 0 }),
-            done: watch::Sender::new(0),
+            desired: watch::Sender::new(DesiredState {
+                paused,
+                halted: None,
+                prefetch,
+                version: 0,
+            }),
+            applied: watch::Sender::new(0),
         }
     }
 
-    /// What is wanted now.
-    pub(super) fn wish(&self) -> Wish {
-        self.wish.borrow().clone()
+    pub(super) fn desired(&self) -> DesiredState {
+        self.desired.borrow().clone()
     }
 
-    /// For whoever acts on it.
-    pub(super) fn wishes(&self) -> watch::Receiver<Wish> {
-        self.wish.subscribe()
+    pub(super) fn subscribe(&self) -> watch::Receiver<DesiredState> {
+        self.desired.subscribe()
     }
 
-    /// Wants something else, and waits until the consumer has acted on it, or has ended. Dropping
-    /// the future takes nothing back.
-    pub(super) async fn want(&self, change: impl FnOnce(&mut Wish)) {
-        let mut number = 0;
-        self.wish.send_modify(|wish| {
-            change(wish);
-            wish.number += 1;
-            number = wish.number;
+    /// Changes the desired state and waits until the consumer has applied it or ended. Dropping the
+    /// future does not undo the change.
+    pub(super) async fn request(&self, change: impl FnOnce(&mut DesiredState)) {
+        let mut version = 0;
+        self.desired.send_modify(|desired| {
+            change(desired);
+            desired.version += 1;
+            version = desired.version;
         });
-        // The sender is ours, so it is there.
-        let _ = self.done.subscribe().wait_for(|done| *done >= number).await;
+        let _ = self.applied.subscribe().wait_for(|applied| *applied >= version).await;
     }
 
-    /// The consumer's own wish, for which nobody waits.
     pub(super) fn halt(&self, halt: Arc<Halt>) {
-        self.wish.send_modify(|wish| wish.halted = Some(halt));
+        self.desired.send_modify(|desired| desired.halted = Some(halt));
     }
 
-    pub(super) fn acted_on(&self, wish: &Wish) {
-        self.done.send_modify(|done| *done = wish.number.max(*done));
+    pub(super) fn applied(&self, desired: &DesiredState) {
+        self.applied.send_modify(|applied| *applied = desired.version.max(*applied));
     }
 
-    /// Nothing is acted on any more, and nothing is halted.
+    /// Releases all current and future requests.
     pub(super) fn ended(&self) {
-        self.wish.send_modify(|wish| wish.halted = None);
-        self.done.send_replace(u64::MAX);
+        self.desired.send_modify(|desired| desired.halted = None);
+        self.applied.send_replace(u64::MAX);
     }
 }

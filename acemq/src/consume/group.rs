@@ -3,20 +3,20 @@
 use std::{
     fmt,
     future::IntoFuture,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Consumer, ConsumerCounters, ConsumerState,
-    counters::Counters,
-    part::stranded,
-    start::{NO_PREFETCH, Recipe},
+    component::shutdown, consumer::Consumer, control::Control, settings::NO_PREFETCH,
+    start::StartConsumer,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    handler::{ConsumerCounters, ConsumerState, Counters},
+    sync::Mutex,
     transport::BoxFuture,
 };
 
@@ -30,17 +30,17 @@ use crate::{
 /// [`close`](Self::close) shuts it down gracefully.
 #[must_use = "dropping a group of consumers stops it"]
 pub struct ConsumerGroup {
-    recipe: Recipe,
+    spec: StartConsumer,
     counters: Arc<Counters>,
     members: Mutex<Members>,
-    /// Whoever changes the group has it until that is done.
+    /// Serializes changes.
     changing: tokio::sync::Mutex<()>,
 }
 
 struct Members {
     /// The oldest first.
     active: Vec<Arc<Consumer>>,
-    /// These finish what they have begun.
+    /// Removed members that are still draining.
     leaving: Vec<Arc<Consumer>>,
     prefetch: u16,
     paused: bool,
@@ -50,32 +50,50 @@ struct Members {
 /// Starts a group when awaited. Created by [`StartConsumer::group`](super::StartConsumer::group).
 #[must_use = "nothing starts until this is awaited"]
 pub struct StartConsumerGroup {
-    recipe: Recipe,
+    spec: StartConsumer,
     members: usize,
 }
 
-impl StartConsumerGroup {
-    pub(super) fn new(recipe: Recipe, members: usize) -> Self {
-        Self { recipe, members }
+impl StartConsumer {
+    /// Starts a resizable group of `members` consumers, each with its own channel, prefetch and
+    /// concurrency.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> acemq::Result<()> {
+    /// # let mq = acemq::connect("memory://group-example").await?;
+    /// # mq.declare_queue(&acemq::Queue::new("orders.new").dead_letters()).await?;
+    /// # async fn charge(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
+    /// let group = mq.consumer::<String>("orders.new").prefetch(50).start(charge).group(3).await?;
+    /// group.scale_to(6).await?; // the queue grows
+    /// group.scale_to(1).await?; // and is empty again
+    /// group.close().await?;
+    /// # mq.close().await
+    /// # }
+    /// ```
+    pub fn group(self, members: usize) -> StartConsumerGroup {
+        StartConsumerGroup { spec: self, members }
     }
+}
 
+impl StartConsumerGroup {
     async fn run(self) -> Result<ConsumerGroup> {
-        let Self { recipe, members: wanted } = self;
+        let Self { spec, members: wanted } = self;
         let members = Members {
             active: Vec::new(),
             leaving: Vec::new(),
-            prefetch: recipe.settings.prefetch,
+            prefetch: spec.settings.prefetch,
             paused: false,
             closed: false,
         };
         let group = ConsumerGroup {
-            recipe,
+            spec,
             counters: Arc::default(),
             members: Mutex::new(members),
             changing: tokio::sync::Mutex::default(),
         };
         group.check_size(wanted)?;
-        group.recipe.check().await?;
+        group.spec.check().await?;
         group.grow(wanted).await?;
         Ok(group)
     }
@@ -85,20 +103,20 @@ impl ConsumerGroup {
     /// The name of the consumed queue.
     #[must_use]
     pub fn queue(&self) -> &str {
-        &self.recipe.settings.queue
+        &self.spec.settings.queue
     }
 
     /// The number of members, excluding those being removed. A closed group keeps its last size,
     /// and [`member_states`](Self::member_states) reports [`ConsumerState::Closed`] for each.
     #[must_use]
     pub fn members(&self) -> usize {
-        self.lock().active.len()
+        self.members.lock().active.len()
     }
 
     /// The state of each member, oldest first.
     #[must_use]
     pub fn member_states(&self) -> Vec<ConsumerState> {
-        self.lock().active.iter().map(|member| member.state()).collect()
+        self.members.lock().active.iter().map(|member| member.state()).collect()
     }
 
     /// The combined counters of current and former members.
@@ -178,22 +196,23 @@ impl ConsumerGroup {
     pub async fn close(&self) -> Result<()> {
         let deadline = self.deadline();
         let all: Vec<_> = {
-            let mut members = self.lock();
+            let mut members = self.members.lock();
             members.closed = true;
             members.active.iter().chain(&members.leaving).cloned().collect()
         };
         let closed = self.close_these(&all, deadline).await;
-        // A change that is on its way finds the group closed, and closes what it has started.
+        // A concurrent change finds the group closed, and closes the members that it started.
         let _ = timeout_at(deadline, self.changing.lock()).await;
         closed
     }
 
     async fn grow(&self, count: usize) -> Result<()> {
         let (prefetch, paused) = {
-            let members = self.lock();
+            let members = self.members.lock();
             (members.prefetch, members.paused)
         };
-        let start = |_| self.recipe.start(prefetch, paused, Some(Arc::clone(&self.counters)));
+        let start =
+            |_| self.spec.start(Control::new(prefetch, paused), Some(Arc::clone(&self.counters)));
         let (mut started, mut failed) = (Vec::with_capacity(count), None);
         for member in join_all((0..count).map(start)).await {
             match member {
@@ -202,7 +221,7 @@ impl ConsumerGroup {
             }
         }
         if failed.is_none() {
-            let mut members = self.lock();
+            let mut members = self.members.lock();
             if !members.closed {
                 members.active.append(&mut started);
                 return Ok(());
@@ -214,24 +233,23 @@ impl ConsumerGroup {
 
     async fn shrink(&self, remaining: usize) -> Result<()> {
         let newest = {
-            let mut members = self.lock();
+            let mut members = self.members.lock();
             let newest = members.active.split_off(remaining);
             members.leaving.extend(newest.iter().cloned());
             newest
         };
         let closed = self.close_these(&newest, self.deadline()).await;
-        // Also those that a change left here whose future was dropped.
-        self.lock().leaving.retain(|member| member.state() != ConsumerState::Closed);
+        // Includes members that a cancelled change left behind.
+        self.members.lock().leaving.retain(|member| member.state() != ConsumerState::Closed);
         closed
     }
 
     async fn close_these(&self, members: &[Arc<Consumer>], deadline: Instant) -> Result<()> {
-        let stopped = join_all(members.iter().map(|member| member.core().stopped(deadline))).await;
-        stranded("group of consumers", self.queue(), stopped.into_iter().sum())?;
-        members.iter().try_for_each(|member| member.core().check_flushed())
+        let members: Vec<_> = members.iter().map(|member| &*member.workers).collect();
+        shutdown("group of consumers", &members, deadline).await
     }
 
-    /// Changes what new members begin with, then every member there is.
+    /// Changes the settings for future members, then each current member.
     async fn change(
         &self,
         what: &str,
@@ -253,11 +271,11 @@ impl ConsumerGroup {
             let why = "a group needs at least 1 member; pause or close it instead";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
-        if members > 1 && self.recipe.settings.exclusive {
+        if members > 1 && self.spec.settings.exclusive {
             let why = "an exclusive consumer can have only 1 member";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
-        if members > 1 && self.recipe.settings.ordered_by.is_some() {
+        if members > 1 && self.spec.settings.is_ordered() {
             let why = "an ordered consumer can have only 1 member; raise its concurrency, or use \
                  `Client::partitions`";
             return Err(self.error(ErrorKind::Config, "scale", why));
@@ -267,7 +285,7 @@ impl ConsumerGroup {
 
     /// The members of a group that is not closed.
     fn open(&self, what: &str) -> Result<MutexGuard<'_, Members>> {
-        let members = self.lock();
+        let members = self.members.lock();
         if members.closed { Err(self.closed(what)) } else { Ok(members) }
     }
 
@@ -282,11 +300,7 @@ impl ConsumerGroup {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.recipe.settings.client.options().drain_timeout
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Members> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        Instant::now() + self.spec.settings.client.options().drain_timeout
     }
 }
 
@@ -302,7 +316,7 @@ impl IntoFuture for StartConsumerGroup {
 impl fmt::Debug for StartConsumerGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StartConsumerGroup")
-            .field("queue", &self.recipe.settings.queue)
+            .field("queue", &self.spec.settings.queue)
             .field("members", &self.members)
             .finish_non_exhaustive()
     }

@@ -28,67 +28,30 @@
 //! # }
 //! ```
 
-mod ack;
-mod answer;
-mod attempt;
 mod builder;
-mod claim;
-mod confirmations;
+mod component;
 mod consumer;
 mod control;
-mod copies;
-mod counters;
-mod destination;
+mod dispatch;
 mod group;
-mod handle;
-mod host;
-mod in_order;
-mod interceptor;
-mod key;
-mod message;
-mod moving;
-mod onward;
 mod order;
-mod outage;
-mod pacing;
-mod part;
-mod place;
-mod responder;
-mod runtime;
+mod settings;
 mod settle;
 mod start;
+mod subscription;
+mod supervisor;
 #[cfg(test)]
 mod tests;
-mod transaction;
-mod transactional;
-mod work;
 mod worker;
 
 pub use self::{
-    ack::{Ack, HandlerError},
     builder::ConsumerBuilder,
-    consumer::{Consumer, ConsumerState},
-    counters::ConsumerCounters,
+    consumer::Consumer,
     group::{ConsumerGroup, StartConsumerGroup},
-    interceptor::{ConsumeContext, ConsumeInterceptor, Settlement},
-    message::Message,
-    order::{HaltedKey, OnFailure},
-    responder::{Responder, ResponderCounters, StartResponder},
+    order::HaltedKey,
     start::StartConsumer,
-    transaction::{CommitError, TransactionClaim, TransactionalStore},
 };
-pub(crate) use self::{
-    claim::answer,
-    handle::{
-        Judged, Verdict, decode, failed, intercept, panic_text, payload_of, unharmed, within_limits,
-    },
-    host::{Ask, Host},
-    interceptor::after_handle,
-    message::{Received, stream_offset},
-    moving::{Moved, Mover, Way},
-    order::Then,
-    part::{condition, running, stranded},
-    runtime::{FIRST_PAUSE, GRACE, LONGEST_PAUSE},
-    transactional::InTransaction,
+pub use crate::handler::{
+    Ack, CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerState,
+    HandlerError, Message, OnFailure, Settlement, TransactionClaim, TransactionalStore,
 };
-pub(crate) use self::{copies::for_queue, destination::Destination};

@@ -3,139 +3,118 @@
 //! The original is acknowledged after its copy is confirmed. If the copy fails, the original is
 //! requeued with backoff.
 
-use std::{sync::Arc, time::Duration};
-
-use super::{
-    Destination, Settlement, copies,
-    handle::{Judged, Verdict},
-    message::Received,
-    place::Place,
-    runtime::Core,
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
+
+use super::{settings::Settings, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
+    handler::{
+        COMMIT, Destination, HandlerContext, Processor, Received, Settle, Settlement, Verdict,
+        copies, count,
+    },
     retry::Wait,
     telemetry::SpanEvent,
     topology::{classic_fallback, dead_letter_queue, parking_queue},
-    transport::{BoxFuture, Outgoing, properties_frame_len},
+    transport::{BoxFuture, Outgoing, Settler, properties_frame_len},
 };
 
-/// What returns after a commit of unknown outcome are paced by, among the queues that copies go
-/// to: no queue is called that.
-pub(super) const COMMIT: &str = "";
-
-/// One delivery about to be settled.
-pub(super) struct Settling<'a> {
-    pub(super) core: &'a Core,
-    pub(super) place: &'a Place<'a>,
+/// The right to settle one delivery.
+pub(super) struct AckToken<'a> {
+    pub(super) cx: &'a HandlerContext,
+    pub(super) settings: &'a Settings,
+    pub(super) processor: &'a dyn Processor,
+    pub(super) settler: &'a dyn Settler,
     pub(super) tag: u64,
+    /// A second settlement would close the channel.
+    pub(super) used: AtomicBool,
 }
 
-impl Settling<'_> {
-    /// Settles; the place is given away if that has to wait for anything.
-    pub(super) async fn settle(&self, judged: &Judged) -> Settlement {
-        let received = &judged.received;
-        let core = self.core;
-        let frame_max = || core.client.frame_max();
-        // Boxed: they are large, and nearly every message needs none.
-        let copying: BoxFuture<'_, Settlement> = match &judged.verdict {
-            Verdict::Accepted => return self.ack(Settlement::Acknowledged),
+impl AckToken<'_> {
+    pub(super) fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict) -> Settle<'a> {
+        let cx = self.cx;
+        let move_to = |target: String, make: MakeCopy, reason: &'a str, settlement| {
+            let copy = make(received, &target, reason, cx.client.frame_max());
+            Box::pin(self.dead_letter(received, copy, reason, settlement))
+        };
+        let (dlq, parked) = (|| dead_letter_queue(&cx.queue), || parking_queue(&cx.queue));
+        let pending: BoxFuture<'a, Settlement> = match verdict {
+            Verdict::Accepted => return Settle::Done(self.ack(Settlement::Acknowledged)),
             Verdict::Duplicate => {
-                core.counters.duplicate();
-                return self.ack(Settlement::Acknowledged);
+                count(&cx.counters.duplicates);
+                return Settle::Done(self.ack(Settlement::Acknowledged));
             }
-            Verdict::Returned => return self.give_back(),
-            Verdict::Unknown => Box::pin(async {
-                self.hold(core.pacing.failed(COMMIT)).await;
-                self.give_back()
-            }),
-            Verdict::Unsent { stop, reason } => Box::pin(async move {
-                core.counters.copy_failed();
-                let wait = core.pacing.failed(stop);
+            Verdict::Returned => return Settle::Done(self.requeue()),
+            Verdict::CommitUnknown => Box::pin(self.requeue_after(cx.pacing.failed(COMMIT))),
+            Verdict::ForwardFailed { target, reason } => {
+                let wait = cx.publish_failed(target);
                 tracing::warn!(
-                    queue = %core.queue, message_id = received.envelope.id(), stop, reason,
+                    queue = %cx.queue, message_id = received.envelope.id(), stop = target, reason,
                     "failed to publish a handler's output; requeueing the message in {wait:?}"
                 );
-                self.hold(wait).await;
-                self.give_back()
-            }),
+                Box::pin(self.requeue_after(wait))
+            }
             Verdict::InProgress => Box::pin(async {
-                self.hold(core.in_progress_wait).await;
-                let copy = copies::unchanged(received, &core.queue);
+                cx.sleep(cx.in_progress_wait).await;
+                let copy = copies::unchanged(received, &cx.queue);
                 self.replace(received, copy, "it was in progress elsewhere", Settlement::InProgress)
                     .await
             }),
-            Verdict::Failed { reason } => Box::pin(self.retry_or_give_up(received, reason)),
-            Verdict::Rejected { text } => {
-                let target = dead_letter_queue(&core.queue);
-                let copy = copies::set_aside(received, &target, text, frame_max());
-                Box::pin(self.set_aside(received, copy, text, Settlement::Rejected))
+            Verdict::Failed(reason) => Box::pin(self.retry_or_give_up(received, reason)),
+            Verdict::Rejected(why) => {
+                move_to(dlq(), copies::with_reason, why, Settlement::Rejected)
             }
-            Verdict::Unmovable { text } => {
-                let target = dead_letter_queue(&core.queue);
-                let copy = copies::unread(received, &target, text, frame_max());
-                Box::pin(self.set_aside(received, copy, text, Settlement::Rejected))
+            Verdict::Invalid(why) => {
+                move_to(dlq(), copies::raw_with_reason, why, Settlement::Rejected)
             }
-            Verdict::Parked { text } => {
-                let target = parking_queue(&core.queue);
-                let copy = copies::set_aside(received, &target, text, frame_max());
-                Box::pin(self.set_aside(received, copy, text, Settlement::Parked))
-            }
-            Verdict::Undecodable { text } => {
-                let target = parking_queue(&core.queue);
-                let copy = copies::unread(received, &target, text, frame_max());
-                Box::pin(self.set_aside(received, copy, text, Settlement::Parked))
+            Verdict::Parked(why) => move_to(parked(), copies::with_reason, why, Settlement::Parked),
+            Verdict::Undecodable(why) => {
+                move_to(parked(), copies::raw_with_reason, why, Settlement::Parked)
             }
         };
-        self.place.give_way();
-        copying.await
+        Settle::Pending(pending)
     }
 
-    async fn retry_or_give_up(&self, received: &Arc<Received>, reason: &str) -> Settlement {
-        let core = self.core;
+    async fn retry_or_give_up(&self, received: &Received, reason: &str) -> Settlement {
+        let (cx, policy) = (self.cx, &self.settings.policy);
         let attempt = received.envelope.attempt();
-        let age = received.envelope.age(core.client.clock().now());
-        if !core.policy.retries(attempt, age) {
-            let text = if attempt < core.policy.max_attempts() {
-                format!(
-                    "exceeded the maximum message age of {:?}: {reason}",
-                    core.policy.age_limit()
-                )
+        let age = received.envelope.age(cx.client.clock().now());
+        if !policy.retries(attempt, age) {
+            let reason = if attempt < policy.max_attempts() {
+                format!("exceeded the maximum message age of {:?}: {reason}", policy.age_limit())
             } else {
                 let attempts = if attempt == 1 { "attempt" } else { "attempts" };
                 format!("exhausted {attempt} {attempts}: {reason}")
             };
-            let target = dead_letter_queue(&core.queue);
-            let copy = copies::set_aside(received, &target, &text, core.client.frame_max());
-            return self.set_aside(received, copy, &text, Settlement::DeadLettered).await;
+            let target = dead_letter_queue(&cx.queue);
+            let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
+            return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
         }
-        let (copy, delay) = match core.policy.wait(&core.queue, attempt) {
+        let (copy, delay) = match policy.wait(&cx.queue, attempt) {
             Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
             Wait::InConsumer(wait) => {
-                self.hold(wait).await;
-                (copies::next_attempt(received, &core.queue), wait)
+                cx.sleep(wait).await;
+                (copies::next_attempt(received, &cx.queue), wait)
             }
         };
         let settlement = self.replace(received, copy, reason, Settlement::Retried).await;
         if settlement == Settlement::Retried {
             SpanEvent::Retried { attempt, delay, reason }.add();
             tracing::info!(
-                queue = %core.queue, message_id = received.envelope.id(), attempt, reason, ?delay,
+                queue = %cx.queue, message_id = received.envelope.id(), attempt, reason, ?delay,
                 "a message failed and will be retried"
             );
         }
         settlement
     }
 
-    /// Waits, holding the prefetch slot and no handler; not past the closing of the consumer.
-    async fn hold(&self, wait: Duration) {
-        tokio::select! {
-            () = self.core.left() => {}
-            () = tokio::time::sleep(wait) => {}
-        }
-    }
-
-    async fn set_aside(
+    /// Moves the message to the dead-letter or parking queue.
+    async fn dead_letter(
         &self,
         received: &Received,
         copy: Outgoing,
@@ -151,17 +130,17 @@ impl Settling<'_> {
                 _ => SpanEvent::DeadLettered { attempt, reason }.add(),
             }
             tracing::warn!(
-                queue = %self.core.queue, message_id = received.envelope.id(), target, reason,
+                queue = %self.cx.queue, message_id = received.envelope.id(), target, reason,
                 "a message was dead-lettered or parked"
             );
-        } else if self.place.settler.is_open() {
-            self.core.meter.set_aside_failed(&target);
+        } else if self.settler.is_open() {
+            self.cx.meter.set_aside_failed(&target);
             SpanEvent::SetAsideFailed { target: &target }.add();
         }
         settlement
     }
 
-    /// Publishes the copy and acknowledges the original once the copy is known to be in a queue.
+    /// Publishes the copy, and acknowledges the original once the copy is confirmed and routed.
     async fn replace(
         &self,
         received: &Received,
@@ -169,22 +148,21 @@ impl Settling<'_> {
         reason: &str,
         mut settlement: Settlement,
     ) -> Settlement {
-        let core = self.core;
+        let cx = self.cx;
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
-            .record(&mut copy.properties, core.client.frame_max());
+            .record(&mut copy.properties, cx.client.frame_max());
         let mut copy = Arc::new(copy);
         loop {
-            // No number of attempts would land it, and the message would go round for ever.
-            if let Some(frame_max) = core.client.frame_max()
+            // This copy can never be published, so the message would be redelivered forever.
+            if let Some(frame_max) = cx.client.frame_max()
                 && properties_frame_len(&copy.properties) > frame_max
             {
                 let mut target = copy.routing_key.to_string();
                 if matches!(settlement, Settlement::Retried | Settlement::InProgress) {
-                    (target, settlement) =
-                        (dead_letter_queue(&core.queue), Settlement::DeadLettered);
+                    (target, settlement) = (dead_letter_queue(&cx.queue), Settlement::DeadLettered);
                 }
                 tracing::warn!(
-                    queue = %core.queue, target, reason,
+                    queue = %cx.queue, target, reason,
                     "a message's headers are too large to copy; dead-lettering or parking it"
                 );
                 copy = Arc::new(copies::oversized(received, &target, reason, frame_max));
@@ -192,65 +170,63 @@ impl Settling<'_> {
             let target = &*copy.routing_key;
             let published = tokio::select! {
                 biased;
-                () = core.abort.cancelled() => return self.give_back(),
+                () = cx.lifecycle.abort.cancelled() => return self.requeue(),
                 published = self.publish(&copy, settlement) => published,
             };
             let error = match published {
                 Ok(true) => {
-                    core.pacing.landed(target);
+                    cx.pacing.succeeded(target);
                     return self.ack(settlement);
                 }
                 Ok(false) => return Settlement::Returned,
                 Err(error) => error,
             };
-            core.counters.copy_failed();
-            let wait = core.pacing.failed(target);
-            let next = if core.order.is_some() { "will be retried" } else { "will be requeued" };
+            let wait = cx.publish_failed(target);
+            let next =
+                if self.settings.is_ordered() { "will be retried" } else { "will be requeued" };
             tracing::warn!(
-                queue = %core.queue, target, %error,
+                queue = %cx.queue, target, %error,
                 "failed to publish a message's copy; the message {next} in {wait:?}"
             );
-            if !self.stays_after(wait).await {
+            if !self.keep_after(wait).await {
                 return Settlement::Returned;
             }
         }
     }
 
-    /// Waits, and gives the message back, unless it stays to be tried again here: where order
-    /// matters, going back would let the next message overtake it.
-    pub(super) async fn stays_after(&self, wait: Duration) -> bool {
-        let core = self.core;
-        self.hold(wait).await;
-        let stays = core.order.is_some() && !core.closing.is_cancelled() && !*core.leaving.borrow();
-        if !stays {
-            self.give_back();
+    /// Waits, then requeues the message. An ordered consumer keeps it instead and gets `true`,
+    /// because the next message would overtake a requeued one.
+    pub(super) async fn keep_after(&self, wait: Duration) -> bool {
+        let is_kept = self.cx.sleep(wait).await && self.settings.is_ordered();
+        if !is_kept {
+            self.requeue();
         }
-        stays
+        is_kept
     }
 
-    /// `false` where nothing was published because the broker has taken the original back: a copy
-    /// would double it.
+    /// Returns `false` without publishing if the broker has taken the original back, because the
+    /// copy would duplicate it.
     async fn publish(&self, copy: &Arc<Outgoing>, settlement: Settlement) -> Result<bool> {
-        let core = self.core;
-        if !self.place.settler.is_open() {
+        let cx = self.cx;
+        if !self.settler.is_open() {
             return Ok(false);
         }
         let is_unroutable = |sent: &Result<()>| {
             sent.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unroutable)
         };
-        let mut sent = core.client.publish(Arc::clone(copy)).await;
-        let is_delayed = settlement == Settlement::Retried && copy.routing_key != *core.queue;
+        let mut sent = cx.client.publish(Arc::clone(copy)).await;
+        let is_delayed = settlement == Settlement::Retried && copy.routing_key != *cx.queue;
         if is_unroutable(&sent) {
             if is_delayed {
-                core.meter.rung_missing(&copy.routing_key);
+                cx.meter.rung_missing(&copy.routing_key);
                 SpanEvent::RungMissing { rung: &copy.routing_key }.add();
             }
             // The queue may have been deleted since this consumer declared it.
-            if core.declare_again().await {
-                if !self.place.settler.is_open() {
+            if redeclare(self.settings, self.processor).await {
+                if !self.settler.is_open() {
                     return Ok(false);
                 }
-                sent = core.client.publish(Arc::clone(copy)).await;
+                sent = cx.client.publish(Arc::clone(copy)).await;
             }
         }
         // Decided for each message, so that the quorum queue is used as soon as it is declared.
@@ -259,21 +235,34 @@ impl Settling<'_> {
             && let Some(classic) = classic_fallback(&copy.routing_key)
         {
             let copy = Outgoing { routing_key: classic.into(), ..Outgoing::clone(copy) };
-            sent = core.client.publish(Arc::new(copy)).await.or(sent);
+            sent = cx.client.publish(Arc::new(copy)).await.or(sent);
         }
         sent.map(|()| true)
     }
 
-    fn ack(&self, settlement: Settlement) -> Settlement {
-        if self.place.settling().ack(self.tag) { settlement } else { Settlement::Returned }
+    pub(super) fn is_unsettled(&self) -> bool {
+        !self.used.load(Ordering::Relaxed) && self.settler.is_open()
     }
 
-    /// Where order matters this happens at the end of the consumer or of the channel only, and the
-    /// broker puts everything in its place when the channel closes.
-    fn give_back(&self) -> Settlement {
-        if self.core.order.is_none() {
-            self.place.settling().nack(self.tag, true);
+    fn ack(&self, settlement: Settlement) -> Settlement {
+        self.used.store(true, Ordering::Relaxed);
+        if self.settler.ack(self.tag) { settlement } else { Settlement::Returned }
+    }
+
+    async fn requeue_after(&self, wait: Duration) -> Settlement {
+        self.cx.sleep(wait).await;
+        self.requeue()
+    }
+
+    /// An ordered consumer sends no nack. It is about to close its channel, which requeues all
+    /// deliveries in order.
+    fn requeue(&self) -> Settlement {
+        if !self.settings.is_ordered() {
+            self.used.store(true, Ordering::Relaxed);
+            self.settler.nack(self.tag, true);
         }
         Settlement::Returned
     }
 }
+
+type MakeCopy = fn(&Received, &str, &str, Option<usize>) -> Outgoing;

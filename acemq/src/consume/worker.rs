@@ -1,71 +1,89 @@
-//! The worker loop.
+//! The workers that take deliveries through the handler pipeline.
 
-use std::{future::poll_fn, panic::AssertUnwindSafe, sync::Arc, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    panic::AssertUnwindSafe,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
-use tracing::Instrument as _;
 
 use super::{
-    attempt::Attempt,
-    handle::{Judged, Verdict},
-    in_order::Stopped,
-    message::Received,
-    order::Turn,
-    place::Place,
-    runtime::{Core, GRACE},
-    settle::Settling,
-    work::{Another, Task},
+    control::Control,
+    dispatch::{Dispatcher, Halt, SpawnWorker, Task},
+    order::OrderKey,
+    settings::Settings,
+    settle::AckToken,
 };
-use crate::transport::Delivery;
+use crate::{
+    handler::{
+        self, HandlerContext, Job, OnFailure, Processor, Received, Settle, Settlement, Source,
+        Then, Verdict,
+    },
+    transport::{Delivery, Settler},
+};
 
-/// How long a worker goes on before it lets others run. What its handlers and settlements have
-/// woken, such as the connection, may be waiting for this very thread.
+/// How long a worker runs before it yields. Tasks that it has woken, such as the connection, may be
+/// waiting for its thread.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// How long a delivery is held after a panic around its handler: each return costs one of a quorum
-/// queue's deliveries.
+/// The delay before requeueing after a panic outside the handler. Each requeue counts against a
+/// quorum queue's delivery limit.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 
-impl Core {
-    /// Starts a worker where one is wanted. It is a task of its own, so that the waiting of its
-    /// handlers is nobody else's.
-    pub(super) fn start(self: &Arc<Self>, another: Another) {
-        if another == Another::Start {
-            self.handlers.spawn(Arc::clone(self).take_on());
+/// The state of one consumer, shared by its workers, supervisor and handle.
+pub(super) struct Workers {
+    pub(super) cx: HandlerContext,
+    pub(super) settings: Settings,
+    pub(super) processor: Arc<dyn Processor>,
+    pub(super) dispatcher: Dispatcher,
+    pub(super) control: Control,
+    pub(super) is_group_member: bool,
+    /// Whether the consumer closed before the broker had taken its last acks.
+    pub(super) flush_timed_out: AtomicBool,
+}
+
+impl Workers {
+    pub(super) fn spawn(self: &Arc<Self>, spawn: SpawnWorker) {
+        if spawn == SpawnWorker::Yes {
+            self.cx.tasks.spawn(Arc::clone(self).worker_loop());
         }
     }
 
-    /// Handles one delivery after the other, until there is none or one has to wait for its
-    /// settlement.
-    async fn take_on(self: Arc<Self>) {
-        self.work.begun();
+    pub(super) fn read(&self, delivery: Delivery) -> Received {
+        Received::read(delivery, Arc::clone(&self.cx.queue), self.cx.client.clock())
+    }
+
+    /// Handles deliveries until none is ready, or until one releases this worker's slot.
+    async fn worker_loop(self: Arc<Self>) {
+        self.dispatcher.worker_started();
         let mut slice = std::time::Instant::now();
-        while let Some((task, another)) = self.work.take() {
-            if another == Another::Start {
-                self.start(another);
-                step_back().await;
+        while let Some((Task { delivery, settler, key }, spawn)) = self.dispatcher.take() {
+            if spawn == SpawnWorker::Yes {
+                self.spawn(spawn);
+                yield_to_queue().await;
             }
-            let Task { delivery, settler, turn } = task;
-            // The broker has taken it back, which the reader of the channel is about to see.
             if !settler.is_open() {
-                self.work.done(&turn);
+                self.dispatcher.done(&key);
                 continue;
             }
-            let in_lane = matches!(turn, Turn::Of(_));
-            let place = Place::new(&self, &*settler);
-            let received = Arc::new(self.receive(delivery));
-            let processed = self.process(&received, &turn, &place).await;
-            let given = place.is_given();
-            match processed {
-                None => self.work.done(&turn),
-                Some(stopped) => {
-                    self.halt(Task { delivery: received.delivery(), settler, turn }, *stopped)
-                }
+            let received = Arc::new(self.read(delivery));
+            let slot = WorkerSlot::new(&self, &settler, &key, received.tag);
+            slot.process(&received).await;
+            match slot.halt.into_inner() {
+                Some(halt) if self.settings.is_partition() => self.control.halt(halt),
+                Some(_) => {}
+                None => self.dispatcher.done(&key),
             }
-            if given {
-                if in_lane {
-                    // What was behind it may have come to its turn.
-                    self.start(self.work.another());
+            if slot.released.into_inner() {
+                if matches!(key, OrderKey::Key(_)) {
+                    // The key's next delivery is ready now.
+                    self.spawn(self.dispatcher.reserve_worker());
                 }
                 return;
             }
@@ -75,104 +93,126 @@ impl Core {
             }
         }
     }
+}
 
-    /// Handles a delivery. The worker's place may be given away meanwhile. Where nothing may pass it
-    /// by, says why.
-    async fn process(
-        &self,
-        received: &Arc<Received>,
-        turn: &Turn,
-        place: &Place<'_>,
-    ) -> Option<Box<Stopped>> {
-        let settling = Settling { core: self, place, tag: received.tag };
-        let _in_flight = InFlight::new(self);
+/// A worker's concurrency slot while it handles one delivery.
+struct WorkerSlot<'a> {
+    workers: &'a Arc<Workers>,
+    settler: &'a Arc<dyn Settler>,
+    key: &'a OrderKey,
+    token: AckToken<'a>,
+    /// Whether another worker has the slot now, so that this one has to end.
+    released: AtomicBool,
+    halt: OnceLock<Arc<Halt>>,
+}
+
+impl<'a> WorkerSlot<'a> {
+    fn new(
+        workers: &'a Arc<Workers>,
+        settler: &'a Arc<dyn Settler>,
+        key: &'a OrderKey,
+        tag: u64,
+    ) -> Self {
+        let Workers { cx, settings, processor, .. } = &**workers;
+        let used = AtomicBool::new(false);
+        let token =
+            AckToken { cx, settings, processor: &**processor, settler: &**settler, tag, used };
+        Self {
+            workers,
+            settler,
+            key,
+            token,
+            released: AtomicBool::new(false),
+            halt: OnceLock::new(),
+        }
+    }
+
+    async fn process(&self, received: &Arc<Received>) {
+        let Workers { cx, processor, .. } = &**self.workers;
         loop {
-            let attempt = self.attempt(received, turn, &settling);
-            if let Ok(stopped) = AssertUnwindSafe(attempt).catch_unwind().await {
-                return stopped;
+            let job =
+                Job { cx, source: self, offset: None, in_place: self.on_failure(), attempts: 1 };
+            let preset = match self.key {
+                OrderKey::Invalid(reason) => Some(Verdict::Rejected(reason.clone())),
+                OrderKey::Unordered | OrderKey::Key(_) => None,
+            };
+            let handle = handler::handle(&**processor, job, Arc::clone(received), preset);
+            if AssertUnwindSafe(handle).catch_unwind().await.is_ok() {
+                return;
             }
-            // A layer of `tracing`, say. The worker goes on, and the delivery is not left behind.
-            tracing::error!(queue = %self.queue, "a settlement panicked");
-            let stays = place.is_unsettled() && settling.stays_after(AFTER_PANIC).await;
-            if !stays || !place.settler.is_open() {
-                return None;
+            // A tracing layer, for example. Neither the worker nor the delivery may be lost.
+            tracing::error!(queue = %cx.queue, "a settlement panicked");
+            let is_held = self.token.is_unsettled() && self.halt.get().is_none();
+            if !(is_held && self.token.keep_after(AFTER_PANIC).await && self.is_open()) {
+                return;
             }
         }
     }
 
-    async fn attempt(
-        &self,
-        received: &Arc<Received>,
-        turn: &Turn,
-        settling: &Settling<'_>,
-    ) -> Option<Box<Stopped>> {
-        let attempt = Attempt::begin(self, received);
-        match self.judge_in_turn(turn, received, settling.place, attempt).await {
-            Ok((judged, attempt)) => {
-                let settlement = settling.settle(&judged).instrument(attempt.span()).await;
-                attempt.settled(self, &judged, settlement);
-                None
-            }
-            Err(stopped) => Some(stopped),
+    fn on_failure(&self) -> Option<OnFailure> {
+        matches!(self.key, OrderKey::Key(_))
+            .then(|| self.workers.settings.on_failure.unwrap_or_default())
+    }
+
+    /// Holds the delivery, and all later ones with its key, until the key is resumed.
+    fn halt(&self, key: &str, received: &Received, attempts: u32, reason: &str) -> Settlement {
+        let cx = &self.workers.cx;
+        let (message_id, reason) = (received.envelope.id().to_owned(), reason.to_owned());
+        let halt = Arc::new(Halt { message_id, attempts, reason, _gauged: cx.meter.halted() });
+        let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
+        let task = Task { delivery, settler, key: self.key.clone() };
+        if !self.workers.dispatcher.halt(task, Arc::clone(&halt)) {
+            return Settlement::Returned;
         }
-    }
-
-    /// What has arrived, with its envelope read.
-    pub(super) fn receive(&self, delivery: Delivery) -> Received {
-        Received::read(delivery, Arc::clone(&self.queue), self.client.clock())
-    }
-
-    pub(super) async fn judge(
-        &self,
-        received: &Arc<Received>,
-        place: &Place<'_>,
-        attempt: &Attempt,
-    ) -> Judged {
-        let judge = async {
-            tokio::select! {
-                biased;
-                judged = self.handle.judge(self, Arc::clone(received), place) => judged,
-                () = self.past_grace() => Judged::new(Arc::clone(received), Verdict::Returned),
-            }
-        };
-        judge.instrument(attempt.span()).await
-    }
-
-    /// Past this even a codec or a store that hangs is let go of.
-    async fn past_grace(&self) {
-        self.abort.cancelled().await;
-        tokio::time::sleep(GRACE).await;
+        let halt = self.halt.get_or_init(|| halt);
+        tracing::warn!(
+            queue = %cx.queue, key, message_id = halt.message_id, attempts, reason = halt.reason,
+            "a message failed; its key or partition is halted until resumed"
+        );
+        Settlement::Halted
     }
 }
 
-/// Lets others run. Unlike tokio's own yield this puts the task where other threads find it: the
-/// one it has just spawned gets this thread, and may keep it.
-async fn step_back() {
-    let mut back = false;
+impl Source for WorkerSlot<'_> {
+    fn is_open(&self) -> bool {
+        self.settler.is_open()
+    }
+
+    fn release_slot(&self) {
+        if !self.released.swap(true, Ordering::Relaxed) {
+            self.workers.spawn(self.workers.dispatcher.release_slot());
+        }
+    }
+
+    fn settle<'a>(
+        &'a self,
+        received: &'a Received,
+        verdict: &'a Verdict,
+        attempts: u32,
+    ) -> Settle<'a> {
+        if let (Verdict::Failed(reason), OrderKey::Key(key)) = (verdict, self.key)
+            && self.on_failure().is_some_and(|on_failure| on_failure.then == Then::Stop)
+        {
+            return Settle::Done(self.halt(key, received, attempts, reason));
+        }
+        let settle = self.token.settle(received, verdict);
+        if matches!(settle, Settle::Pending(_)) {
+            self.release_slot();
+        }
+        settle
+    }
+}
+
+/// Yields to the run queue, from which other threads can steal this task. After tokio's own
+/// `yield_now`, the worker just spawned could block this thread and this task with it.
+async fn yield_to_queue() {
+    let mut yielded = false;
     poll_fn(|context| {
-        if std::mem::replace(&mut back, true) {
+        if std::mem::replace(&mut yielded, true) {
             return Poll::Ready(());
         }
         context.waker().wake_by_ref();
         Poll::Pending
     })
     .await;
-}
-
-/// Counts a delivery as in flight until it is settled, or its task has ended in any way.
-struct InFlight<'a>(&'a Core);
-
-impl<'a> InFlight<'a> {
-    fn new(core: &'a Core) -> Self {
-        core.counters.taken();
-        core.meter.taken();
-        Self(core)
-    }
-}
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.counters.let_go();
-        self.0.meter.let_go();
-    }
 }

@@ -57,8 +57,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        consume::Destination,
         envelope::{HeaderValue, ReadContext, read},
+        handler::Destination,
         transport::{Delivery, Properties},
     };
 

@@ -95,7 +95,7 @@ impl Client {
     /// cause redeliveries.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        let has_ended = |report: &Report| report.condition == Condition::Ended;
+        let has_ended = |report: &Report| report.condition == Condition::Exited;
         !self.has_lost_a_keeper() && !self.reports().iter().any(has_ended)
     }
 
@@ -134,7 +134,7 @@ impl Client {
     }
 
     fn reports(&self) -> Vec<Report> {
-        self.parts().iter().filter_map(|part| part.report()).collect()
+        self.components().iter().filter_map(|component| component.report()).collect()
     }
 }
 

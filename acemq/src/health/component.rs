@@ -48,10 +48,10 @@ fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
     let affected = members.iter().filter(worst_are).count();
     let first = members.into_iter().next()?;
     let (status, detail) = match first.condition {
-        Condition::Works(note) => (HealthStatus::Up, note),
-        Condition::HeldUp(why) => (HealthStatus::Degraded, Some(why)),
-        Condition::Away(why) => (HealthStatus::Down, Some(why)),
-        Condition::Ended => (
+        Condition::Up(note) => (HealthStatus::Up, note),
+        Condition::Degraded(why) => (HealthStatus::Degraded, Some(why)),
+        Condition::Down(why) => (HealthStatus::Down, Some(why)),
+        Condition::Exited => (
             HealthStatus::Down,
             Some("the background task exited unexpectedly; restart the process".into()),
         ),
@@ -71,11 +71,11 @@ fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
 
 fn badness(condition: &Condition) -> u8 {
     match condition {
-        Condition::Works(None) => 0,
-        Condition::Works(Some(_)) => 1,
-        Condition::HeldUp(_) => 2,
-        Condition::Away(_) => 3,
-        Condition::Ended => 4,
+        Condition::Up(None) => 0,
+        Condition::Up(Some(_)) => 1,
+        Condition::Degraded(_) => 2,
+        Condition::Down(_) => 3,
+        Condition::Exited => 4,
     }
 }
 
@@ -90,9 +90,9 @@ mod tests {
 
     #[test]
     fn a_group_is_one_component_and_is_down_when_all_its_members_are() {
-        let away = || Condition::Away("the queue is gone".to_owned());
-        let held = || Condition::HeldUp("the store is down".to_owned());
-        let well = || Condition::Works(None);
+        let away = || Condition::Down("the queue is gone".to_owned());
+        let held = || Condition::Degraded("the store is down".to_owned());
+        let well = || Condition::Up(None);
         for (conditions, expected) in [
             (vec![well(), well()], "consumer group \"orders\" is up"),
             (vec![well(), away(), held()], "is degraded: 1 of 3 members: the queue is gone"),
@@ -100,7 +100,7 @@ mod tests {
             (vec![away()], "is down: the queue is gone"),
             (vec![held(), well()], "is degraded: 1 of 2 members: the store is down"),
             (
-                vec![well(), Condition::Ended],
+                vec![well(), Condition::Exited],
                 "is degraded: 1 of 2 members: the background task exited",
             ),
         ] {
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn groups_are_told_apart() {
-        let away = Condition::Away("gone".to_owned());
-        let reports = vec![member(1, away), member(2, Condition::Works(None))];
+        let away = Condition::Down("gone".to_owned());
+        let reports = vec![member(1, away), member(2, Condition::Up(None))];
         let statuses: Vec<_> = parts(reports).iter().map(|component| component.status).collect();
         assert_eq!(statuses, [HealthStatus::Down, HealthStatus::Up]);
     }

@@ -3,10 +3,10 @@
 //! The relay publishes first and marks afterwards. A crash in between causes a duplicate with the
 //! same id; the reverse order would lose the message.
 
+mod component;
 mod fate;
 mod hold;
 mod notes;
-mod part;
 mod pass;
 mod send;
 mod state;
@@ -18,25 +18,25 @@ mod turns;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
-        atomic::{AtomicU64, Ordering},
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use tokio::{sync::watch, time::Instant};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 pub use self::state::RelayState;
 use self::{
     notes::Notes,
-    task::{Core, FIRST_LOOK, Running},
+    task::{Core, FIRST_LOOK},
 };
 use super::{ClaimRequest, OutboxStore, RelayOrder, SharedOutboxStore};
 use crate::{
     clock::CENTURY,
-    connection::{Client, Part},
+    connection::{Client, Component as _, Phase},
     error::{Error, Result},
+    lifecycle::Lifecycle,
 };
 
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
@@ -66,7 +66,7 @@ type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 #[must_use = "dropping a relay stops it"]
 pub struct OutboxRelay {
     core: Arc<Core>,
-    task: Mutex<Option<AbortOnDropHandle<()>>>,
+    started: AtomicBool,
 }
 
 /// Configures a relay. Created by [`OutboxRelay::builder`].
@@ -169,15 +169,12 @@ impl OutboxRelayBuilder {
             lag: AtomicU64::new(0),
             stuck: watch::Sender::new(None),
             state: watch::Sender::new(RelayState::Stopped),
-            closing: CancellationToken::new(),
-            cut_off: CancellationToken::new(),
-            ended: CancellationToken::new(),
+            lifecycle: Lifecycle::default(),
         });
-        let weak: Weak<dyn Part> = Arc::downgrade(&core) as Weak<dyn Part>;
-        if !core.client.owns_relay(weak) {
-            core.closing.cancel();
+        if !core.client.register(Phase::Producers, &core) {
+            core.lifecycle.closing.cancel();
         }
-        OutboxRelay { core, task: Mutex::new(None) }
+        OutboxRelay { core, started: AtomicBool::new(false) }
     }
 
     /// Builds and starts the relay. Must be called within a tokio runtime.
@@ -210,12 +207,14 @@ impl OutboxRelay {
     /// Starts publishing in the background, unless already started. Must be called within a tokio
     /// runtime.
     pub fn start(&self) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
-        if task.is_some() || self.core.closing.is_cancelled() {
+        if self.core.lifecycle.is_closing() || self.started.swap(true, Ordering::Relaxed) {
             return;
         }
-        let running = Running::new(&self.core);
-        *task = Some(AbortOnDropHandle::new(tokio::spawn(async move { running.0.run().await })));
+        self.core.turn_to(RelayState::Starting);
+        let (core, ended) = (Arc::clone(&self.core), Arc::clone(&self.core));
+        // A batch that outlasts the deadline is published again when its lease expires.
+        let task = async move { core.lifecycle.until_deadline(core.run()).await };
+        self.core.lifecycle.spawn(task, move || ended.turn_to(RelayState::Stopped));
     }
 
     /// Publishes one batch and returns the number of records published.
@@ -293,21 +292,13 @@ impl OutboxRelay {
     /// # Cancel safety
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        let deadline = Instant::now() + self.core.client.options().drain_timeout;
-        let stopped = self.core.stop(deadline).await;
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(task) = task {
-            // A batch that outlasts the bound is cut off here; its lease brings it back.
-            task.abort();
-            let _ = task.await;
-        }
-        stopped
+        self.core.shutdown(Instant::now() + self.core.client.options().drain_timeout).await
     }
 }
 
 impl Drop for OutboxRelay {
     fn drop(&mut self) {
-        self.core.closing.cancel();
+        self.core.lifecycle.stop();
     }
 }
 

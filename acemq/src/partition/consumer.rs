@@ -35,7 +35,7 @@ impl<T> PartitionedConsumerBuilder<T> {
         let each = partitions
             .client
             .consumer(partitions.name())
-            .one_after_the_other(partitions.single_active);
+            .ordered_by_queue(partitions.single_active);
         Self { partitions: partitions.clone(), each }
     }
 }
@@ -119,7 +119,7 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
     {
         let Self { partitions, each } = self;
         let queues = queues(&partitions);
-        StartPartitionedConsumer { starts: each.handled_by(handler).for_each(queues), partitions }
+        StartPartitionedConsumer { starts: each.start(handler).for_each(queues), partitions }
     }
 
     /// Like [`start`](Self::start), with a transactional handler.
@@ -139,7 +139,7 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
     {
         let Self { partitions, each } = self;
         let queues = queues(&partitions);
-        let starts = each.handled_in_transaction(store, handler).for_each(queues);
+        let starts = each.start_in_transaction(store, handler).for_each(queues);
         StartPartitionedConsumer { starts, partitions }
     }
 }

@@ -17,7 +17,7 @@ use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode, Encode, Json},
     connection::Client,
-    consume::{HandlerError, Message},
+    handler::{HandlerError, Message},
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,
 };

@@ -12,8 +12,9 @@ use super::{
 };
 use crate::{
     codec::Decode,
-    consume::{Ack, HandlerError, Message, Received, StartConsumer},
+    consume::StartConsumer,
     error::Result,
+    handler::{Ack, HandlerError, Message, Received},
     telemetry::RunOutcome,
 };
 

@@ -4,9 +4,9 @@ use std::{fmt, time::SystemTime};
 
 use super::plan::Plan;
 use crate::{
-    consume::HandlerError,
     envelope::{Envelope, Route},
     error::{Error, ErrorKind},
+    handler::HandlerError,
     itinerary::{Itinerary, Stop},
 };
 

@@ -10,8 +10,9 @@ use std::{
 
 use super::{options::StepOptions, plan::Plan};
 use crate::{
-    consume::{ConsumerGroup, Received},
+    consume::ConsumerGroup,
     error::{Error, ErrorKind, Result},
+    handler::Received,
     telemetry::{Outcome as _, PipelineMeter, RunOutcome, SpanEvent},
 };
 

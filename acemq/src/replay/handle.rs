@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -11,12 +11,13 @@ use tokio::{
     task::JoinHandle,
     time::Instant,
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::DropGuard;
 
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
 use crate::{
-    connection::{Client, Part, Report},
+    connection::{Client, Component, Phase, Report},
     error::{Error, ErrorKind, Result},
+    lifecycle::Lifecycle,
     transport::BoxFuture,
 };
 
@@ -49,20 +50,19 @@ pub(super) struct Core {
     pub(super) client: Client,
     pub(super) settings: Settings,
     pub(super) progress: watch::Sender<ReplayProgress>,
-    pub(super) closing: CancellationToken,
-    outcome: watch::Sender<Option<ReplayOutcome>>,
+    pub(super) lifecycle: Lifecycle,
+    outcome: OnceLock<ReplayOutcome>,
 }
 
 impl Replay {
     pub(super) fn start(client: Client, settings: Settings) -> Self {
         let core = Core::new(client, settings);
-        if !core.register() {
-            core.closing.cancel();
+        if !core.client.register(Phase::Producers, &core) {
+            core.lifecycle.closing.cancel();
         }
-        // Whoever waits does not wait in vain, also where the task is dropped before its first poll.
-        let ended = Ended(Arc::clone(&core));
-        tokio::spawn(async move { ended.tell(pass::run(&ended.0, None).await) });
-        Self { _cancel: core.closing.clone().drop_guard(), core }
+        let running = Arc::clone(&core);
+        core.lifecycle.spawn(async move { running.finish(running.run(None).await) }, || ());
+        Self { _cancel: core.lifecycle.closing.clone().drop_guard(), core }
     }
 
     /// The current progress.
@@ -82,13 +82,8 @@ impl Replay {
     /// # Cancellation
     /// Dropping the future does not stop the replay.
     pub async fn outcome(&self) -> ReplayOutcome {
-        let mut outcomes = self.core.outcome.subscribe();
-        let ended = outcomes.wait_for(Option::is_some).await;
-        match ended.as_deref() {
-            Ok(Some(outcome)) => outcome.clone(),
-            // The sender is ours, and what was waited for is there.
-            Ok(None) | Err(_) => self.core.cut_off(),
-        }
+        self.core.lifecycle.finished().await;
+        self.core.outcome.get().cloned().unwrap_or_else(|| self.core.cancelled())
     }
 
     /// Stops reading, settles the messages already published and requeues the rest. Has no effect
@@ -97,7 +92,7 @@ impl Replay {
     /// # Cancellation
     /// The operation continues if the future is dropped.
     pub async fn close(&self) -> ReplayOutcome {
-        self.core.closing.cancel();
+        self.core.lifecycle.closing.cancel();
         self.outcome().await
     }
 }
@@ -109,19 +104,20 @@ pub(super) fn spawn_peek(
     settings: Settings,
     viewer: mpsc::Sender<QueuedMessage>,
 ) -> JoinHandle<Result<u64>> {
-    let ended = Ended(Core::new(client, settings));
+    let running = Core::new(client, settings);
     // Handlers may still peek while their client drains.
-    ended.0.register();
-    tokio::spawn(async move {
-        let core = &ended.0;
-        match pass::run(core, Some(viewer)).await? {
+    running.client.register(Phase::Producers, &running);
+    let core = Arc::clone(&running);
+    let task = async move {
+        match core.run(Some(viewer)).await? {
             ReplayReason::Cancelled => {
                 let text = format!("read queue {:?}: the client is closed", core.settings.from);
                 Err(Error::new(ErrorKind::Closed, text))
             }
             _ => Ok(core.progress.borrow().total),
         }
-    })
+    };
+    running.lifecycle.spawn(task, || ())
 }
 
 impl Core {
@@ -130,18 +126,26 @@ impl Core {
             client,
             settings,
             progress: watch::Sender::new(ReplayProgress::default()),
-            closing: CancellationToken::new(),
-            outcome: watch::Sender::new(None),
+            lifecycle: Lifecycle::default(),
+            outcome: OnceLock::new(),
         })
     }
 
-    /// Has the client stop this pass when it closes. Returns `false` if it is closing already.
-    fn register(self: &Arc<Self>) -> bool {
-        self.client.owns_relay(Arc::downgrade(self) as Weak<dyn Part>)
+    async fn run(&self, viewer: Option<mpsc::Sender<QueuedMessage>>) -> Result<ReplayReason> {
+        let finished = self.lifecycle.until_deadline(pass::run(self, viewer)).await;
+        finished.unwrap_or_else(|| Err(self.timed_out()))
     }
 
-    /// The outcome of a pass that was dropped.
-    fn cut_off(&self) -> ReplayOutcome {
+    fn timed_out(&self) -> Error {
+        let queue = &*self.settings.from;
+        let text = format!(
+            "stop reading queue {queue:?}: the drain timeout passed; messages in flight may be \
+             duplicated"
+        );
+        Error::new(ErrorKind::Timeout, text).with_queue(queue)
+    }
+
+    fn cancelled(&self) -> ReplayOutcome {
         let progress = *self.progress.borrow();
         ReplayOutcome {
             moved: progress.moved,
@@ -150,16 +154,12 @@ impl Core {
             error: None,
         }
     }
-}
 
-struct Ended(Arc<Core>);
-
-impl Ended {
-    fn tell(&self, result: Result<ReplayReason>) {
+    fn finish(&self, result: Result<ReplayReason>) {
         let reason = *result.as_ref().unwrap_or(&ReplayReason::Failed);
         let outcome =
-            ReplayOutcome { reason, error: result.err().map(Arc::new), ..self.0.cut_off() };
-        let settings = &self.0.settings;
+            ReplayOutcome { reason, error: result.err().map(Arc::new), ..self.cancelled() };
+        let settings = &self.settings;
         match outcome.error() {
             None => tracing::info!(
                 from = %settings.from, into = settings.into, dry_run = settings.dry_run, %outcome,
@@ -170,47 +170,26 @@ impl Ended {
                 %error, "a replay has ended"
             ),
         }
-        self.0.outcome.send_replace(Some(outcome));
+        self.outcome.get_or_init(|| outcome);
     }
 }
 
-impl Drop for Ended {
-    fn drop(&mut self) {
-        self.0.outcome.send_if_modified(|outcome| {
-            let cut_off = outcome.is_none();
-            if cut_off {
-                *outcome = Some(self.0.cut_off());
-            }
-            cut_off
-        });
-    }
-}
-
-impl Part for Core {
-    fn stop(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+impl Component for Core {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            self.closing.cancel();
-            let mut outcomes = self.outcome.subscribe();
-            let ended = tokio::time::timeout_at(deadline, outcomes.wait_for(Option::is_some)).await;
-            ended.map(drop).map_err(|_| {
-                let queue = &*self.settings.from;
-                let text = format!(
-                    "stop reading queue {queue:?}: the drain timeout passed; messages in flight \
-                     may be duplicated"
-                );
-                Error::new(ErrorKind::Timeout, text).with_queue(queue)
-            })
+            self.lifecycle.shutdown(deadline).await;
+            if self.lifecycle.has_timed_out() { Err(self.timed_out()) } else { Ok(()) }
         })
     }
 
-    /// It comes to its end, and has an outcome then.
+    /// A replay is expected to end, and reports failures in its outcome.
     fn report(&self) -> Option<Report> {
         None
     }
 
-    fn in_hand(&self) -> Option<String> {
+    fn in_flight(&self) -> Option<String> {
         let settings = &self.settings;
-        let runs = self.outcome.borrow().is_none();
+        let runs = self.lifecycle.is_running();
         runs.then(|| match &settings.into {
             Some(into) => format!("a replay from \"{}\" into \"{into}\"", settings.from),
             None if settings.dry_run => format!("reading \"{}\"", settings.from),

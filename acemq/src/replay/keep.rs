@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::{handle::Settings, hazard};
 use crate::{
     connection::Client,
-    consume::Destination,
     error::{Error, ErrorKind, Result},
+    handler::Destination,
     topology::holds_failures,
     transport::{Delivery, Link, Outgoing, Properties, QueueType},
 };

@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{
     connection::{InFlight, Patience},
-    consume::{Destination, for_queue},
     counted::counted,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
+    handler::{Destination, copies::for_queue},
     transport::{Delivery, Outgoing},
 };
 
@@ -242,7 +242,7 @@ async fn until_stopped<T>(
     deadline: Option<Instant>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T, Stop> {
-    let work = core.closing.run_until_cancelled(work);
+    let work = core.lifecycle.closing.run_until_cancelled(work);
     let late = Stop::Interrupted(ReplayReason::Deadline);
     let done = match deadline {
         None => work.await,

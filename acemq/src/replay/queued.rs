@@ -11,8 +11,8 @@ use serde::de::IgnoredAny;
 
 use crate::{
     codec::{Decode, Json, is_textual},
-    consume::Destination,
     envelope::{self, Envelope, HeaderValue, Headers, ReadContext},
+    handler::Destination,
     transport::Delivery,
 };
 

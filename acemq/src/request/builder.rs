@@ -1,19 +1,12 @@
 //! How a requester is set up and started.
 
-use std::{
-    fmt,
-    future::IntoFuture,
-    sync::{Arc, Weak},
-    time::Duration,
-};
-
-use tokio_util::task::AbortOnDropHandle;
+use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
 use super::{Requester, replies::Replies, requester::Inner};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    connection::{Client, Part},
+    connection::{Client, Phase},
     error::Result,
     transport::BoxFuture,
 };
@@ -67,13 +60,12 @@ impl RequesterBuilder {
     async fn run(self) -> Result<Requester> {
         let replies = Arc::new(Replies::new(self.client.clone(), self.timeout, self.direct)?);
         let source = replies.subscribe().await?;
-        let task = tokio::spawn(Arc::clone(&replies).run(source));
-        let weak: Weak<dyn Part> = Arc::downgrade(&replies) as Weak<dyn Part>;
-        let task = AbortOnDropHandle::new(task);
-        if !self.client.owns_requester(weak) {
-            return Err(replies.closed("start a requester"));
+        replies.start(source);
+        let inner = Inner { replies };
+        if !self.client.register(Phase::Requesters, &inner.replies) {
+            return Err(inner.replies.closed("start a requester"));
         }
-        Ok(Requester::new(Inner { replies, _task: task }))
+        Ok(Requester::new(inner))
     }
 }
 

@@ -26,8 +26,10 @@
 
 mod builder;
 mod replies;
+mod reply;
 mod requester;
 mod requests;
+mod responder;
 mod send;
 #[cfg(test)]
 mod tests;
@@ -35,7 +37,9 @@ mod waiting;
 
 pub use self::{
     builder::RequesterBuilder,
+    reply::ResponderCounters,
     requester::{Requester, RequesterCounters},
     requests::Requests,
+    responder::{Responder, StartResponder},
     send::SendRequest,
 };

@@ -18,19 +18,16 @@ use std::{
     time::Duration,
 };
 
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
-};
-use tokio_util::sync::CancellationToken;
+use tokio::{sync::watch, time::Instant};
 
 use super::{RequesterCounters, waiting::Waiting};
 use crate::{
     backoff::Backoff,
-    connection::{Client, ComponentKind, Condition, Part, Report},
+    connection::{Client, Component, ComponentKind, Condition, Report},
     counted::counted,
     envelope::{Headers, Usual},
     error::{Error, ErrorKind, Result},
+    lifecycle::Lifecycle,
     transport::{
         BoxFuture, ConsumeChannel, ConsumeEvent, DIRECT_REPLY_TO, Delivery, Link, QueueSpec,
         ReplyStream, Settler, Subscription,
@@ -70,7 +67,7 @@ pub(super) struct Replies {
     address: watch::Sender<Address>,
     name: Mutex<Arc<str>>,
     losses: AtomicU64,
-    closing: CancellationToken,
+    pub(super) lifecycle: Lifecycle,
 }
 
 /// What replies come out of.
@@ -130,15 +127,19 @@ impl Replies {
             name: Mutex::new(if direct { DIRECT_REPLY_TO.into() } else { new_name() }),
             direct,
             losses: AtomicU64::new(0),
-            closing: CancellationToken::new(),
+            lifecycle: Lifecycle::default(),
         })
     }
 
-    /// Nobody has a use for it any more.
-    pub(super) fn is_dropped(&self) {
-        self.closing.cancel();
-        // A task that is dropped before its first poll does not say so itself.
-        self.address.send_replace(Address::Closed);
+    /// Spawns the task that reads replies.
+    pub(super) fn start(self: &Arc<Self>, source: Source) {
+        let (replies, ended) = (Arc::clone(self), Arc::clone(self));
+        // After the deadline, the reply queue is deleted with its connection.
+        let task = async move { replies.lifecycle.until_deadline(replies.run(source)).await };
+        self.lifecycle.spawn(task, move || {
+            ended.waiting.close();
+            ended.address.send_replace(Address::Closed);
+        });
     }
 
     /// The reply queue's name.
@@ -222,20 +223,19 @@ impl Replies {
         link.subscribe(subscription).await
     }
 
-    pub(super) async fn run(self: Arc<Self>, first: Source) {
-        let _ended = Ended(&self);
+    async fn run(&self, first: Source) {
         let mut next = Some(first);
         loop {
             let mut source = match next.take() {
                 Some(source) => source,
                 None => tokio::select! {
-                    () = self.closing.cancelled() => return,
+                    () = self.lifecycle.closing.cancelled() => return,
                     source = self.subscribe_again() => source,
                 },
             };
             let reason = tokio::select! {
                 biased;
-                () = self.closing.cancelled() => return source.close().await,
+                () = self.lifecycle.closing.cancelled() => return source.close().await,
                 reason = self.read(&mut source) => reason,
             };
             drop(source);
@@ -306,46 +306,32 @@ impl Replies {
     }
 }
 
-impl Part for Replies {
-    fn stop(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+impl Component for Replies {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.waiting.close();
-            self.closing.cancel();
-            let mut address = self.address.subscribe();
-            let closed = address.wait_for(|address| matches!(address, Address::Closed));
-            // Past the deadline the queue goes with its connection.
-            let _ = timeout_at(deadline, closed).await;
+            self.lifecycle.shutdown(deadline).await;
             Ok(())
         })
     }
 
     fn report(&self) -> Option<Report> {
-        if self.closing.is_cancelled() {
+        if self.lifecycle.is_closing() {
             return None;
         }
         let condition = match &*self.address.borrow() {
-            Address::Queue { .. } => Condition::Works(None),
-            Address::Lost { reason } => Condition::HeldUp(format!(
+            Address::Queue { .. } => Condition::Up(None),
+            Address::Lost { reason } => Condition::Degraded(format!(
                 "the reply queue is unavailable and requests are waiting: {reason}"
             )),
-            Address::Closed => Condition::Ended,
+            Address::Closed => Condition::Exited,
         };
         Some(Report::new(ComponentKind::Requester, &self.queue(), condition))
     }
 
-    fn in_hand(&self) -> Option<String> {
+    fn in_flight(&self) -> Option<String> {
         let waiting = self.waiting.len();
         (waiting > 0).then(|| counted(waiting, "request"))
-    }
-}
-
-/// However the task of a requester ends: nobody waits for it in vain.
-struct Ended<'a>(&'a Replies);
-
-impl Drop for Ended<'_> {
-    fn drop(&mut self) {
-        self.0.waiting.close();
-        self.0.address.send_replace(Address::Closed);
     }
 }
 

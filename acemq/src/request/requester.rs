@@ -3,12 +3,11 @@
 use std::{fmt, sync::Arc};
 
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Requests, replies::Replies};
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{connection::Part as _, error::Result};
+use crate::{connection::Component as _, error::Result};
 
 /// A request/reply (RPC) client, returned by [`Client::requester`](crate::Client::requester).
 /// Clones are cheap and share the same reply queue.
@@ -56,12 +55,11 @@ pub struct Requester(Arc<Inner>);
 
 pub(super) struct Inner {
     pub(super) replies: Arc<Replies>,
-    pub(super) _task: AbortOnDropHandle<()>,
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.replies.is_dropped();
+        self.replies.lifecycle.stop();
     }
 }
 
@@ -125,7 +123,7 @@ impl Requester {
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let replies = &self.0.replies;
-        replies.stop(Instant::now() + replies.client.options().drain_timeout).await
+        replies.shutdown(Instant::now() + replies.client.options().drain_timeout).await
     }
 }
 

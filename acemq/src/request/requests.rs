@@ -7,7 +7,7 @@ use super::{Requester, SendRequest, send::Decoder};
 use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode, Encode, Json},
-    consume::payload_of,
+    handler::payload_of,
     publish::Publisher,
     telemetry::RequestMeter,
 };

@@ -12,9 +12,9 @@ use super::{
 };
 use crate::{
     connection::Patience,
-    consume::{Message, Received},
     envelope::{self, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, ReadContext, Usual},
     error::{Error, ErrorKind, Result},
+    handler::{Message, Received},
     publish::SendMessage,
     telemetry::{Cause, RequestMeter, RequestOutcome},
     transport::{BoxFuture, Delivery, Outgoing},

@@ -10,7 +10,7 @@ use super::{
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{consume::HandlerError, error::Result, retry::RetryPolicy};
+use crate::{error::Result, handler::HandlerError, retry::RetryPolicy};
 
 /// A builder for a saga with input `In`, returned by [`Saga::named`].
 #[must_use = "add steps and call `build` to create the saga"]

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::consume::HandlerError;
+use crate::handler::HandlerError;
 
 /// The failure of a step or compensation. Returned by [`SagaResult::failure`] and
 /// [`SagaResult::unresolved`].

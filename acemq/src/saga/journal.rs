@@ -10,7 +10,7 @@ use super::{
     result::SagaResult,
     step::{Action, Step, StepOptions},
 };
-use crate::{consume::HandlerError, transport::BoxFuture};
+use crate::{handler::HandlerError, transport::BoxFuture};
 
 pub(super) struct Journal {
     saga: Arc<str>,

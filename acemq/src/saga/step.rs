@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::attempts::Limits;
 use crate::{
-    consume::HandlerError,
     error::{Error, ErrorKind, Result},
+    handler::HandlerError,
     transport::BoxFuture,
 };
 

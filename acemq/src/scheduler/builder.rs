@@ -16,7 +16,8 @@ use super::{
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    connection::Client, error::Result, topology::require_delay_queue, transport::BoxFuture,
+    connection::Client, consume::StartConsumer, error::Result, topology::require_delay_queue,
+    transport::BoxFuture,
 };
 
 /// Four times the family's: each message waits here for a confirm that may take tens of milliseconds
@@ -107,8 +108,14 @@ impl SchedulerBuilder {
         let Self { client, prefetch, declares, moves, ladder } = self;
         let counters = Arc::new(Counters::new());
         let mover = if moves {
-            let mover = DueMover::new(client.clone(), Arc::clone(&counters), ladder);
-            Some(client.start_moving(DUE, prefetch, declares, mover).await?)
+            let mover = DueMover {
+                client: client.clone(),
+                counters: Arc::clone(&counters),
+                ladder,
+                declares,
+            };
+            let settings = client.consumer::<()>(DUE).prefetch(prefetch).declare(declares).settings;
+            Some(StartConsumer::new(settings, mover).await?)
         } else {
             if declares {
                 ladder.declare(&client).await?;

@@ -4,7 +4,7 @@
 use std::time::UNIX_EPOCH;
 
 use super::scheduled::Scheduled;
-use crate::{consume::Received, transport::check_texts};
+use crate::{handler::Received, transport::check_texts};
 
 /// What is accepted can be delivered, and is not a scheduled message any more then.
 pub(crate) fn deliver(received: &Received) {

@@ -3,7 +3,9 @@
 //! A message is acknowledged after its copy is confirmed, so a crash in between duplicates it with
 //! the same id.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures_util::FutureExt as _;
 
 use super::{
     counters::Counters,
@@ -13,11 +15,11 @@ use super::{
 use crate::{
     backoff::Backoff,
     clock::epoch_millis,
-    connection::Client,
-    consume::{Moved, Mover, Received, Way},
+    connection::{Client, Patience},
     error::{Error, ErrorKind, Result},
+    handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
     topology::{classic_fallback, declare_untyped_dead_letters},
-    transport::Outgoing,
+    transport::{BoxFuture, Outgoing},
 };
 
 /// The pauses between attempts while the broker takes nothing.
@@ -26,36 +28,53 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Moves what is in the queue `acemq.schedule.due`.
 pub(super) struct DueMover {
-    client: Client,
-    counters: Arc<Counters>,
-    ladder: &'static Ladder,
+    pub(super) client: Client,
+    pub(super) counters: Arc<Counters>,
+    pub(super) ladder: &'static Ladder,
+    pub(super) declares: bool,
+}
+
+impl Processor for DueMover {
+    fn attempt<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        mut attempt: Attempt<'a>,
+    ) -> BoxFuture<'a, Option<Box<Retry>>> {
+        Box::pin(async move {
+            let verdict = guard(job, pin!(self.forward(&attempt.received, job).map(Ok))).await;
+            attempt.settle(&verdict).await
+        })
+    }
+
+    fn declare(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async {
+            self.ladder.declare(&self.client).await?;
+            declare_untyped_dead_letters(&self.client, DUE).await
+        })
+    }
 }
 
 impl DueMover {
-    pub(super) fn new(client: Client, counters: Arc<Counters>, ladder: &'static Ladder) -> Self {
-        Self { client, counters, ladder }
-    }
-
-    async fn hop(&self, received: &Received, rung: &Rung, way: &Way<'_>) -> Result<Moved> {
+    async fn hop(&self, received: &Received, rung: &Rung, job: &Job<'_>) -> Result<Verdict> {
         let hop = || scheduled::hop(received, rung);
         let missed = |sent: &Option<Result<()>>| matches!(sent, Some(Err(error)) if is_missing(error.kind()));
-        let mut sent = way.publish(hop()).await;
-        if missed(&sent) && way.declare_again().await {
-            sent = way.publish(hop()).await;
+        let mut sent = publish(job, hop()).await;
+        if missed(&sent) && self.declares && self.declare().await.is_ok() {
+            sent = publish(job, hop()).await;
         }
         if missed(&sent)
             && let Some(classic) = classic_fallback(rung.queue)
         {
-            sent = way.publish(Outgoing { routing_key: classic.into(), ..hop() }).await;
+            sent = publish(job, Outgoing { routing_key: classic.into(), ..hop() }).await;
         }
-        let Some(sent) = sent else { return Ok(Moved::Kept) };
+        let Some(sent) = sent else { return Ok(Verdict::Returned) };
         match sent {
             Ok(()) => {
                 self.counters.hopped();
-                Ok(Moved::Arrived)
+                Ok(Verdict::Accepted)
             }
             Err(error) if error.kind() == ErrorKind::TooLarge => {
-                Ok(Moved::Refused(format!("it cannot wait in {}: {error}", rung.queue)))
+                Ok(Verdict::Invalid(format!("it cannot wait in {}: {error}", rung.queue)))
             }
             Err(error) => Err(error),
         }
@@ -66,20 +85,20 @@ impl DueMover {
         &self,
         scheduled: &Scheduled<'_>,
         received: &Received,
-        way: &Way<'_>,
-    ) -> Result<Moved> {
+        job: &Job<'_>,
+    ) -> Result<Verdict> {
         sleep_until(scheduled.due, self.client.clock()).await;
         let now = self.client.clock().time_of_day();
-        let Some(sent) = way.publish(scheduled.delivery(received, now)).await else {
-            return Ok(Moved::Kept);
+        let Some(sent) = publish(job, scheduled.delivery(received, now)).await else {
+            return Ok(Verdict::Returned);
         };
         let error = match sent {
             Ok(()) => {
                 self.counters.delivered(self.overdue(scheduled));
-                return Ok(Moved::Arrived);
+                return Ok(Verdict::Accepted);
             }
             Err(error) if error.kind() == ErrorKind::TooLarge => {
-                return Ok(Moved::Refused(format!("it cannot be delivered: {error}")));
+                return Ok(Verdict::Invalid(format!("it cannot be delivered: {error}")));
             }
             Err(error) if is_away(&error) => return Err(error),
             Err(error) => error,
@@ -93,7 +112,7 @@ impl DueMover {
             %error,
             "a due scheduled message could not be delivered; retrying every ten seconds"
         );
-        self.hop(received, self.ladder.again(), way).await
+        self.hop(received, self.ladder.again(), job).await
     }
 
     fn overdue(&self, scheduled: &Scheduled<'_>) -> Duration {
@@ -101,25 +120,18 @@ impl DueMover {
         u64::try_from(now.saturating_sub(scheduled.due))
             .map_or(Duration::ZERO, Duration::from_millis)
     }
-}
 
-impl Mover for DueMover {
-    async fn declare(&self) -> Result<()> {
-        self.ladder.declare(&self.client).await?;
-        declare_untyped_dead_letters(&self.client, DUE).await
-    }
-
-    async fn move_on(&self, received: &Received, way: Way<'_>) -> Moved {
+    async fn forward(&self, received: &Received, job: &Job<'_>) -> Verdict {
         let scheduled = match Scheduled::read(received.properties.headers.others()) {
             Ok(scheduled) => scheduled,
-            Err(why) => return Moved::Refused(format!("it is no scheduled message: {why}")),
+            Err(why) => return Verdict::Invalid(format!("it is no scheduled message: {why}")),
         };
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let now = epoch_millis(self.client.clock().time_of_day());
             let moved = match self.ladder.next(scheduled.due, now) {
-                Some(rung) => self.hop(received, rung, &way).await,
-                None => self.deliver(&scheduled, received, &way).await,
+                Some(rung) => self.hop(received, rung, job).await,
+                None => self.deliver(&scheduled, received, job).await,
             };
             match moved {
                 Ok(moved) => return moved,
@@ -130,11 +142,28 @@ impl Mover for DueMover {
             }
             // No queue counts how often it is taken, and still it is not handed back: whatever is
             // wrong is wrong for all of them.
-            if !way.pause(&mut backoff).await {
-                return Moved::Kept;
+            if !job.cx.sleep(backoff.next_pause()).await || !job.source.is_open() {
+                return Verdict::Returned;
             }
         }
     }
+}
+
+/// Publishes a copy and waits for its confirm. The next message starts once this one is written,
+/// which keeps the order with many in flight. Returns `None` if the original has to be requeued.
+async fn publish(job: &Job<'_>, copy: Outgoing) -> Option<Result<()>> {
+    // The redelivery will be forwarded instead.
+    if !job.source.is_open() {
+        return None;
+    }
+    let (lifecycle, mut patience) = (&job.cx.lifecycle, Patience::default());
+    let written = job.cx.client.hand_over(Arc::new(copy), &mut patience);
+    let in_flight = match lifecycle.unless_closing(written).await? {
+        Ok(in_flight) => in_flight,
+        Err(error) => return Some(Err(error)),
+    };
+    job.source.release_slot();
+    lifecycle.abort.run_until_cancelled(in_flight.confirmed()).await
 }
 
 /// Whether the ladder is not as it was declared.

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use crate::{
-    consume::Received,
     envelope::{self, HeaderValue, Headers, TYPE, Usual},
+    handler::Received,
     small_string::SmallString,
     transport::Outgoing,
 };

@@ -1,34 +1,36 @@
-//! How a consumer of a stream is set up and started.
+//! The stream consumer builder.
 
 use std::{
     fmt,
     future::IntoFuture,
     marker::PhantomData,
-    sync::{Arc, Mutex, OnceLock, Weak, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
-use tokio::sync::{Semaphore, watch};
-use tokio_util::{
-    sync::CancellationToken,
-    task::{AbortOnDropHandle, TaskTracker},
-};
-
 use super::{
-    StreamCheckpointStore, StreamConsumer, StreamOffset, TransactionalCheckpointStore,
-    checkpoint::ErasedCheckpoints,
+    checkpoint::{ErasedCheckpoints, StreamCheckpointStore, TransactionalCheckpointStore},
+    consumer::StreamConsumer,
     counters::Counters,
+    fence::Fenced,
     filter::Filter,
-    handle::{Fenced, Handle, Transactional, Typed},
-    require_streams,
-    runtime::Core,
+    offset::StreamOffset,
+    reader::Reader,
     saving::Checkpoints,
+    status::StreamStop,
+    subscribe::Subscribed,
+    supervisor::Supervisor,
+    support::require_streams,
 };
 use crate::{
     codec::{AnyFormat, Decode},
-    connection::{Client, Part},
-    consume::{ConsumerState, HandlerError, InTransaction, Message, OnFailure},
+    connection::{Client, Phase},
     error::{Error, ErrorKind, Result},
+    handler::{
+        ConsumerState, HandlerContext, HandlerError, KeyScope, Message, MessageKey, OnFailure,
+        Pipeline, Plain, Processor, Transactional, UserHandler,
+    },
+    sync::Mutex,
     transport::{BoxFuture, Streams},
 };
 
@@ -73,7 +75,7 @@ pub struct StreamConsumerBuilder<T, C = AnyFormat> {
     payload: PhantomData<fn() -> T>,
 }
 
-/// All of the settings that do not concern the payload.
+/// The settings that do not depend on the payload's type.
 struct Settings {
     client: Client,
     stream: Arc<str>,
@@ -256,10 +258,11 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        let Self { settings, codec, payload } = self;
+        let Self { settings, codec, .. } = self;
         let fault = settings.fault();
-        let handle = Arc::new(Typed { codec, handler, payload });
-        StartStreamConsumer { settings, handle, fault }
+        let stages = Plain::new(UserHandler(handler), MessageKey::new(KeyScope::Offset), None);
+        let processor = Arc::new(Pipeline { codec, stages, order_key: None });
+        StartStreamConsumer { settings, processor, fault }
     }
 
     /// Starts a consumer that commits the handler's writes and the checkpoint in one transaction.
@@ -298,19 +301,18 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         let store = Arc::new(store);
         self.settings.store = Some(Arc::clone(&store) as Arc<dyn ErasedCheckpoints>);
         self.settings.in_transactions = true;
-        let Self { settings, codec, payload } = self;
+        let Self { settings, codec, .. } = self;
         let fault = twice.or_else(|| settings.fault());
         let stream = Arc::clone(&settings.stream);
         let reader = settings.reader.clone().unwrap_or_default();
         let store = Fenced { store, stream, reader };
-        let work = InTransaction { codec, store, handler };
-        let handle = Arc::new(Transactional { work, payload });
-        StartStreamConsumer { settings, handle, fault }
+        let stages = Transactional { key: MessageKey::new(KeyScope::Offset), store, handler };
+        let processor = Arc::new(Pipeline { codec, stages, order_key: None });
+        StartStreamConsumer { settings, processor, fault }
     }
 }
 
 impl Settings {
-    /// What is wrong with how it was set up.
     fn fault(&self) -> Option<&'static str> {
         let named = self.reader.as_ref().is_some_and(|reader| !reader.is_empty());
         let faults = [
@@ -347,7 +349,7 @@ impl Settings {
 #[must_use = "a stream consumer starts by awaiting it"]
 pub struct StartStreamConsumer {
     settings: Settings,
-    handle: Arc<dyn Handle>,
+    processor: Arc<dyn Processor>,
     fault: Option<&'static str>,
 }
 
@@ -360,14 +362,23 @@ impl StartStreamConsumer {
         let needed = if filter.is_some() { Streams::Filtered } else { Streams::Known };
         let link = client.consuming_link().await?;
         require_streams(client, &*link, needed, "read", stream)?;
-        let core = Arc::new(self.core());
-        let subscribed = core.subscribe_first().await?;
-        let task = tokio::spawn(Arc::clone(&core).run(subscribed));
-        let consumer = StreamConsumer::new(Arc::clone(&core), AbortOnDropHandle::new(task));
-        let weak: Weak<dyn Part> = Arc::downgrade(&core) as Weak<dyn Part>;
-        if !core.client.owns_consumer(weak) {
-            let closed = format!("read stream \"{}\": the client is closed", core.stream);
-            return Err(Error::new(ErrorKind::Closed, closed).with_queue(&*core.stream));
+        let reader = Arc::new(self.into_reader());
+        let subscribed = Subscribed::first(&reader).await?;
+        let ended = Arc::clone(&reader);
+        reader.cx.lifecycle.spawn(
+            Supervisor::new(Arc::clone(&reader)).run(subscribed),
+            move || {
+                ended.cx.state.send_replace(
+                    ended.stop.get().map_or(ConsumerState::Closed, StreamStop::state),
+                );
+            },
+        );
+        let consumer = StreamConsumer { reader };
+        let cx = &consumer.reader.cx;
+        if !cx.client.register(Phase::Consumers, &consumer.reader) {
+            cx.lifecycle.stop();
+            let closed = format!("read stream \"{}\": the client is closed", cx.queue);
+            return Err(Error::new(ErrorKind::Closed, closed).with_queue(&*cx.queue));
         }
         Ok(consumer)
     }
@@ -378,32 +389,24 @@ impl StartStreamConsumer {
             .with_queue(&**stream)
     }
 
-    fn core(self) -> Core {
-        let Self { settings, handle, .. } = self;
+    fn into_reader(self) -> Reader {
+        let Self { settings, processor, .. } = self;
         let checkpoints = settings.store.zip(settings.reader).map(|(store, reader)| {
-            Checkpoints::new(store, reader, settings.pace, settings.in_transactions)
+            let names = (Arc::clone(&settings.stream), reader);
+            Checkpoints::new(store, names, settings.pace, settings.in_transactions)
         });
-        Core {
-            meter: settings.client.meters().of_queue(&settings.stream),
-            client: settings.client,
-            stream: settings.stream,
+        Reader {
+            cx: HandlerContext::new(settings.client, settings.stream, settings.handler_timeout),
+            processor,
             from: settings.from,
             prefetch: settings.prefetch,
+            concurrency: settings.concurrency,
             filter: settings.filter,
             on_failure: settings.on_failure,
-            handler_timeout: settings.handler_timeout,
             checkpoints,
             counters: Counters::default(),
-            state: watch::Sender::new(ConsumerState::Receiving),
-            closing: CancellationToken::new(),
-            abort: CancellationToken::new(),
-            deadline: OnceLock::new(),
-            handlers: TaskTracker::new(),
-            places: Arc::new(Semaphore::new(settings.concurrency.min(Semaphore::MAX_PERMITS))),
-            stranded: watch::Sender::new(None),
-            handle,
             progress: Mutex::default(),
-            made_anew: AtomicBool::new(false),
+            recreated: AtomicBool::new(false),
             gap: Mutex::default(),
             stop: OnceLock::new(),
         }

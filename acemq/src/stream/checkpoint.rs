@@ -9,8 +9,8 @@ use std::{
 };
 
 use crate::{
-    consume::{CommitError, TransactionClaim},
     error::Result,
+    handler::{CommitError, TransactionClaim},
     transport::BoxFuture,
 };
 

@@ -1,6 +1,8 @@
-//! What a stream's consumer has done so far.
+//! Stream consumer counters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::handler::ConsumerCounters;
 
 /// A snapshot returned by [`StreamConsumer::counters`](super::StreamConsumer::counters).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,34 +27,27 @@ pub struct StreamCounters {
     pub in_flight: u64,
 }
 
+/// The counters that queue consumers do not have.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     pub(super) handled: AtomicU64,
-    pub(super) duplicates: AtomicU64,
     pub(super) skipped: AtomicU64,
     pub(super) filtered: AtomicU64,
-    pub(super) retried: AtomicU64,
     pub(super) gaps: AtomicU64,
-    pub(super) losses: AtomicU64,
-    pub(super) in_flight: AtomicU64,
-}
-
-pub(super) fn count(counter: &AtomicU64) {
-    counter.fetch_add(1, Ordering::Relaxed);
 }
 
 impl Counters {
-    pub(super) fn read(&self) -> StreamCounters {
+    pub(super) fn read(&self, shared: ConsumerCounters) -> StreamCounters {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StreamCounters {
             handled: read(&self.handled),
-            duplicates: read(&self.duplicates),
+            duplicates: shared.duplicates,
             skipped: read(&self.skipped),
             filtered: read(&self.filtered),
-            retried: read(&self.retried),
+            retried: shared.retried,
             gaps: read(&self.gaps),
-            losses: read(&self.losses),
-            in_flight: read(&self.in_flight),
+            losses: shared.losses,
+            in_flight: shared.in_flight,
         }
     }
 }

@@ -2,27 +2,30 @@
 
 mod builder;
 mod checkpoint;
+mod component;
 mod consumer;
 mod counters;
-mod doubt;
+mod fence;
 mod filter;
-mod handle;
 mod offset;
-mod part;
 mod probe;
 mod progress;
-mod runtime;
+mod reader;
+mod recreation;
 mod saving;
+mod settle;
+mod status;
 mod subscribe;
+mod supervisor;
 mod support;
-mod work;
 
 pub(crate) use self::support::require_streams;
 pub use self::{
     builder::{StartStreamConsumer, StreamConsumerBuilder},
     checkpoint::{MemoryStreamCheckpoints, StreamCheckpointStore, TransactionalCheckpointStore},
-    consumer::{StreamConsumer, StreamGap, StreamStop},
+    consumer::StreamConsumer,
     counters::StreamCounters,
     filter::STREAM_FILTER_VALUE,
     offset::StreamOffset,
+    status::{StreamGap, StreamStop},
 };

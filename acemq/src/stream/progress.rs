@@ -1,20 +1,19 @@
-//! How far a reader has come.
+//! A reader's position in its stream.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use crate::transport::Settler;
 
-/// What was delivered and where it stands. Handlers begin in the order of the offsets and may finish
-/// in any.
+/// The delivered messages. Handlers start in offset order and may finish in any order.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Everything below this is finished, or was not asked for.
+    /// Every earlier offset is finished or precedes the start position.
     next: Option<u64>,
-    /// The id of the message just before, if it is known.
+    /// The id of the message before `next`, if known.
     last_id: Option<String>,
-    /// What was delivered from there on. The first of it is unfinished.
+    /// Deliveries from `next` on. The first is unfinished.
     open: BTreeMap<u64, Entry>,
-    /// Which stream of this name it is, counted from the first.
+    /// How often the stream was recreated.
     generation: u64,
 }
 
@@ -32,26 +31,23 @@ enum Stage {
     Finished,
 }
 
-/// What a delivery is.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Delivered {
-    /// Nobody has seen it.
     New,
     /// It was finished before: acknowledge it.
     Finished,
-    /// Its handler runs since before the channel was lost, and settles it.
+    /// Its handler started before the channel was lost, and will settle it.
     Running,
 }
 
 impl Progress {
-    /// A reader to which everything from there on belongs; the message just before has this id, if
-    /// that is known.
+    /// Starts at `next`. `last_id` is the id of the message before it.
     pub(super) fn at(next: u64, last_id: Option<String>) -> Self {
         Self { next: Some(next), last_id, ..Self::default() }
     }
 
-    /// A reader that has seen nothing of another stream of the same name.
-    pub(super) fn begin_anew(&mut self) {
+    /// Starts over in a recreated stream.
+    pub(super) fn restart(&mut self) {
         *self = Self { generation: self.generation + 1, ..Self::default() };
     }
 
@@ -59,7 +55,6 @@ impl Progress {
         self.generation
     }
 
-    /// The offset below which everything is handled, or does not belong to the reader.
     pub(super) fn next(&self) -> Option<u64> {
         self.next
     }
@@ -69,14 +64,12 @@ impl Progress {
         self.next.and_then(|next| next.checked_sub(1))
     }
 
-    /// The first offset that has to come after the channel was lost: the oldest that is unfinished, or
-    /// the next. `None` where nothing was handled or is being, and nothing said where to begin.
+    /// The offset to resume at after losing the channel; `None` if no position is known yet.
     pub(super) fn resume(&self) -> Option<u64> {
         self.open.keys().next().copied().or(self.next)
     }
 
-    /// The offset of the newest message before, or at, the one to resume with that was in the stream:
-    /// what is there now tells whether it is the same stream.
+    /// The offset of a known message at or just before the resume point.
     pub(super) fn anchor(&self) -> Option<u64> {
         self.handled().or_else(|| self.open.keys().next().copied())
     }
@@ -89,7 +82,7 @@ impl Progress {
         self.open.get(&offset)?.id.as_deref()
     }
 
-    /// Whether a message is another one than was read at its offset.
+    /// Whether a different message was read at this offset before.
     pub(super) fn contradicts(&self, offset: u64, id: Option<&str>) -> bool {
         self.id_at(offset).is_some_and(|known| Some(known) != id)
     }
@@ -124,7 +117,7 @@ impl Progress {
         }
     }
 
-    /// Notes that one is finished, and gives what acknowledges it.
+    /// Marks a message finished, and returns its channel and delivery tag.
     pub(super) fn finish(
         &mut self,
         offset: u64,
@@ -146,9 +139,8 @@ impl Progress {
         receipt
     }
 
-    /// The channel is gone: what waits comes again, and nothing else can be acknowledged. What is
-    /// behind the first that waits comes again with it: no handler has begun there, and to keep what a
-    /// filter left out would let it pass for the end of what is finished.
+    /// Forgets everything from the first waiting message on, which will be redelivered. Keeping
+    /// later filtered messages would advance the position past unhandled ones.
     pub(super) fn lose(&mut self) {
         let waits = self.open.iter().find(|(_, entry)| entry.stage == Stage::Waiting);
         if let Some(first) = waits.map(|(offset, _)| *offset) {
@@ -313,7 +305,7 @@ mod tests {
         let mut progress = Progress::default();
         deliver(&mut progress, 7, 1);
         progress.begin(7);
-        progress.begin_anew();
+        progress.restart();
         deliver(&mut progress, 7, 2);
         assert_eq!(finish(&mut progress, 7), None);
         assert_eq!((progress.handled(), progress.resume()), (None, Some(7)));

@@ -1,4 +1,4 @@
-//! Saving a reader's place.
+//! Loading and saving a reader's checkpoint.
 
 use std::{
     sync::{
@@ -14,28 +14,27 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{StreamStop, checkpoint::ErasedCheckpoints, runtime::Core};
+use super::checkpoint::ErasedCheckpoints;
 use crate::{
-    consume::answer,
     error::{Error, ErrorKind, Result},
+    store_call::bounded,
 };
 
-/// Where and how often a reader's place is saved.
 pub(super) struct Checkpoints {
-    pub(super) store: Arc<dyn ErasedCheckpoints>,
+    store: Arc<dyn ErasedCheckpoints>,
+    stream: Arc<str>,
     pub(super) reader: Arc<str>,
-    /// After so many messages.
-    pub(super) every: u64,
-    /// And this long after one at the latest.
-    pub(super) within: Duration,
-    /// Whether what a handler is done with is saved in its own transaction.
-    pub(super) in_transactions: bool,
-    /// The next offset as it is known to be saved.
+    /// A save is due after `every` messages or after `within`.
+    every: u64,
+    within: Duration,
+    /// Whether each handler's transaction saves the checkpoint.
+    in_transactions: bool,
+    /// The next offset, as last saved.
     saved: AtomicU64,
-    /// How many messages were finished since.
+    /// Messages finished since the last save.
     finished: AtomicU64,
     due: Notify,
-    /// Nothing more is finished.
+    /// Ends the periodic saves.
     ended: CancellationToken,
     /// Why the save at shutdown failed.
     final_error: OnceLock<Error>,
@@ -44,12 +43,13 @@ pub(super) struct Checkpoints {
 impl Checkpoints {
     pub(super) fn new(
         store: Arc<dyn ErasedCheckpoints>,
-        reader: Arc<str>,
+        (stream, reader): (Arc<str>, Arc<str>),
         (every, within): (u64, Duration),
         in_transactions: bool,
     ) -> Self {
         Self {
             store,
+            stream,
             reader,
             every,
             within,
@@ -62,69 +62,66 @@ impl Checkpoints {
         }
     }
 
-    /// Notes that a message is finished; `committed` where its transaction has saved that.
+    /// Counts a finished message. `committed` is false if it was skipped or filtered.
     pub(super) fn finished(&self, offset: u64, committed: bool) {
         if committed && self.in_transactions {
-            return self.is_saved(offset.saturating_add(1));
+            return self.mark_saved(offset.saturating_add(1));
         }
         if self.finished.fetch_add(1, Ordering::Relaxed) + 1 >= self.every {
             self.due.notify_one();
         }
     }
 
-    fn is_saved(&self, next: u64) {
+    fn mark_saved(&self, next: u64) {
         self.saved.fetch_max(next, Ordering::AcqRel);
     }
-}
 
-impl Core {
-    /// The offset that comes next by the reader's checkpoint, if it has one.
-    pub(super) async fn load_checkpoint(&self) -> Result<Option<u64>> {
-        let Some(it) = &self.checkpoints else { return Ok(None) };
-        let next = answer(|| it.store.load(&self.stream, &it.reader)).await?;
-        next.inspect(|next| it.is_saved(*next));
+    pub(super) async fn load(&self) -> Result<Option<u64>> {
+        let next = bounded(|| self.store.load(&self.stream, &self.reader)).await?;
+        Ok(next.inspect(|next| self.mark_saved(*next)))
+    }
+
+    /// Saves `next` as the first checkpoint. If another process was first, returns its checkpoint.
+    pub(super) async fn load_or_insert(&self, next: u64) -> Result<u64> {
+        let next = bounded(|| self.store.load_or_insert(&self.stream, &self.reader, next)).await?;
+        self.mark_saved(next);
         Ok(next)
     }
 
-    /// Makes a place the reader's checkpoint, unless another process was first: then its is answered.
-    pub(super) async fn checkpoint_or(&self, next: u64) -> Result<u64> {
-        let Some(it) = &self.checkpoints else { return Ok(next) };
-        let next = answer(|| it.store.load_or_insert(&self.stream, &it.reader, next)).await?;
-        it.is_saved(next);
-        Ok(next)
-    }
-
-    /// Saves the place whenever that is due, until the last time.
-    pub(super) async fn keep_saving(&self) {
-        let Some(it) = &self.checkpoints else { return };
+    /// Saves the offset that `next` returns whenever a save is due.
+    pub(super) async fn keep_saving(&self, next: impl Fn() -> Option<u64>) {
         loop {
             tokio::select! {
                 biased;
-                () = it.ended.cancelled() => return,
-                () = it.due.notified() => {}
-                () = sleep(it.within) => {}
+                () = self.ended.cancelled() => return,
+                () = self.due.notified() => {}
+                () = sleep(self.within) => {}
             }
-            if let Err(error) = self.save_checkpoint().await {
+            if let Err(error) = self.save(next()).await {
                 tracing::warn!(
-                    stream = %self.stream, reader = %it.reader, %error,
+                    stream = %self.stream, reader = %self.reader, %error,
                     "failed to save the stream checkpoint; retrying"
                 );
                 tokio::select! {
                     biased;
-                    () = it.ended.cancelled() => return,
-                    () = sleep(it.within) => {}
+                    () = self.ended.cancelled() => return,
+                    () = sleep(self.within) => {}
                 }
             }
         }
     }
 
-    /// Saves the place once more, behind what is being saved.
-    pub(super) async fn save_last(&self, saving: AbortOnDropHandle<()>, bound: Instant) {
-        let Some(it) = &self.checkpoints else { return };
-        it.ended.cancel();
+    /// Waits for a periodic save in progress, then saves for the last time.
+    pub(super) async fn save_last(
+        &self,
+        saving: AbortOnDropHandle<()>,
+        next: impl Fn() -> Option<u64>,
+        bound: Instant,
+    ) {
+        self.ended.cancel();
         let last = async {
             let _ = saving.await;
-            self.save_checkpoint().await
+            self.save(next()).await
         };
         let cause = match timeout_at(bound, last).await {
             Ok(Ok(())) => return,
@@ -136,31 +133,22 @@ impl Core {
              checkpoint may be handled again",
             self.stream
         );
-        tracing::warn!(stream = %self.stream, reader = %it.reader, "{text}");
+        tracing::warn!(stream = %self.stream, reader = %self.reader, "{text}");
         let error = Error::new(cause.kind(), text).with_queue(&*self.stream);
-        it.final_error.get_or_init(|| error.with_quoted_source(cause));
+        self.final_error.get_or_init(|| error.with_quoted_source(cause));
     }
 
     /// The result of [`save_last`](Self::save_last), for every caller of `close`.
-    pub(super) fn final_save(&self) -> Result<()> {
-        let error = self.checkpoints.as_ref().and_then(|it| it.final_error.get());
-        error.map_or(Ok(()), |error| Err(error.again()))
+    pub(super) fn final_result(&self) -> Result<()> {
+        self.final_error.get().map_or(Ok(()), |error| Err(error.again()))
     }
 
-    /// Saves the place, if it is beyond the one that is saved.
-    async fn save_checkpoint(&self) -> Result<()> {
-        let Some(it) = &self.checkpoints else { return Ok(()) };
-        it.finished.store(0, Ordering::Relaxed);
-        if matches!(self.stop.get(), Some(StreamStop::MadeAnew { .. })) {
-            // It may have been forgotten already, for the new stream.
-            return Ok(());
+    async fn save(&self, next: Option<u64>) -> Result<()> {
+        self.finished.store(0, Ordering::Relaxed);
+        if let Some(next) = next.filter(|next| *next > self.saved.load(Ordering::Acquire)) {
+            bounded(|| self.store.save(&self.stream, &self.reader, next)).await?;
+            self.mark_saved(next);
         }
-        let next = self.progress().next();
-        let Some(next) = next.filter(|next| *next > it.saved.load(Ordering::Acquire)) else {
-            return Ok(());
-        };
-        answer(|| it.store.save(&self.stream, &it.reader, next)).await?;
-        it.is_saved(next);
         Ok(())
     }
 }

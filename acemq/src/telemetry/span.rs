@@ -10,9 +10,9 @@ use tracing::{Span, field::Empty, level_filters::LevelFilter};
 use super::{Outcome, PublishOutcome, otel};
 use crate::{
     connection::Client,
-    consume::Received,
     envelope::{Envelope, Headers, Usual},
     error::Error,
+    handler::Received,
     transport::Outgoing,
 };
 

@@ -300,7 +300,7 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     /// had when its channel closes; as the channel closes both happen in one step (measured on
     /// RabbitMQ 3.10 and 4.0 while messages kept coming). `alone` says that the queue has a single
     /// active consumer.
-    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
+    fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
 }
 
 /// Where replies to a request go that are to come on the channel it was published on. A reply's own

@@ -1,6 +1,6 @@
 //! Consumers that race for one idempotency key, statement by statement.
 //!
-//! Follows `SqlIdempotency::try_claim` and `acemq/src/consume/claim.rs`.
+//! Follows `SqlIdempotency::try_claim` and `acemq/src/handler/idempotency.rs`.
 
 use stateright::{Model, Property};
 

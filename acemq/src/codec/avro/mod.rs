@@ -31,8 +31,8 @@ pub use self::{reader::AvroReader, values::AvroValues};
 use super::{Decode, Encode, USUAL_LENGTH};
 use crate::{
     error::{Error, ErrorKind, Result},
-    patience::patiently,
     schema::{SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
+    store_call::with_retries,
 };
 
 /// How long a registry may take for one question; it is asked up to three times.
@@ -279,7 +279,7 @@ impl Avro {
             let name = self.definition.name();
             let action = format!("register Avro schema {name}");
             let ask = || registry.register(name, &SchemaFormat::Avro, text);
-            patiently(&action, REGISTRY_TIMEOUT, ask).await
+            with_retries(&action, REGISTRY_TIMEOUT, ask).await
         };
         let id = id.get_or_try_init(register).await?;
         body.extend(frame::of_schema(id.get()));

@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    patience::patiently,
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
+    store_call::with_retries,
 };
 
 /// Decodes Avro by looking up each body's schema ID in a registry. Cheap to clone; clones share the
@@ -110,7 +110,7 @@ impl AvroReader {
             return Ok((Arc::clone(source), data));
         }
         let action = format!("look up schema {id} of an Avro body");
-        let registered = patiently(&action, REGISTRY_TIMEOUT, || self.registry.by_id(id)).await;
+        let registered = with_retries(&action, REGISTRY_TIMEOUT, || self.registry.by_id(id)).await;
         let registered = registered.map_err(|cause| {
             // Whatever is the matter with the registry, the message is not to blame.
             let text =

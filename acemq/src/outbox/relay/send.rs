@@ -36,7 +36,7 @@ impl Core {
     /// claimed and the one before it is marked. Says whether to go on at once. A batch of which
     /// nothing went out is no reason to: the store may hand it out again.
     pub(super) async fn send_and_claim_next(&self, batch: Batch, hand: &mut Hand) -> Result<bool> {
-        if hand.lock.is_some() || !batch.is_full() || self.closing.is_cancelled() {
+        if hand.lock.is_some() || !batch.is_full() || self.lifecycle.is_closing() {
             return Ok(self.send(batch, hand.lock.as_ref()).await?.published > 0);
         }
         let (tally, written, claimed) =
@@ -158,15 +158,12 @@ impl Core {
         }
     }
 
-    /// Writes down what is not written yet, for as long as closing may take.
+    /// Retries until all marks are written. The caller bounds this by the shutdown deadline.
     pub(super) async fn write_to_the_end(&self) {
         let mut troubles = Troubles::new(self.settings.poll);
-        while !self.notes.is_empty() && !self.cut_off.is_cancelled() {
+        while !self.notes.is_empty() {
             let Err(error) = self.notes.write(&*self.store).await else { continue };
-            tokio::select! {
-                () = self.cut_off.cancelled() => {}
-                () = tokio::time::sleep(troubles.meet(&error, true)) => {}
-            }
+            tokio::time::sleep(troubles.meet(&error, true)).await;
         }
     }
 }

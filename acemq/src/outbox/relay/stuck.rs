@@ -27,7 +27,7 @@ impl StuckCheck {
 
     pub(super) async fn run_if_due(&mut self, core: &Core, is_idle: bool) {
         let is_due = Instant::now() >= self.due || (is_idle && !self.has_run);
-        if !is_due || core.closing.is_cancelled() {
+        if !is_due || core.lifecycle.is_closing() {
             return;
         }
         let asking = async { in_time(core.settings.lease, core.store.stuck(MOST + 1)).await };

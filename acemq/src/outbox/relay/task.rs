@@ -11,7 +11,6 @@ use std::{
 
 use futures_util::FutureExt;
 use tokio::{sync::watch, time::Instant};
-use tokio_util::sync::CancellationToken;
 
 use super::{
     super::{ErasedOutboxStore, OutboxSignal, RelayLock},
@@ -24,6 +23,7 @@ use super::{
 use crate::{
     connection::{Client, ConnectionState},
     error::{Error, ErrorKind, Result},
+    lifecycle::Lifecycle,
 };
 
 /// The first look after a record was armed; each next one waits twice as long, up to the poll
@@ -52,10 +52,7 @@ pub(super) struct Core {
     /// Which records were stuck at the last look, in words.
     pub(super) stuck: watch::Sender<Option<String>>,
     pub(super) state: watch::Sender<RelayState>,
-    pub(super) closing: CancellationToken,
-    /// Closing has taken as long as it may.
-    pub(super) cut_off: CancellationToken,
-    pub(super) ended: CancellationToken,
+    pub(super) lifecycle: Lifecycle,
 }
 
 /// What a started relay has at hand.
@@ -88,7 +85,7 @@ impl Core {
         let mut troubles = Troubles::new(self.settings.poll);
         let mut look_for_others = Instant::now();
         let mut stuck = StuckCheck::new();
-        while !self.closing.is_cancelled() {
+        while !self.lifecycle.is_closing() {
             if Instant::now() >= look_for_others {
                 look_for_others = Instant::now() + LOOK_FOR_OTHERS;
                 let _ = tokio::time::timeout(LOOK_FOR_OTHERS, self.look_for_others()).await;
@@ -154,7 +151,7 @@ impl Core {
             self.lag.store(0, Ordering::Relaxed);
             return Ok(false);
         }
-        if self.closing.is_cancelled() {
+        if self.lifecycle.is_closing() {
             self.put_down(Some(batch));
             return Ok(false);
         }
@@ -179,7 +176,7 @@ impl Core {
         let patience = if hand.stands_by { STAND_BY } else { Duration::ZERO };
         let led = tokio::select! {
             led = in_time(self.settings.lease, self.store.lead(patience)) => led?,
-            () = self.closing.cancelled() => None,
+            () = self.lifecycle.closing.cancelled() => None,
         };
         match &led {
             Some(_) => tracing::info!("this outbox relay is now active"),
@@ -234,7 +231,7 @@ impl Core {
 
     async fn rest(&self, wait: Duration) {
         tokio::select! {
-            () = self.closing.cancelled() => {}
+            () = self.lifecycle.closing.cancelled() => {}
             () = tokio::time::sleep(wait) => {}
         }
     }
@@ -243,7 +240,7 @@ impl Core {
         *self.state.borrow() != RelayState::Stopped
     }
 
-    fn turn_to(&self, state: RelayState) {
+    pub(super) fn turn_to(&self, state: RelayState) {
         self.state.send_if_modified(|current| {
             let changes = *current != state;
             if changes {
@@ -270,22 +267,5 @@ impl Core {
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "listing other relays failed"),
         }
-    }
-}
-
-/// Held by the task, also before its first poll: however that ends, nobody waits for it in vain.
-pub(super) struct Running(pub(super) Arc<Core>);
-
-impl Running {
-    pub(super) fn new(core: &Arc<Core>) -> Self {
-        core.turn_to(RelayState::Starting);
-        Self(Arc::clone(core))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.turn_to(RelayState::Stopped);
-        self.0.ended.cancel();
     }
 }

@@ -15,9 +15,9 @@ use super::{
     work::{Called, InTransaction, Work},
 };
 use crate::{
-    consume::{CommitError, HandlerError},
     envelope,
     error::{Error, ErrorKind},
+    handler::{CommitError, HandlerError},
     outbox::OutboxRecord,
     saga::attempts::{Failed, once},
 };

@@ -10,7 +10,7 @@ use super::{
     step_builder::{DurableStepBuilder, Parts},
     work,
 };
-use crate::{consume::HandlerError, outbox::OutboxRecord};
+use crate::{handler::HandlerError, outbox::OutboxRecord};
 
 const LEASE: Duration = Duration::from_secs(60);
 /// Shorter ones would be renewed all the time.

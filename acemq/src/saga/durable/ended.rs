@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     codec::from_json,
-    consume::HandlerError,
     error::{Error, ErrorKind, Result},
+    handler::HandlerError,
     saga::{
         SagaResult,
         failure::{Part, StepFailure},

@@ -6,6 +6,7 @@
 
 mod attempt;
 mod builder;
+mod component;
 mod context;
 mod ended;
 mod engine;
@@ -18,7 +19,6 @@ mod journal;
 mod key;
 mod lease;
 mod memory;
-mod part;
 mod reply;
 mod saga;
 mod signal;

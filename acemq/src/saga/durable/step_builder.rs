@@ -16,8 +16,8 @@ use super::{
 use crate::error::ErrorKind;
 use crate::{
     codec::from_json,
-    consume::HandlerError,
     error::Result,
+    handler::HandlerError,
     outbox::OutboxRecord,
     retry::RetryPolicy,
     saga::step::{StepOptions, refused},

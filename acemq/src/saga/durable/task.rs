@@ -10,7 +10,6 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument as _;
 
 use super::{
@@ -20,7 +19,10 @@ use super::{
     lease::{Patience, answer},
     worker_state::{Counts, SagaWorkerState},
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    lifecycle::Lifecycle,
+};
 
 /// More than any database has connections.
 pub(super) const MOST_AT_ONCE: u32 = 1 << 20;
@@ -43,9 +45,7 @@ pub(super) struct Core {
     pub(super) saga: Arc<str>,
     pub(super) settings: Settings,
     pub(super) state: watch::Sender<SagaWorkerState>,
-    pub(super) closing: CancellationToken,
-    /// Closing has taken as long as it may.
-    pub(super) cut_off: CancellationToken,
+    pub(super) lifecycle: Lifecycle,
     pub(super) counts: Counts,
 }
 
@@ -64,25 +64,19 @@ impl Core {
             saga: Arc::clone(saga),
             settings,
             state: watch::Sender::new(SagaWorkerState::Starting),
-            closing: CancellationToken::new(),
-            cut_off: CancellationToken::new(),
+            lifecycle: Lifecycle::default(),
             counts: Counts::default(),
         }
     }
 
-    /// Starts the task, which ends when it is closed, or cut off.
-    pub(super) fn start<S: SagaStore>(
-        self: &Arc<Self>,
-        engine: Arc<Engine<S>>,
-    ) -> AbortOnDropHandle<()> {
-        let running = Running(Arc::clone(self));
-        AbortOnDropHandle::new(tokio::spawn(async move {
-            let core = &running.0;
-            tokio::select! {
-                () = core.run(&engine) => {}
-                () = core.cut_off.cancelled() => {}
+    pub(super) fn start<S: SagaStore>(self: &Arc<Self>, engine: Arc<Engine<S>>) {
+        let (core, ended) = (Arc::clone(self), Arc::clone(self));
+        let task = async move {
+            if core.lifecycle.until_deadline(core.run(&engine)).await.is_none() {
+                tracing::warn!(saga = %core.saga, "saga worker exceeded the drain timeout");
             }
-        }))
+        };
+        self.lifecycle.spawn(task, move || ended.turn_to(SagaWorkerState::Stopped));
     }
 
     async fn run<S: SagaStore>(self: &Arc<Self>, engine: &Arc<Engine<S>>) {
@@ -91,7 +85,7 @@ impl Core {
         let mut changes = engine.signal.listen();
         let room = Arc::new(Semaphore::new(self.settings.concurrency));
         let mut looks = Looks { next_for_others: Instant::now(), answers_since: None, room };
-        while !self.closing.is_cancelled() {
+        while !self.lifecycle.is_closing() {
             changes.mark_unchanged();
             match self.look(engine, &mut in_hand, &mut looks).await {
                 Ok(is_full) => {
@@ -225,9 +219,9 @@ impl Core {
                     Some(permits) => permits.ok(),
                     None => return Ok(Driven::Lost),
                 },
-                () = self.closing.cancelled() => None,
+                () = self.lifecycle.closing.cancelled() => None,
             };
-            if permit.is_some() && !self.closing.is_cancelled() {
+            if permit.is_some() && !self.lifecycle.is_closing() {
                 held.journal.begin(turn, held.now());
                 if !engine.note(&mut held, keep).await? {
                     return Ok(Driven::Lost);
@@ -235,17 +229,17 @@ impl Core {
             }
         }
         let _permit = permit;
-        if self.closing.is_cancelled() && engine.turn(&held.journal).is_some() {
+        if self.lifecycle.is_closing() && engine.turn(&held.journal).is_some() {
             let is_held = engine.note(&mut held, SagaNext::After(Duration::ZERO)).await?;
             return Ok(if is_held { Driven::Waits } else { Driven::Lost });
         }
-        engine.go_on(held, Patience::Unbounded, &self.closing).await
+        engine.go_on(held, Patience::Unbounded, &self.lifecycle.closing).await
     }
 
     /// Rests, and no longer than until an instance in hand ends, which makes room.
     async fn rest(&self, wait: Duration, in_hand: &mut JoinSet<()>) {
         tokio::select! {
-            () = self.closing.cancelled() => {}
+            () = self.lifecycle.closing.cancelled() => {}
             () = sleep(wait) => {}
             Some(_) = in_hand.join_next() => {}
         }
@@ -288,14 +282,5 @@ impl Core {
             current.clone_from(&state);
             changes
         });
-    }
-}
-
-/// Held by the task, also before its first poll: however that ends, nobody waits for it in vain.
-struct Running(Arc<Core>);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.turn_to(SagaWorkerState::Stopped);
     }
 }

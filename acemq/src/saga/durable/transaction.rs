@@ -4,8 +4,8 @@ use std::future::Future;
 
 use super::{NewSaga, SagaClaim, SagaStore, SagaWrite};
 use crate::{
-    consume::CommitError,
     error::{Error, Result},
+    handler::CommitError,
 };
 
 /// A saga store that can create an instance in the caller's transaction of type `T`. See

@@ -7,8 +7,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{SagaClaim, SagaWrite, StepContext, TransactionalSagaStore};
 use crate::{
     codec::{from_json, to_json},
-    consume::{CommitError, HandlerError},
     error::{Error, Result},
+    handler::{CommitError, HandlerError},
     outbox::OutboxRecord,
     transport::BoxFuture,
 };

@@ -1,13 +1,8 @@
 //! What goes on with instances in the background.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
-use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::{sync::watch, time::Instant};
 
 use super::{
     SagaStore,
@@ -16,7 +11,8 @@ use super::{
     worker_state::{SagaWorkerCounters, SagaWorkerState},
 };
 use crate::{
-    connection::{Client, Part},
+    clock::CENTURY,
+    connection::{Client, Component as _, Phase},
     error::Result,
 };
 
@@ -43,7 +39,6 @@ pub struct SagaWorkerBuilder<S> {
 #[must_use = "dropping a worker stops it"]
 pub struct SagaWorker {
     core: Arc<Core>,
-    task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 impl<S: SagaStore> SagaWorkerBuilder<S> {
@@ -70,7 +65,7 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
 
     /// Sets how long [`close`](SagaWorker::close) waits for running steps. Default 20 seconds.
     pub fn drain_timeout(mut self, bound: Duration) -> Self {
-        self.settings.drain = bound;
+        self.settings.drain = bound.min(CENTURY);
         self
     }
 
@@ -84,14 +79,11 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
     /// Starts the worker. Must be called inside a tokio runtime.
     pub fn start(self) -> SagaWorker {
         let core = Arc::new(Core::new(&self.engine.saga, self.settings));
-        if let Some(client) = &self.client {
-            let weak: Weak<dyn Part> = Arc::downgrade(&core) as Weak<dyn Part>;
-            if !client.owns_relay(weak) {
-                core.closing.cancel();
-            }
+        if self.client.is_some_and(|client| !client.register(Phase::Producers, &core)) {
+            core.lifecycle.closing.cancel();
         }
-        let task = core.start(self.engine);
-        SagaWorker { core, task: Mutex::new(Some(task)) }
+        core.start(self.engine);
+        SagaWorker { core }
     }
 }
 
@@ -125,19 +117,13 @@ impl SagaWorker {
     /// # Cancellation
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        let closed = self.core.close(self.core.settings.drain).await;
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(task) = task {
-            // The task has stopped or is cut off, so this wait is short.
-            let _ = task.await;
-        }
-        closed
+        self.core.shutdown(Instant::now() + self.core.settings.drain).await
     }
 }
 
 impl Drop for SagaWorker {
     fn drop(&mut self) {
-        self.core.closing.cancel();
+        self.core.lifecycle.stop();
     }
 }
 

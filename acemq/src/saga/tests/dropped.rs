@@ -10,7 +10,7 @@ use testkit::eventually;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::{connection::connect, consume::Message, topology::Queue, transport::BoxFuture};
+use crate::{connection::connect, handler::Message, topology::Queue, transport::BoxFuture};
 
 type Made = Result<u32, HandlerError>;
 

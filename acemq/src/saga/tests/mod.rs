@@ -7,7 +7,7 @@ use std::{
 use tokio::time::Instant;
 
 use super::*;
-use crate::{consume::HandlerError, error::ErrorKind, retry::RetryPolicy};
+use crate::{error::ErrorKind, handler::HandlerError, retry::RetryPolicy};
 
 mod dropped;
 mod failures;

@@ -94,7 +94,7 @@ impl ConsumeChannel for MemoryChannel {
         })
     }
 
-    fn leave(self: Box<Self>, _alone: bool) -> BoxFuture<'static, Result<()>> {
+    fn close_ordered(self: Box<Self>, _alone: bool) -> BoxFuture<'static, Result<()>> {
         self.close()
     }
 }

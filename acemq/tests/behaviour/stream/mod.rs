@@ -8,6 +8,7 @@ mod losses;
 mod reading;
 mod recovering;
 mod refusing;
+mod telemetry;
 
 use std::time::Duration;
 

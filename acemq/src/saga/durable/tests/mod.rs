@@ -9,8 +9,8 @@ use std::{
 use super::*;
 use crate::{
     Saga,
-    consume::HandlerError,
     error::{Error, ErrorKind, Result},
+    handler::HandlerError,
     retry::RetryPolicy,
     saga::SagaResult,
 };

@@ -1,7 +1,7 @@
 //! A store that counts what is asked of it, and fails when it is told to.
 
 use super::*;
-use crate::consume::CommitError;
+use crate::handler::CommitError;
 use crate::outbox::MemoryOutboxStore;
 
 #[derive(Clone)]

@@ -122,7 +122,7 @@ impl ConsumeChannel for AmqpConsume {
         Box::pin(async move { self.close_after(self.inner.flush()).await })
     }
 
-    fn leave(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>> {
+    fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let flush = async {
                 if alone {

@@ -6,7 +6,6 @@ mod crossing;
 mod declaring;
 mod dialling;
 mod handshake;
-mod layers;
 mod parting;
 mod peer;
 mod publishing;

@@ -1,0 +1,97 @@
+//! The background components of a client: their shutdown and health.
+
+use tokio::time::Instant;
+
+use crate::{error::Result, transport::BoxFuture};
+
+/// A background component that its client shuts down before closing the connections.
+pub(crate) trait Component: Send + Sync {
+    /// Shuts down gracefully by `deadline`. Can be called more than once.
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>>;
+
+    /// Its health; `None` if it was never started, is closed, or is expected to end.
+    fn report(&self) -> Option<Report>;
+
+    /// Describes the work that an interrupted shutdown abandons.
+    fn in_flight(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The order in which a client shuts its components down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Producers,
+    Consumers,
+    /// Last, because a draining handler may be waiting for a reply.
+    Requesters,
+}
+
+/// The type of a component reported by [`Client::health`](crate::Client::health).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ComponentKind {
+    /// One of the client's two connections.
+    Connection,
+    /// A queue consumer, including responders and schedulers.
+    Consumer,
+    /// A group of consumers of one queue, such as a pipeline's step.
+    ConsumerGroup,
+    /// A stream consumer.
+    StreamConsumer,
+    /// A request/reply client.
+    Requester,
+    /// An outbox relay.
+    OutboxRelay,
+    /// A durable saga worker.
+    SagaWorker,
+    /// A task that periodically purges stores.
+    Maintenance,
+    /// An application check added with [`Client::health_check`](crate::Client::health_check).
+    Check,
+}
+
+impl ComponentKind {
+    /// The name used in reports: `connection`, `consumer`, `consumer group`, `stream consumer`,
+    /// `requester`, `outbox relay`, `saga worker`, `maintenance` or `check`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Connection => "connection",
+            Self::Consumer => "consumer",
+            Self::ConsumerGroup => "consumer group",
+            Self::StreamConsumer => "stream consumer",
+            Self::Requester => "requester",
+            Self::OutboxRelay => "outbox relay",
+            Self::SagaWorker => "saga worker",
+            Self::Maintenance => "maintenance",
+            Self::Check => "check",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Report {
+    pub(crate) kind: ComponentKind,
+    pub(crate) name: String,
+    /// Reports with the same value are merged into one component.
+    pub(crate) group: Option<usize>,
+    pub(crate) condition: Condition,
+}
+
+impl Report {
+    pub(crate) fn new(kind: ComponentKind, name: &str, condition: Condition) -> Self {
+        Self { kind, name: name.to_owned(), group: None, condition }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Up(Option<String>),
+    /// Working partly or late.
+    Degraded(String),
+    /// Not working, and trying to recover.
+    Down(String),
+    /// Its task ended although it was not closed.
+    Exited,
+}

@@ -1,0 +1,43 @@
+//! The backoff between a consumer's attempts to resubscribe.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use tokio::sync::watch;
+
+use super::Client;
+use crate::{backoff::Backoff, transport::Link};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
+/// An exponential backoff that ends and resets when the consuming connection reconnects.
+pub(crate) struct ResubscribeBackoff {
+    backoff: Backoff,
+    links: watch::Receiver<Option<Arc<dyn Link>>>,
+}
+
+impl ResubscribeBackoff {
+    pub(crate) fn new(client: &Client) -> Self {
+        Self {
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
+            links: client.0.consuming.links(),
+        }
+    }
+
+    pub(crate) async fn pause(&mut self) {
+        tokio::select! {
+            () = self.backoff.pause() => {}
+            () = reconnected(&mut self.links) => self.backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
+        }
+    }
+}
+
+async fn reconnected(links: &mut watch::Receiver<Option<Arc<dyn Link>>>) {
+    while links.changed().await.is_ok() {
+        if links.borrow_and_update().is_some() {
+            return;
+        }
+    }
+    // The client was dropped.
+    pending().await
+}

@@ -1,0 +1,71 @@
+//! Health reporting and shutdown of a consumer.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::{order::HaltedKey, worker::Workers};
+use crate::{
+    connection::{Component, ComponentKind, Condition, Report},
+    counted::counted,
+    error::{Error, ErrorKind, Result},
+    handler::HandlerContext,
+    transport::BoxFuture,
+};
+
+/// Shuts down consumers of one queue together. `what` names them in an error.
+pub(super) async fn shutdown(what: &str, consumers: &[&Workers], deadline: Instant) -> Result<()> {
+    let Some(first) = consumers.first() else { return Ok(()) };
+    // Before the first await, so that no handler starts once `close` has been called.
+    consumers.iter().for_each(|consumer| consumer.dispatcher.stop());
+    join_all(consumers.iter().map(|consumer| consumer.cx.lifecycle.shutdown(deadline))).await;
+    let queue = &*first.cx.queue;
+    HandlerContext::check_drained(what, queue, consumers.iter().map(|consumer| &consumer.cx))?;
+    if !consumers.iter().any(|consumer| consumer.flush_timed_out.load(Ordering::Relaxed)) {
+        return Ok(());
+    }
+    let text = format!(
+        "close the consumer of {queue:?}: the broker did not respond in time; handled messages may \
+         be redelivered"
+    );
+    Err(Error::new(ErrorKind::Timeout, text).with_queue(queue))
+}
+
+impl Component for Workers {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { shutdown("consumer", &[self], deadline).await })
+    }
+
+    fn report(&self) -> Option<Report> {
+        if self.cx.lifecycle.is_closing() {
+            return None;
+        }
+        let condition = self.cx.state.borrow().condition();
+        let condition = match (condition, &*self.dispatcher.halted()) {
+            (Condition::Up(_), [first, others @ ..]) => halted(first, others.len()),
+            (condition, _) => condition,
+        };
+        let kind = match self.is_group_member {
+            true => ComponentKind::ConsumerGroup,
+            false => ComponentKind::Consumer,
+        };
+        // The shared counters identify the group.
+        let group = self.is_group_member.then(|| Arc::as_ptr(&self.cx.counters).addr());
+        Some(Report { group, ..Report::new(kind, &self.cx.queue, condition) })
+    }
+
+    fn in_flight(&self) -> Option<String> {
+        self.cx.in_flight("consumer")
+    }
+}
+
+fn halted(first: &HaltedKey, others: usize) -> Condition {
+    let HaltedKey { key, message_id, attempts, reason, .. } = first;
+    let which = match others {
+        0 => format!("key \"{key}\" has halted"),
+        others => format!("{} keys have halted, including \"{key}\"", others + 1),
+    };
+    let times = counted(*attempts, "time");
+    Condition::Degraded(format!("{which}: message {message_id} failed {times}: {reason}"))
+}

@@ -1,0 +1,363 @@
+//! Dispatching deliveries to a bounded number of workers.
+//!
+//! Workers loop over deliveries, which avoids a task and a wake-up per message. Each new worker
+//! starts another if a backlog remains.
+//!
+//! Deliveries with the same ordering key share a lane, which releases one at a time. Empty lanes
+//! are removed.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+use super::order::{HaltedKey, OrderKey};
+use crate::{
+    handler::ConsumerState,
+    sync::Mutex,
+    telemetry::Gauged,
+    transport::{Delivery, Settler},
+};
+
+pub(super) struct Task {
+    pub(super) delivery: Delivery,
+    pub(super) settler: Arc<dyn Settler>,
+    pub(super) key: OrderKey,
+}
+
+pub(super) struct Dispatcher(Mutex<State>);
+
+struct State {
+    ready: VecDeque<Task>,
+    lanes: HashMap<Arc<str>, Lane>,
+    /// Free concurrency slots.
+    free: usize,
+    /// Whether a spawned worker has not run yet.
+    starting: bool,
+    stopped: bool,
+}
+
+/// The deliveries of one key. The first is ready, taken or halted.
+#[derive(Default)]
+struct Lane {
+    taken: bool,
+    behind: VecDeque<Task>,
+    halted: Option<Arc<Halt>>,
+}
+
+/// The failure that halted a lane.
+#[derive(Debug)]
+pub(super) struct Halt {
+    pub(super) message_id: String,
+    pub(super) attempts: u32,
+    pub(super) reason: String,
+    /// Raises the halted gauge until dropped.
+    pub(super) _gauged: Gauged,
+}
+
+/// Whether the caller has to spawn a worker, whose slot is then reserved.
+#[must_use]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SpawnWorker {
+    Yes,
+    No,
+}
+
+impl Halt {
+    pub(super) fn state(&self) -> ConsumerState {
+        ConsumerState::Halted {
+            message_id: self.message_id.clone(),
+            attempts: self.attempts,
+            reason: self.reason.clone(),
+        }
+    }
+}
+
+impl Dispatcher {
+    pub(super) fn new(concurrency: usize) -> Self {
+        Self(Mutex::new(State {
+            ready: VecDeque::new(),
+            lanes: HashMap::new(),
+            free: concurrency,
+            starting: false,
+            stopped: false,
+        }))
+    }
+
+    pub(super) fn add(&self, task: Task) -> SpawnWorker {
+        let mut state = self.0.lock();
+        state.add(task);
+        state.reserve_worker()
+    }
+
+    pub(super) fn worker_started(&self) {
+        self.0.lock().starting = false;
+    }
+
+    /// Returns a worker's next task, or frees its slot if there is none.
+    pub(super) fn take(&self) -> Option<(Task, SpawnWorker)> {
+        let mut state = self.0.lock();
+        let next = if state.stopped { None } else { state.ready.pop_front() };
+        let Some(task) = next else {
+            state.free += 1;
+            return None;
+        };
+        if let OrderKey::Key(key) = &task.key
+            && let Some(lane) = state.lanes.get_mut(key)
+        {
+            lane.taken = true;
+        }
+        Some((task, state.reserve_worker()))
+    }
+
+    /// Releases the ordering key so that its next delivery can be dispatched.
+    pub(super) fn done(&self, key: &OrderKey) {
+        if let OrderKey::Key(key) = key {
+            self.0.lock().advance(key);
+        }
+    }
+
+    pub(super) fn reserve_worker(&self) -> SpawnWorker {
+        self.0.lock().reserve_worker()
+    }
+
+    /// Halts a lane with `task` at its head. Returns `false` if the task will be redelivered anyway.
+    pub(super) fn halt(&self, task: Task, halt: Arc<Halt>) -> bool {
+        let OrderKey::Key(key) = &task.key else { return false };
+        let mut state = self.0.lock();
+        if state.stopped || !task.settler.is_open() {
+            return false;
+        }
+        let Some(lane) = state.lanes.get_mut(key) else { return false };
+        lane.taken = false;
+        lane.halted = Some(halt);
+        lane.behind.push_front(task);
+        true
+    }
+
+    /// Resumes a halted lane. Returns `None` if it is not halted.
+    pub(super) fn resume(&self, key: &str) -> Option<SpawnWorker> {
+        let mut state = self.0.lock();
+        let lane = state.lanes.get_mut(key)?;
+        lane.halted.take()?;
+        state.advance(key);
+        Some(state.reserve_worker())
+    }
+
+    pub(super) fn halted(&self) -> Vec<HaltedKey> {
+        let state = self.0.lock();
+        let halted = state.lanes.iter().filter_map(|(key, lane)| {
+            let halt = lane.halted.as_ref()?;
+            Some(HaltedKey {
+                key: key.as_ref().to_owned(),
+                message_id: halt.message_id.clone(),
+                attempts: halt.attempts,
+                reason: halt.reason.clone(),
+                held: lane.behind.len(),
+            })
+        });
+        let mut halted: Vec<_> = halted.collect();
+        halted.sort_by(|a, b| a.key.cmp(&b.key));
+        halted
+    }
+
+    pub(super) fn release_slot(&self) -> SpawnWorker {
+        let mut state = self.0.lock();
+        state.free += 1;
+        state.reserve_worker()
+    }
+
+    /// Drops all waiting and halted deliveries, which the broker requeues. A running delivery keeps
+    /// its lane, so that its redelivery does not run beside it.
+    pub(super) fn clear(&self) {
+        // Declared first, so that it is dropped after the lock.
+        let mut dropped = VecDeque::new();
+        let mut state = self.0.lock();
+        dropped.append(&mut state.ready);
+        state.lanes.retain(|_, lane| {
+            dropped.append(&mut lane.behind);
+            lane.taken
+        });
+    }
+
+    pub(super) fn take_ready(&self) -> VecDeque<Task> {
+        std::mem::take(&mut self.0.lock().ready)
+    }
+
+    /// Stops dispatching. Waiting deliveries stay, so that they can be requeued.
+    pub(super) fn stop(&self) {
+        self.0.lock().stopped = true;
+    }
+}
+
+impl State {
+    fn add(&mut self, task: Task) {
+        if let OrderKey::Key(key) = &task.key {
+            if let Some(lane) = self.lanes.get_mut(key) {
+                lane.behind.push_back(task);
+                return;
+            }
+            self.lanes.insert(Arc::clone(key), Lane::default());
+        }
+        self.ready.push_back(task);
+    }
+
+    /// Makes a lane's next delivery ready, or removes the empty lane.
+    fn advance(&mut self, key: &str) {
+        let Some(lane) = self.lanes.get_mut(key) else { return };
+        lane.taken = false;
+        match lane.behind.pop_front() {
+            Some(task) => self.ready.push_back(task),
+            None => {
+                self.lanes.remove(key);
+            }
+        }
+    }
+
+    fn reserve_worker(&mut self) -> SpawnWorker {
+        if self.stopped || self.ready.is_empty() || self.free == 0 || self.starting {
+            return SpawnWorker::No;
+        }
+        self.free -= 1;
+        self.starting = true;
+        SpawnWorker::Yes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{telemetry::ConsumeMeter, transport::Properties};
+
+    #[derive(Debug)]
+    struct Open(bool);
+
+    impl Settler for Open {
+        fn is_open(&self) -> bool {
+            self.0
+        }
+
+        fn ack(&self, _: u64) -> bool {
+            true
+        }
+
+        fn nack(&self, _: u64, _: bool) -> bool {
+            true
+        }
+    }
+
+    fn task(key: &str, tag: u64) -> Task {
+        let delivery = Delivery {
+            tag,
+            redelivered: false,
+            exchange: "".into(),
+            routing_key: "".into(),
+            properties: Properties::default(),
+            body: Bytes::new(),
+        };
+        Task { delivery, settler: Arc::new(Open(true)), key: OrderKey::Key(key.into()) }
+    }
+
+    fn halt() -> Arc<Halt> {
+        Arc::new(Halt {
+            message_id: "id".to_owned(),
+            attempts: 1,
+            reason: "no".to_owned(),
+            _gauged: ConsumeMeter::new("orders", "memory").halted(),
+        })
+    }
+
+    fn take(work: &Dispatcher) -> Option<Task> {
+        work.take().map(|(task, _)| task)
+    }
+
+    // promise: OR-1
+    #[test]
+    fn ten_thousand_keys_at_rest_hold_nothing() {
+        let work = Dispatcher::new(1);
+        for key in 0..10_000 {
+            let key = key.to_string();
+            for tag in 0..2 {
+                let _ = work.add(task(&key, tag));
+            }
+            for tag in 0..2 {
+                let taken = take(&work).unwrap();
+                assert_eq!((taken.delivery.tag, &taken.key), (tag, &OrderKey::Key((*key).into())));
+                work.done(&taken.key);
+            }
+        }
+        assert!(take(&work).is_none());
+        let state = work.0.lock();
+        assert_eq!((state.lanes.len(), state.ready.len()), (0, 0));
+        assert!(state.lanes.capacity() < 100, "{}", state.lanes.capacity());
+    }
+
+    #[test]
+    fn what_is_behind_in_its_lane_cannot_be_taken_and_other_lanes_can() {
+        let work = Dispatcher::new(2);
+        for (key, tag) in [("a", 1), ("a", 2), ("b", 3)] {
+            let _ = work.add(task(key, tag));
+        }
+        assert_eq!(take(&work).unwrap().delivery.tag, 1);
+        assert_eq!(take(&work).unwrap().delivery.tag, 3);
+        assert!(take(&work).is_none());
+        work.done(&OrderKey::Key("a".into()));
+        assert_eq!(take(&work).unwrap().delivery.tag, 2);
+    }
+
+    #[test]
+    fn a_halted_lane_begins_again_with_what_halted_it() {
+        let work = Dispatcher::new(1);
+        for tag in 1..=3 {
+            let _ = work.add(task("a", tag));
+        }
+        let failed = take(&work).unwrap();
+        assert!(work.halt(failed, halt()));
+        assert!(take(&work).is_none());
+        assert_eq!(work.halted()[0].held, 3);
+        assert!(work.resume("b").is_none());
+        assert!(work.resume("a").is_some());
+        assert!(work.resume("a").is_none());
+        for tag in 1..=3 {
+            let next = take(&work).unwrap();
+            assert_eq!(next.delivery.tag, tag);
+            work.done(&next.key);
+        }
+        assert!(work.0.lock().lanes.is_empty());
+    }
+
+    #[test]
+    fn a_lost_channel_empties_every_lane_and_keeps_what_runs_from_running_twice() {
+        let work = Dispatcher::new(2);
+        for (key, tag) in
+            [("running", 1), ("running", 2), ("halted", 3), ("halted", 4), ("ready", 5)]
+        {
+            let _ = work.add(task(key, tag));
+        }
+        let running = take(&work).unwrap();
+        let halted = take(&work).unwrap();
+        assert!(work.halt(halted, halt()));
+        work.clear();
+        assert!(work.halted().is_empty() && take(&work).is_none());
+        for (key, tag) in [("running", 11), ("halted", 13)] {
+            let _ = work.add(task(key, tag));
+        }
+        assert_eq!(take(&work).unwrap().delivery.tag, 13);
+        assert!(take(&work).is_none(), "it would run beside its first delivery");
+        work.done(&running.key);
+        assert_eq!(take(&work).unwrap().delivery.tag, 11);
+    }
+
+    #[test]
+    fn a_lane_whose_channel_is_gone_does_not_halt() {
+        let work = Dispatcher::new(1);
+        let _ = work.add(task("a", 1));
+        let mut failed = take(&work).unwrap();
+        failed.settler = Arc::new(Open(false));
+        assert!(!work.halt(failed, halt()));
+        work.done(&OrderKey::Key("a".into()));
+        assert!(work.halted().is_empty() && work.0.lock().lanes.is_empty());
+    }
+}

@@ -1,0 +1,99 @@
+//! A consumer's settings and their checks.
+
+use std::{sync::Arc, time::Duration};
+
+use super::order::OrderedBy;
+use crate::{
+    connection::Client,
+    error::{Error, ErrorKind, Result},
+    handler::{HandlerContext, OnFailure},
+    retry::RetryPolicy,
+    topology::check_names_of,
+};
+
+const DEFAULT_PREFETCH: u16 = 20;
+
+pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
+
+/// The settings that do not depend on the payload's type.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    pub(super) client: Client,
+    pub(crate) queue: Arc<str>,
+    pub(super) prefetch: u16,
+    pub(super) concurrency: usize,
+    pub(super) exclusive: bool,
+    pub(super) declares: bool,
+    pub(crate) policy: RetryPolicy,
+    pub(super) in_progress_wait: Duration,
+    pub(super) handler_timeout: Option<Duration>,
+    pub(super) ordered_by: Option<OrderedBy>,
+    pub(super) on_failure: Option<OnFailure>,
+    /// A mistake that the builder found, reported at start.
+    pub(crate) fault: Option<&'static str>,
+}
+
+impl Settings {
+    pub(super) fn new(client: Client, queue: Arc<str>) -> Self {
+        Self {
+            client,
+            queue,
+            prefetch: DEFAULT_PREFETCH,
+            concurrency: 1,
+            exclusive: false,
+            declares: true,
+            policy: RetryPolicy::none(),
+            in_progress_wait: HandlerContext::DEFAULT_IN_PROGRESS_WAIT,
+            handler_timeout: None,
+            ordered_by: None,
+            on_failure: None,
+            fault: None,
+        }
+    }
+
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.ordered_by.is_some()
+    }
+
+    /// Whether the whole queue is one ordering key, so that a failure halts the consumer.
+    pub(super) fn is_partition(&self) -> bool {
+        matches!(self.ordered_by, Some(OrderedBy::Queue { .. }))
+    }
+
+    pub(super) fn is_single_active(&self) -> bool {
+        self.ordered_by == Some(OrderedBy::Queue { single_active: true })
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        let faults = [
+            (self.queue.is_empty(), "the queue has no name"),
+            (self.prefetch == 0, NO_PREFETCH),
+            (self.concurrency == 0, "the concurrency is 0; it must be at least 1"),
+            (self.fault.is_some(), self.fault.unwrap_or_default()),
+            (
+                self.on_failure.is_some() && !self.is_ordered(),
+                "`on_failure` requires ordering; add an option such as `ordered_by_header`, or use \
+                 a retry policy",
+            ),
+            (
+                self.is_ordered() && self.policy.max_attempts() > 1,
+                "an ordered consumer cannot have a retry policy, because retries would reorder \
+                 messages; use `on_failure` instead",
+            ),
+            (
+                self.on_failure.is_some_and(|on_failure| on_failure.attempts == 0),
+                "`retry_in_place` needs at least 1 attempt",
+            ),
+        ];
+        if let Some((_, why)) = faults.into_iter().find(|(is_fault, _)| *is_fault) {
+            return Err(self.error(ErrorKind::Config, "start", why));
+        }
+        self.policy.check()?;
+        check_names_of(&self.queue, &self.policy)
+    }
+
+    pub(super) fn error(&self, kind: ErrorKind, action: &str, why: &str) -> Error {
+        Error::new(kind, format!("{action} the consumer of \"{}\": {why}", self.queue))
+            .with_queue(&*self.queue)
+    }
+}

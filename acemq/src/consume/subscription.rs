@@ -1,0 +1,100 @@
+//! Declaring a consumer's queues, subscribing and cancelling.
+
+use std::future::poll_fn;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::settings::Settings;
+use crate::{
+    envelope::Headers,
+    error::{Error, ErrorKind, Result},
+    handler::Processor,
+    topology::declare_for_consumer,
+    transport::{ConsumeChannel, ConsumeEvent, Delivery, Link, Subscription},
+};
+
+pub(super) struct Subscribed {
+    pub(super) channel: Box<dyn ConsumeChannel>,
+    pub(super) prefetch: u16,
+    /// The subscription is cancelled, but the channel stays open for settlements.
+    pub(super) paused: bool,
+    /// A delivery whose ordering key has not been read yet.
+    pub(super) unkeyed: Option<Delivery>,
+}
+
+impl Subscribed {
+    /// Declares the consumer's queues and subscribes.
+    pub(super) async fn open(
+        settings: &Settings,
+        processor: &dyn Processor,
+        prefetch: u16,
+        is_recovery: bool,
+    ) -> Result<Self> {
+        let Settings { client, queue, exclusive, .. } = settings;
+        let link = client.consuming_link().await?;
+        // The broker deletes an exclusive or auto-delete queue with its last consumer.
+        client.owned_topology().restore(&*link, queue).await?;
+        if settings.declares {
+            match declare(settings, processor, &*link).await {
+                // RabbitMQ does not respond for a classic queue on an unresponsive node. If the
+                // queue is gone, it is declared again when a copy is returned.
+                Err(error)
+                    if is_recovery
+                        && error.kind() == ErrorKind::Timeout
+                        && error.queue().is_some() =>
+                {
+                    tracing::warn!(
+                        %queue, %error,
+                        "a dead-letter, parking or delay queue is not responding; consuming anyway"
+                    );
+                }
+                declared => declared?,
+            }
+        }
+        let (queue, arguments) = (queue.as_ref().to_owned(), Headers::new());
+        let subscription = Subscription { queue, prefetch, exclusive: *exclusive, arguments };
+        let channel = link.subscribe(subscription).await?;
+        Ok(Self { channel, prefetch, paused: false, unkeyed: None })
+    }
+
+    /// Cancels the subscription and passes the deliveries that had already arrived to `arrived`.
+    pub(super) async fn cancel(
+        &mut self,
+        deadline: Instant,
+        mut arrived: impl FnMut(Delivery),
+    ) -> Result<()> {
+        self.paused = true;
+        let channel = &mut self.channel;
+        let cancelled = timeout_at(deadline, channel.cancel()).await;
+        let rest = async {
+            while let ConsumeEvent::Delivery(delivery) = poll_fn(|cx| channel.poll_next(cx)).await {
+                arrived(delivery);
+            }
+        };
+        // After the deadline, closing the channel requeues the rest.
+        match (cancelled, timeout_at(deadline, rest).await) {
+            (Ok(cancelled), Ok(())) => cancelled,
+            _ => Err(Error::new(
+                ErrorKind::Timeout,
+                "the broker did not cancel the consumer in time",
+            )),
+        }
+    }
+}
+
+/// Declares the consumer's queues again after one was deleted. Returns whether that succeeded.
+pub(super) async fn redeclare(settings: &Settings, processor: &dyn Processor) -> bool {
+    if !settings.declares {
+        return false;
+    }
+    let declared =
+        async { declare(settings, processor, &*settings.client.consuming_link().await?).await };
+    let Err(error) = declared.await else { return true };
+    tracing::warn!(queue = %settings.queue, %error, "failed to redeclare the consumer's queues");
+    false
+}
+
+async fn declare(settings: &Settings, processor: &dyn Processor, link: &dyn Link) -> Result<()> {
+    processor.declare().await?;
+    declare_for_consumer(link, &settings.queue, &settings.policy).await
+}

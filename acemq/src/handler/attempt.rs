@@ -1,0 +1,100 @@
+//! One attempt: its span, metrics and interceptors.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use tracing::Span;
+
+use super::{
+    in_place::{self, Retry},
+    interceptor::{self, ConsumeContext},
+    job::{Job, Settle},
+    message::Received,
+    verdict::{Settlement, Verdict},
+};
+use crate::telemetry::{Cause, ConsumeOutcome, MessageSpan};
+
+pub(crate) struct Attempt<'a> {
+    job: &'a Job<'a>,
+    /// The message, with any changes by interceptors.
+    pub(crate) received: Arc<Received>,
+    started: Instant,
+    span: MessageSpan,
+    /// Set once `before_handle` has run. Boxed, because most clients have no interceptors.
+    intercepted: Option<Box<ConsumeContext>>,
+}
+
+impl<'a> Attempt<'a> {
+    pub(crate) fn begin(job: &'a Job<'a>, received: Arc<Received>) -> Self {
+        job.cx.meter.attempted(received.envelope.attempt);
+        let span = MessageSpan::process(&job.cx.client, &received, job.offset);
+        Self { job, received, started: Instant::now(), span, intercepted: None }
+    }
+
+    pub(crate) fn span(&self) -> Span {
+        self.span.span().clone()
+    }
+
+    /// Runs the interceptors' `before_handle`, unless this attempt has done so already.
+    pub(super) fn before_handle(&mut self) -> Result<(), Verdict> {
+        let interceptors = self.job.cx.client.consume_interceptors();
+        if interceptors.is_empty() || self.intercepted.is_some() {
+            return Ok(());
+        }
+        let received = &self.received;
+        let context = self.intercepted.insert(Box::new(ConsumeContext {
+            queue: Arc::clone(&received.queue),
+            envelope: received.envelope.clone(),
+            redelivered: received.redelivered,
+            content_type: received.properties.content_type.as_deref().map(str::to_owned),
+            body: received.body.clone(),
+        }));
+        let allowed = interceptor::before_handle(interceptors, context);
+        self.received = Arc::new(received.with_envelope(context.envelope.clone()));
+        allowed.map_err(|error| {
+            let reason = format!("an interceptor refused it: {error}");
+            if error.is_fatal() { Verdict::Rejected(reason) } else { Verdict::Failed(reason) }
+        })
+    }
+
+    /// Settles the delivery or decides to retry it in place, and reports the attempt.
+    pub(crate) async fn settle(&mut self, verdict: &Verdict) -> Option<Box<Retry>> {
+        let Job { cx, source, attempts, .. } = *self.job;
+        let interceptors = cx.client.consume_interceptors();
+        if let (Some(context), Some(reason)) = (&self.intercepted, verdict.reason()) {
+            interceptor::on_error(interceptors, context, reason);
+        }
+        let retry = in_place::retry(self.job, &self.received, verdict);
+        let settlement = match &retry {
+            Some(retry) => retry.settlement,
+            None => match source.settle(&self.received, verdict, attempts) {
+                Settle::Done(settlement) => settlement,
+                Settle::Pending(settling) => settling.await,
+            },
+        };
+        cx.counters.settled(settlement);
+        let outcome = outcome(settlement, verdict);
+        cx.meter.settled(self.received.envelope.message_type(), outcome, self.started.elapsed());
+        let returned = (settlement == Settlement::Returned)
+            .then_some("the message was not acknowledged and will be redelivered");
+        self.span.end(outcome, verdict.reason().or(returned).map(Cause::Reason));
+        if let Some(context) = &self.intercepted {
+            interceptor::after_handle(interceptors, context, settlement);
+        }
+        retry
+    }
+}
+
+fn outcome(settlement: Settlement, verdict: &Verdict) -> ConsumeOutcome {
+    match settlement {
+        // A stream consumer skipped it.
+        Settlement::Acknowledged if verdict.reason().is_some() => ConsumeOutcome::Failed,
+        Settlement::Acknowledged => ConsumeOutcome::Acked,
+        Settlement::Retried => ConsumeOutcome::Retried,
+        Settlement::Rejected => ConsumeOutcome::Rejected,
+        Settlement::DeadLettered => ConsumeOutcome::DeadLettered,
+        Settlement::Parked => ConsumeOutcome::Parked,
+        Settlement::InProgress => ConsumeOutcome::InProgress,
+        Settlement::Returned | Settlement::Halted => ConsumeOutcome::Failed,
+    }
+}

@@ -1,0 +1,122 @@
+//! The state that a consumer shares with its handlers.
+
+use std::{
+    sync::{Arc, OnceLock, atomic::AtomicU64},
+    time::Duration,
+};
+
+use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
+
+use super::{
+    counters::{Counters, count},
+    pacing::Pacing,
+    state::ConsumerState,
+};
+use crate::{
+    connection::Client,
+    counted::counted,
+    error::{Error, ErrorKind, Result},
+    lifecycle::Lifecycle,
+    telemetry::ConsumeMeter,
+};
+
+pub(crate) struct HandlerContext {
+    pub(crate) client: Client,
+    /// The queue or stream.
+    pub(crate) queue: Arc<str>,
+    pub(crate) handler_timeout: Option<Duration>,
+    pub(crate) in_progress_wait: Duration,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) meter: Arc<ConsumeMeter>,
+    pub(crate) state: watch::Sender<ConsumerState>,
+    pub(crate) lifecycle: Lifecycle,
+    /// The tasks that run handlers.
+    pub(crate) tasks: TaskTracker,
+    pub(crate) pacing: Pacing,
+    /// True while an ordered consumer waits for its handlers in order to unsubscribe.
+    pub(crate) unsubscribing: watch::Sender<bool>,
+    /// The number of deliveries that wait for the store.
+    pub(super) store_waiters: AtomicU64,
+    /// The number of handlers that the drain cancelled.
+    cancelled: OnceLock<usize>,
+}
+
+impl HandlerContext {
+    pub(crate) const DEFAULT_IN_PROGRESS_WAIT: Duration = Duration::from_secs(1);
+
+    pub(crate) fn new(client: Client, queue: Arc<str>, handler_timeout: Option<Duration>) -> Self {
+        Self {
+            meter: client.meters().of_queue(&queue),
+            client,
+            queue,
+            handler_timeout,
+            in_progress_wait: Self::DEFAULT_IN_PROGRESS_WAIT,
+            counters: Arc::default(),
+            state: watch::Sender::new(ConsumerState::Receiving),
+            lifecycle: Lifecycle::default(),
+            tasks: TaskTracker::new(),
+            pacing: Pacing::default(),
+            unsubscribing: watch::Sender::new(false),
+            store_waiters: AtomicU64::new(0),
+            cancelled: OnceLock::new(),
+        }
+    }
+
+    /// Resolves when waiting deliveries have to be released, because the consumer is closing or
+    /// unsubscribing.
+    pub(crate) async fn interrupted(&self) {
+        let mut unsubscribing = self.unsubscribing.subscribe();
+        tokio::select! {
+            () = self.lifecycle.closing.cancelled() => {}
+            _ = unsubscribing.wait_for(|unsubscribing| *unsubscribing) => {}
+        }
+    }
+
+    /// Sleeps, and returns `false` early if [interrupted](Self::interrupted).
+    pub(crate) async fn sleep(&self, duration: Duration) -> bool {
+        tokio::select! {
+            biased;
+            () = self.interrupted() => false,
+            () = tokio::time::sleep(duration) => true,
+        }
+    }
+
+    /// Counts a failed publish and returns the backoff for its target.
+    pub(crate) fn publish_failed(&self, target: &str) -> Duration {
+        count(&self.counters.copies_failed);
+        self.pacing.failed(target)
+    }
+
+    /// Waits for the running handlers until the shutdown deadline, then cancels them.
+    pub(crate) async fn drain(&self) {
+        let cancelled = self.lifecycle.drain(&self.tasks).await;
+        self.cancelled.get_or_init(|| cancelled);
+    }
+
+    /// Fails if the drain of any of these consumers cancelled handlers. `what` names them.
+    pub(crate) fn check_drained<'a>(
+        what: &str,
+        queue: &str,
+        consumers: impl IntoIterator<Item = &'a Self>,
+    ) -> Result<()> {
+        let handlers = match consumers.into_iter().filter_map(|it| it.cancelled.get()).sum() {
+            0_usize => return Ok(()),
+            1 => "1 handler was".to_owned(),
+            many => format!("{many} handlers were"),
+        };
+        let text = format!(
+            "close the {what} of \"{queue}\": {handlers} still running at the drain timeout and \
+             cancelled; their messages will be redelivered"
+        );
+        Err(Error::new(ErrorKind::Timeout, text).with_queue(queue))
+    }
+
+    /// Describes the running handlers, if any. `what` names the consumer.
+    pub(crate) fn in_flight(&self, what: &str) -> Option<String> {
+        let handlers = self.tasks.len();
+        (handlers > 0).then(|| {
+            format!("{} of the {what} of \"{}\"", counted(handlers, "handler"), self.queue)
+        })
+    }
+}

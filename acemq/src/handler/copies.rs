@@ -1,0 +1,185 @@
+//! The copies published to retry, dead-letter or park a message.
+//!
+//! A copy uses the default exchange, because the original one would route it to every bound queue.
+//! It keeps all properties except those that could misroute it or close the channel: expiration,
+//! user id, CC, BCC, and the broker's dead-letter history and delivery count.
+
+use bytes::Bytes;
+
+use super::message::Received;
+use crate::{
+    envelope::{self, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len},
+    small_string::SmallString,
+    transport::{Outgoing, Properties, properties_frame_len},
+};
+
+/// The longest reason on a copy, in characters.
+const MAX_REASON: usize = 1_000;
+
+/// Bytes reserved for the reason on an oversized message.
+const MIN_REASON: usize = 80;
+
+/// The longest message id in bytes that the property can hold; the header may hold a longer one.
+const MAX_ID: usize = 255;
+
+/// The encoded size of a header without its name and value.
+const HEADER_OVERHEAD: usize = 16;
+
+/// A copy of the message for its next attempt.
+pub(crate) fn next_attempt(received: &Received, queue: &str) -> Outgoing {
+    // A replayed message may still carry its dead-letter reason.
+    let next = Envelope { error: None, ..received.envelope.next_attempt() };
+    let headers = envelope::into_headers(next);
+    copy(received, queue, headers)
+}
+
+/// A copy that uses no attempt.
+pub(crate) fn unchanged(received: &Received, queue: &str) -> Outgoing {
+    copy(received, queue, envelope::write(&received.envelope))
+}
+
+/// A dead letter or parked message.
+pub(crate) fn with_reason(
+    received: &Received,
+    queue: &str,
+    reason: &str,
+    frame_max: Option<usize>,
+) -> Outgoing {
+    let headers = envelope::into_headers(Envelope { error: None, ..received.envelope.clone() });
+    let mut copy = copy(received, queue, headers);
+    put_reason(&mut copy.properties, ERROR, reason, frame_max);
+    copy
+}
+
+/// A dead letter or parked message that keeps its original headers.
+pub(crate) fn raw_with_reason(
+    received: &Received,
+    queue: &str,
+    reason: &str,
+    frame_max: Option<usize>,
+) -> Outgoing {
+    let mut copy = copy(received, queue, received.properties.headers.clone());
+    put_reason(&mut copy.properties, ERROR, reason, frame_max);
+    copy
+}
+
+/// A copy of a message whose envelope exceeds the frame size. It keeps the original headers, but
+/// drops the largest until the reason fits, and names them.
+pub(crate) fn oversized(
+    received: &Received,
+    queue: &str,
+    reason: &str,
+    frame_max: usize,
+) -> Outgoing {
+    let mut copy = copy(received, queue, received.properties.headers.clone());
+    let mut text = "its headers are too large for a copy".to_owned();
+    while properties_frame_len(&copy.properties) + MIN_REASON > frame_max {
+        let headers = &mut copy.properties.headers;
+        let largest = headers.iter().max_by_key(|(name, value)| name.len() + value_len(value));
+        let Some(name) = largest.map(|(name, _)| name.clone()) else { break };
+        headers.remove(&name);
+        text += &format!(", {name:?} is left out");
+    }
+    put_reason(&mut copy.properties, ERROR, &format!("{text}: {reason}"), Some(frame_max));
+    copy
+}
+
+fn copy(received: &Received, queue: &str, headers: HeaderTable) -> Outgoing {
+    to_queue(queue, inherited(received, headers), received.body.clone())
+}
+
+/// A copy for `queue`. `id` supplies the message id if the properties have none.
+pub(crate) fn for_queue(
+    queue: &str,
+    properties: Properties,
+    id: impl FnOnce() -> SmallString,
+    body: Bytes,
+) -> Outgoing {
+    to_queue(queue, sanitized(properties, id), body)
+}
+
+fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
+    Outgoing { exchange: "".into(), routing_key: queue.into(), mandatory: true, properties, body }
+}
+
+fn inherited(received: &Received, mut headers: HeaderTable) -> Properties {
+    if !received.properties.headers.others().contains_key(REPLY_TO) {
+        // The envelope took it from the property, which the copy keeps.
+        headers.remove(REPLY_TO);
+    }
+    let arrived = &received.properties;
+    let properties = Properties {
+        content_type: arrived.content_type.clone(),
+        content_encoding: arrived.content_encoding.clone(),
+        headers,
+        delivery_mode: arrived.delivery_mode,
+        priority: arrived.priority,
+        correlation_id: arrived.correlation_id.clone(),
+        reply_to: arrived.reply_to.clone(),
+        expiration: None,
+        message_id: arrived.message_id.clone(),
+        timestamp: arrived.timestamp,
+        message_type: arrived.message_type.clone(),
+        user_id: None,
+        app_id: arrived.app_id.clone(),
+        cluster_id: arrived.cluster_id.clone(),
+    };
+    sanitized(properties, || received.envelope.id.clone())
+}
+
+/// Removes the properties and headers that a copy must not have.
+fn sanitized(mut properties: Properties, id: impl FnOnce() -> SmallString) -> Properties {
+    properties.headers.others_mut().retain(|name, _| !is_dropped(name));
+    Properties {
+        delivery_mode: Some(Properties::PERSISTENT),
+        expiration: None,
+        user_id: None,
+        message_id: properties.message_id.take().or_else(|| Some(id()).filter(|id| fits(id))),
+        ..properties
+    }
+}
+
+impl Received {
+    /// Gives a handler's output the properties of this message, except its id and content type.
+    pub(crate) fn carry_over(&self, onward: &mut Outgoing) {
+        let own = &mut onward.properties;
+        let message_id = own.message_id.take().filter(|id| fits(id));
+        let content_type = own.content_type.take();
+        let headers = std::mem::take(&mut own.headers);
+        onward.properties = Properties {
+            message_id,
+            content_type,
+            content_encoding: None,
+            ..inherited(self, headers)
+        };
+    }
+}
+
+/// A third-party id may be too long for the property. That must not prevent the copy.
+fn fits(id: &str) -> bool {
+    id.len() <= MAX_ID
+}
+
+fn is_dropped(name: &str) -> bool {
+    matches!(name, "CC" | "BCC" | "x-death" | "x-delivery-count" | "x-acquired-count")
+        || name.starts_with("x-first-death-")
+        || name.starts_with("x-last-death-")
+}
+
+/// Sets the reason, truncated to stay readable and to fit the frame.
+pub(crate) fn put_reason(
+    properties: &mut Properties,
+    name: &str,
+    reason: &str,
+    frame_max: Option<usize>,
+) {
+    properties.headers.remove(name);
+    let mut bytes = reason.char_indices().nth(MAX_REASON).map_or(reason.len(), |(at, _)| at);
+    if let Some(frame_max) = frame_max {
+        let taken = properties_frame_len(properties) + name.len() + HEADER_OVERHEAD;
+        bytes = reason.floor_char_boundary(bytes.min(frame_max.saturating_sub(taken)));
+    }
+    if bytes > 0 {
+        properties.headers.insert(name.to_owned(), HeaderValue::from(&reason[..bytes]));
+    }
+}

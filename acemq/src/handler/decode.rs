@@ -1,0 +1,32 @@
+//! The decode stage.
+
+use super::{ack::chain, message::Received, verdict::Verdict};
+use crate::{
+    codec::{Decode, no_codec_reads},
+    error::Error,
+};
+
+pub(crate) async fn payload_of<T, C: Decode<T>>(
+    codec: &C,
+    received: &Received,
+) -> Result<T, Error> {
+    // Some clients write an empty content type for none.
+    let content_type =
+        received.properties.content_type.as_deref().filter(|content_type| !content_type.is_empty());
+    if codec.accepts(content_type) {
+        codec.decode_message(received.body.clone(), content_type, &received.envelope).await
+    } else {
+        Err(no_codec_reads(content_type, &codec.codec_name()))
+    }
+}
+
+/// Decodes the payload. A transient error, such as a claim-check outage, fails the attempt.
+pub(super) async fn decode<T, C: Decode<T>>(codec: &C, received: &Received) -> Result<T, Verdict> {
+    payload_of(codec, received).await.map_err(|error| {
+        if error.is_transient() {
+            Verdict::Failed(format!("the body could not be read: {}", chain(&error)))
+        } else {
+            Verdict::Undecodable(format!("could not be decoded: {}", chain(&error)))
+        }
+    })
+}

@@ -1,0 +1,64 @@
+//! The exchange and routing key that a message was originally published with.
+//!
+//! Retries, dead letters and replays are routed by queue name, so they carry both in headers.
+
+use crate::{
+    envelope::{HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY},
+    topology::{DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE},
+    transport::{Delivery, Properties, properties_frame_len},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Destination<'a> {
+    pub(crate) exchange: &'a str,
+    pub(crate) routing_key: &'a str,
+}
+
+impl<'a> Destination<'a> {
+    /// The original destination, if the delivery is a retry, dead letter or replay. The headers are
+    /// stale on a message that another client has published to an exchange of its own since.
+    pub(crate) fn of_copy(delivery: &'a Delivery) -> Option<Self> {
+        Self::recorded(delivery.properties.headers.others()).filter(|_| is_routed_by_name(delivery))
+    }
+
+    /// The original destination of a message in `queue`, which the broker may have dead-lettered.
+    /// `None` if nothing but the name of `queue` is known.
+    pub(crate) fn of_queued(delivery: &'a Delivery, queue: &str) -> Option<Self> {
+        let headers = delivery.properties.headers.others();
+        Self::recorded(headers).or_else(|| Self::before_first_death(headers)).or_else(|| {
+            let last = Self { exchange: &delivery.exchange, routing_key: &delivery.routing_key };
+            (last.routing_key != queue || !is_routed_by_name(delivery)).then_some(last)
+        })
+    }
+
+    /// Writes the headers, unless they would make the message too large to publish.
+    pub(crate) fn record(self, properties: &mut Properties, frame_max: Option<usize>) {
+        let headers = properties.headers.others_mut();
+        headers.insert(ORIGINAL_EXCHANGE.to_owned(), self.exchange.into());
+        headers.insert(ORIGINAL_ROUTING_KEY.to_owned(), self.routing_key.into());
+        if frame_max.is_some_and(|frame_max| properties_frame_len(properties) > frame_max) {
+            properties.headers.remove(ORIGINAL_EXCHANGE);
+            properties.headers.remove(ORIGINAL_ROUTING_KEY);
+        }
+    }
+
+    fn recorded(headers: &'a Headers) -> Option<Self> {
+        Some(Self {
+            exchange: headers.get(ORIGINAL_EXCHANGE)?.as_str()?,
+            routing_key: headers.get(ORIGINAL_ROUTING_KEY)?.as_str()?,
+        })
+    }
+
+    /// `x-death` lists the oldest event last.
+    fn before_first_death(headers: &'a Headers) -> Option<Self> {
+        let HeaderValue::List(deaths) = headers.get("x-death")? else { return None };
+        let HeaderValue::Table(death) = deaths.last()? else { return None };
+        let HeaderValue::List(keys) = death.get("routing-keys")? else { return None };
+        let exchange = death.get("exchange").and_then(HeaderValue::as_str).unwrap_or_default();
+        Some(Self { exchange, routing_key: keys.first()?.as_str()? })
+    }
+}
+
+fn is_routed_by_name(delivery: &Delivery) -> bool {
+    matches!(&*delivery.exchange, "" | RETRY_EXCHANGE | DEAD_LETTER_EXCHANGE)
+}

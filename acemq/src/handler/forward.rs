@@ -1,0 +1,39 @@
+//! Publishing a handler's output before its input is acknowledged.
+
+use super::{
+    ack::{Forward, chain},
+    job::Job,
+    verdict::Verdict,
+};
+use crate::{connection::Patience, error::ErrorKind};
+
+pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward) -> Verdict {
+    // The redelivery will be forwarded instead.
+    if !job.source.is_open() {
+        return Verdict::Returned;
+    }
+    let publish = async {
+        // The slot is kept until the message is written, which preserves the order. Only the
+        // confirms are awaited concurrently.
+        let in_flight = message.hand_over(&mut Patience::default()).await?;
+        job.source.release_slot();
+        in_flight.finish().await
+    };
+    let error = tokio::select! {
+        biased;
+        () = job.cx.lifecycle.abort.cancelled() => return Verdict::Returned,
+        published = publish => published.err(),
+    };
+    let Some(error) = error else {
+        job.cx.pacing.succeeded(&target);
+        return Verdict::Accepted;
+    };
+    let reason = format!("it was handled and did not arrive at {target}: {}", chain(&error));
+    match error.kind() {
+        ErrorKind::TooLarge => Verdict::Rejected(reason),
+        ErrorKind::Closed => Verdict::Returned,
+        // A broker or network outage uses no attempt.
+        _ if error.is_transient() => Verdict::ForwardFailed { target, reason },
+        _ => Verdict::Failed(reason),
+    }
+}

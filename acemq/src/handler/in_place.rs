@@ -1,0 +1,46 @@
+//! Retrying in place, where later messages must not overtake this one.
+
+use std::time::Duration;
+
+use super::{
+    job::Job,
+    message::Received,
+    pacing::COMMIT,
+    verdict::{Settlement, Verdict},
+};
+use crate::{envelope::Envelope, telemetry::SpanEvent};
+
+/// The decision to run another attempt without settling the delivery.
+pub(crate) struct Retry {
+    pub(super) delay: Duration,
+    /// How the previous attempt is reported.
+    pub(super) settlement: Settlement,
+    /// The next attempt's envelope; `None` if the previous one does not count as an attempt.
+    pub(super) envelope: Option<Envelope>,
+}
+
+/// Returns `None` if the delivery is to be settled.
+pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Option<Box<Retry>> {
+    let on_failure = job.in_place?;
+    let (cx, message_id) = (job.cx, received.envelope.id());
+    let (settlement, delay, envelope) = match verdict {
+        Verdict::Failed(reason) if job.attempts < on_failure.attempts => {
+            let (attempt, delay) = (received.envelope.attempt(), on_failure.delay);
+            tracing::info!(queue = %cx.queue, message_id, reason, "a message failed; retrying in place");
+            SpanEvent::Retried { attempt, delay, reason }.add();
+            (Settlement::Retried, delay, Some(received.envelope.next_attempt()))
+        }
+        Verdict::InProgress => (Settlement::InProgress, cx.in_progress_wait, None),
+        Verdict::CommitUnknown => (Settlement::Returned, cx.pacing.failed(COMMIT), None),
+        Verdict::ForwardFailed { target, reason } => {
+            let delay = cx.publish_failed(target);
+            tracing::warn!(
+                queue = %cx.queue, message_id, stop = target, reason,
+                "failed to publish a handler's output; retrying in {delay:?}"
+            );
+            (Settlement::Returned, delay, None)
+        }
+        _ => return None,
+    };
+    Some(Box::new(Retry { delay, settlement, envelope }))
+}

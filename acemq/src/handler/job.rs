@@ -1,0 +1,43 @@
+//! One delivery on its way through the pipeline.
+
+use super::{
+    context::HandlerContext,
+    message::Received,
+    on_failure::OnFailure,
+    verdict::{Settlement, Verdict},
+};
+use crate::transport::BoxFuture;
+
+/// The queue or stream that a delivery came from.
+pub(crate) trait Source: Sync {
+    /// `false` once the broker has taken the delivery back, so that it will be redelivered.
+    fn is_open(&self) -> bool;
+
+    /// Lets another handler start, because this delivery now only waits for the broker.
+    fn release_slot(&self) {}
+
+    /// Settles the delivery after its last attempt. `attempts` counts those made in place.
+    fn settle<'a>(
+        &'a self,
+        received: &'a Received,
+        verdict: &'a Verdict,
+        attempts: u32,
+    ) -> Settle<'a>;
+}
+
+/// A settlement. A plain ack is `Done`, which saves an allocation per message.
+pub(crate) enum Settle<'a> {
+    Done(Settlement),
+    Pending(BoxFuture<'a, Settlement>),
+}
+
+pub(crate) struct Job<'a> {
+    pub(crate) cx: &'a HandlerContext,
+    pub(crate) source: &'a dyn Source,
+    /// The position in the stream.
+    pub(crate) offset: Option<u64>,
+    /// Set if no later message may overtake this one, so that it is retried in place.
+    pub(crate) in_place: Option<OnFailure>,
+    /// The number of the current attempt in place, starting at 1.
+    pub(crate) attempts: u32,
+}

@@ -1,0 +1,76 @@
+//! Idempotency keys.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use super::{
+    ack::panic_text,
+    message::{Message, Received, stream_offset},
+    verdict::Verdict,
+};
+use crate::digest::sha256_hex;
+
+/// The longest key that a store has to hold, in bytes.
+const MAX_KEY: usize = 255;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyScope {
+    /// `queue/id`, so that consumers of different queues never suppress each other.
+    Queue,
+    /// The bare id, as the other AceMQ libraries store it.
+    Family,
+    /// The stream offset instead of the id.
+    Offset,
+}
+
+type MakeKey<T> = Box<dyn Fn(&Message<T>) -> String + Send + Sync>;
+
+/// How a consumer derives idempotency keys.
+pub(crate) struct MessageKey<T> {
+    pub(crate) scope: KeyScope,
+    /// Replaces the message id.
+    pub(crate) make: Option<MakeKey<T>>,
+}
+
+impl<T> MessageKey<T> {
+    pub(crate) fn new(scope: KeyScope) -> Self {
+        Self { scope, make: None }
+    }
+
+    /// Returns the key and gives the payload back. A failed `make` never falls back to the id,
+    /// because the message's duplicates would then be handled.
+    pub(super) fn of(&self, payload: T, received: &Arc<Received>) -> Result<(String, T), Verdict> {
+        let scoped = |id: &str| self.scoped(received, id);
+        let Some(make) = &self.make else {
+            return Ok((scoped(received.envelope.id()), payload));
+        };
+        let message = Message::new(payload, Arc::clone(received));
+        match catch_unwind(AssertUnwindSafe(|| make(&message))) {
+            Ok(id) if id.is_empty() => {
+                Err(Verdict::Rejected("the idempotency key made of it is empty".to_owned()))
+            }
+            Ok(id) => Ok((scoped(&id), message.into_payload())),
+            Err(panic) => Err(Verdict::Rejected(format!(
+                "making its idempotency key panicked: {}",
+                panic_text(&*panic)
+            ))),
+        }
+    }
+
+    fn scoped(&self, Received { queue, properties, .. }: &Received, id: &str) -> String {
+        let key = match self.scope {
+            KeyScope::Queue => format!("{queue}/{id}"),
+            KeyScope::Family => id.to_owned(),
+            KeyScope::Offset => {
+                stream_offset(&properties.headers).map(|it| it.to_string()).unwrap_or_default()
+            }
+        };
+        // PostgreSQL's text type cannot hold U+0000.
+        if key.len() <= MAX_KEY && !key.contains('\0') {
+            return key;
+        }
+        sha256_hex(key.as_bytes())
+    }
+}

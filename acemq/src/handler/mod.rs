@@ -1,0 +1,60 @@
+//! The handler pipeline under queue and stream consumers.
+//!
+//! [`pipeline`] shows the stages in order. This module knows no queues, offsets or acks: a consumer
+//! passes each delivery with a [`Source`] that settles it.
+
+mod ack;
+mod attempt;
+mod confirmations;
+mod context;
+pub(crate) mod copies;
+mod counters;
+mod decode;
+mod destination;
+mod forward;
+mod idempotency;
+mod in_place;
+mod interceptor;
+mod invoke;
+mod job;
+mod key;
+mod message;
+mod on_failure;
+mod pacing;
+mod pipeline;
+mod plain;
+mod state;
+mod store_outage;
+mod transaction;
+mod transactional;
+mod verdict;
+
+pub use self::{
+    ack::{Ack, HandlerError},
+    counters::ConsumerCounters,
+    interceptor::{ConsumeContext, ConsumeInterceptor},
+    message::Message,
+    on_failure::OnFailure,
+    state::ConsumerState,
+    transaction::{CommitError, TransactionClaim, TransactionalStore},
+    verdict::Settlement,
+};
+pub(crate) use self::{
+    ack::{chain, panic_text},
+    attempt::Attempt,
+    context::HandlerContext,
+    counters::{Counters, count},
+    decode::payload_of,
+    destination::Destination,
+    in_place::Retry,
+    invoke::{guard, invoke},
+    job::{Job, Settle, Source},
+    key::{KeyScope, MessageKey},
+    message::{Received, stream_offset},
+    on_failure::Then,
+    pacing::COMMIT,
+    pipeline::{MakeOrderKey, Pipeline, Processor, handle},
+    plain::{Invoke, Plain, UserHandler},
+    transactional::Transactional,
+    verdict::{REJECTED, Verdict},
+};

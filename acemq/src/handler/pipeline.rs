@@ -1,0 +1,232 @@
+//! The stages of a delivery: decode, claim, invoke, confirm, settle.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::FutureExt as _;
+use tracing::Instrument as _;
+
+use super::{
+    ack::panic_text,
+    attempt::Attempt,
+    context::HandlerContext,
+    counters::count,
+    decode::decode,
+    in_place::Retry,
+    invoke::guard,
+    job::Job,
+    message::{Message, Received},
+    verdict::Verdict,
+};
+use crate::{backoff::Backoff, codec::Decode, error::Result, transport::BoxFuture};
+
+/// How often a handler runs before a transaction conflict fails the attempt.
+const RUNS: u32 = 5;
+const FIRST_RERUN: Duration = Duration::from_millis(10);
+const LAST_RERUN: Duration = Duration::from_millis(80);
+
+/// The stages that differ between plain and transactional handlers.
+pub(crate) trait Stages<T>: Send + Sync {
+    type Claim: Send;
+
+    /// Takes the idempotency claim or begins the transaction, and gives the payload back.
+    fn claim(
+        &self,
+        job: &Job<'_>,
+        received: &Arc<Received>,
+        payload: T,
+    ) -> impl Future<Output = Result<(Self::Claim, T), Verdict>> + Send;
+
+    /// Runs the handler and publishes its output, if any.
+    fn invoke(
+        &self,
+        job: &Job<'_>,
+        claim: &mut Self::Claim,
+        message: Message<T>,
+    ) -> impl Future<Output = Verdict> + Send;
+
+    /// Confirms or commits an accepted message, and otherwise releases or rolls back its claim.
+    fn confirm(
+        &self,
+        job: &Job<'_>,
+        claim: Self::Claim,
+        verdict: Verdict,
+    ) -> impl Future<Output = Result<Verdict, Conflict>> + Send;
+
+    /// Work to do for the final verdict before settlement.
+    fn report<'a>(
+        &'a self,
+        _: &'a Job<'a>,
+        _: &'a Received,
+        _: &'a Verdict,
+    ) -> Option<BoxFuture<'a, ()>> {
+        None
+    }
+
+    fn check_store(&self) -> impl Future<Output = Result<()>> + Send;
+
+    fn retention(&self) -> Option<Duration>;
+}
+
+/// Why the database rolled a transaction back. The handler may rerun without using an attempt.
+pub(crate) struct Conflict(pub(super) String);
+
+pub(crate) type MakeOrderKey<T> = Box<dyn Fn(&T) -> String + Send + Sync>;
+
+pub(crate) struct Pipeline<T, C, S> {
+    pub(crate) codec: C,
+    pub(crate) stages: S,
+    pub(crate) order_key: Option<MakeOrderKey<T>>,
+}
+
+impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
+    async fn run(&self, job: &Job<'_>, mut attempt: Attempt<'_>) -> Option<Box<Retry>> {
+        let Self { codec, stages, .. } = self;
+        // Interceptors may change the envelope, but not the idempotency key of a rerun.
+        let received = Arc::clone(&attempt.received);
+        let process = async {
+            let (mut run, mut backoff) = (1, Backoff::new(FIRST_RERUN, LAST_RERUN));
+            loop {
+                let payload = decode(codec, &received).await?;
+                let (mut claim, payload) = stages.claim(job, &received, payload).await?;
+                let verdict = match attempt.before_handle() {
+                    Ok(()) => {
+                        let message = Message::new(payload, Arc::clone(&attempt.received));
+                        stages.invoke(job, &mut claim, message).await
+                    }
+                    Err(refused) => refused,
+                };
+                match stages.confirm(job, claim, verdict).await {
+                    Ok(verdict) => return Ok(verdict),
+                    Err(Conflict(reason)) if run == RUNS => return Ok(Verdict::Failed(reason)),
+                    Err(Conflict(reason)) => tracing::info!(
+                        run,
+                        reason,
+                        "the database rolled back a handler's transaction; rerunning the handler"
+                    ),
+                }
+                run += 1;
+                backoff.pause().await;
+            }
+        };
+        let verdict = guard(job, pin!(process)).await;
+        if let Some(report) = stages.report(job, &attempt.received, &verdict) {
+            report.await;
+        }
+        attempt.settle(&verdict).await
+    }
+}
+
+/// A [`Pipeline`] with its types erased.
+pub(crate) trait Processor: Send + Sync {
+    /// Runs one attempt. The delivery is settled unless this returns a retry.
+    fn attempt<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        attempt: Attempt<'a>,
+    ) -> BoxFuture<'a, Option<Box<Retry>>>;
+
+    /// The ordering key in the payload, or the verdict that prevents reading it.
+    fn order_key<'a>(&'a self, _: &'a Received) -> BoxFuture<'a, Result<Option<String>, Verdict>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn check_store(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// How long the store remembers handled messages.
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Declares topology beyond the consumer's own queues.
+    fn declare(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for Pipeline<T, C, S> {
+    fn attempt<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        attempt: Attempt<'a>,
+    ) -> BoxFuture<'a, Option<Box<Retry>>> {
+        Box::pin(self.run(job, attempt))
+    }
+
+    fn order_key<'a>(
+        &'a self,
+        received: &'a Received,
+    ) -> BoxFuture<'a, Result<Option<String>, Verdict>> {
+        Box::pin(async {
+            let Some(make) = &self.order_key else { return Ok(None) };
+            // A codec that panics does so again in the attempt, which reports it.
+            let decoded = AssertUnwindSafe(decode(&self.codec, received)).catch_unwind().await;
+            let Some(payload) = decoded.ok().transpose()? else { return Ok(None) };
+            catch_unwind(AssertUnwindSafe(|| Some(make(&payload)))).map_err(|panic| {
+                let panic = panic_text(&*panic);
+                Verdict::Rejected(format!(
+                    "it cannot be put in order: making its key panicked: {panic}"
+                ))
+            })
+        })
+    }
+
+    fn check_store(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.stages.check_store())
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        self.stages.retention()
+    }
+}
+
+/// Runs attempts until the delivery is settled. A `preset` verdict replaces the first attempt's
+/// processing.
+pub(crate) async fn handle(
+    processor: &dyn Processor,
+    mut job: Job<'_>,
+    mut received: Arc<Received>,
+    mut preset: Option<Verdict>,
+) {
+    let _in_flight = InFlight::new(job.cx);
+    loop {
+        let mut attempt = Attempt::begin(&job, Arc::clone(&received));
+        let span = attempt.span();
+        let attempt = match preset.take() {
+            Some(verdict) => Box::pin(async move { attempt.settle(&verdict).await }),
+            None => processor.attempt(&job, attempt),
+        };
+        let Some(retry) = attempt.instrument(span).await else { return };
+        if let Some(envelope) = retry.envelope {
+            received = Arc::new(received.with_envelope(envelope));
+            job.attempts += 1;
+        }
+        if !job.cx.sleep(retry.delay).await || !job.source.is_open() {
+            preset = Some(Verdict::Returned);
+        }
+    }
+}
+
+/// Counts a delivery as in flight until dropped.
+struct InFlight<'a>(&'a HandlerContext);
+
+impl<'a> InFlight<'a> {
+    fn new(cx: &'a HandlerContext) -> Self {
+        count(&cx.counters.in_flight);
+        cx.meter.taken();
+        Self(cx)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.counters.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.0.meter.let_go();
+    }
+}

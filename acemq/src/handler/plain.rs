@@ -1,0 +1,156 @@
+//! The stages of a handler without a transaction.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    ack::{Ack, AckKind, HandlerError, chain},
+    forward::forward,
+    idempotency::Idempotency,
+    invoke::invoke,
+    job::Job,
+    key::MessageKey,
+    message::{Message, Received},
+    pipeline::{Conflict, Stages},
+    verdict::{REJECTED, Verdict},
+};
+use crate::{
+    error::Result,
+    idempotency::{Claim, Lease, SharedIdempotencyStore},
+    transport::BoxFuture,
+};
+
+/// The [`Stages::invoke`] and [`Stages::report`] of a handler or responder.
+pub(crate) trait Invoke<T>: Send + Sync {
+    fn invoke(&self, job: &Job<'_>, message: Message<T>) -> impl Future<Output = Verdict> + Send;
+
+    fn report<'a>(
+        &'a self,
+        _: &'a Job<'a>,
+        _: &'a Received,
+        _: &'a Verdict,
+    ) -> Option<BoxFuture<'a, ()>> {
+        None
+    }
+}
+
+/// A handler that returns `()` or an [`Ack`].
+pub(crate) struct UserHandler<F>(pub(crate) F);
+
+impl<T, F, Fut, R> Invoke<T> for UserHandler<F>
+where
+    T: Send,
+    F: Fn(Message<T>) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<R, HandlerError>> + Send,
+    R: Into<Ack>,
+{
+    async fn invoke(&self, job: &Job<'_>, message: Message<T>) -> Verdict {
+        // The call is inside the future, because it may panic too.
+        let ack: Ack = match invoke(job, async { (self.0)(message).await.map(Into::into) }).await {
+            Ok(Ok(ack)) => ack,
+            Ok(Err(error)) => return error.into(),
+            Err(verdict) => return verdict,
+        };
+        match ack.0 {
+            AckKind::Accept => Verdict::Accepted,
+            // Boxed, because the future is large and most handlers forward nothing.
+            AckKind::Forward(output) => Box::pin(forward(job, *output)).await,
+            AckKind::Retry(reason) => Verdict::Failed(chain(&*reason)),
+            AckKind::Reject(reason) => Verdict::Rejected(format!("{REJECTED}{}", chain(&*reason))),
+            AckKind::Park(reason) => {
+                Verdict::Parked(format!("the handler parked it: {}", chain(&*reason)))
+            }
+        }
+    }
+}
+
+/// A handler, with deduplication if there is a store.
+pub(crate) struct Plain<T, H> {
+    handler: H,
+    key: MessageKey<T>,
+    idempotency: Option<Idempotency>,
+}
+
+impl<T, H> Plain<T, H> {
+    pub(crate) fn new(
+        handler: H,
+        key: MessageKey<T>,
+        store: Option<SharedIdempotencyStore>,
+    ) -> Self {
+        Self { handler, key, idempotency: store.map(Idempotency::new) }
+    }
+}
+
+impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
+    type Claim = Option<Lease>;
+
+    async fn claim(
+        &self,
+        job: &Job<'_>,
+        received: &Arc<Received>,
+        payload: T,
+    ) -> Result<(Option<Lease>, T), Verdict> {
+        let Some(idempotency) = &self.idempotency else { return Ok((None, payload)) };
+        let (key, payload) = self.key.of(payload, received)?;
+        match idempotency.claim(job, &key).await? {
+            Claim::Owned(lease) => Ok((Some(lease), payload)),
+            Claim::AlreadyConfirmed => Err(Verdict::Duplicate),
+            Claim::InProgress => Err(Verdict::InProgress),
+        }
+    }
+
+    async fn invoke(
+        &self,
+        job: &Job<'_>,
+        lease: &mut Option<Lease>,
+        message: Message<T>,
+    ) -> Verdict {
+        let renewing = async {
+            if let (Some(idempotency), Some(lease)) = (&self.idempotency, &*lease) {
+                idempotency.keep_renewing(lease).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            verdict = self.handler.invoke(job, message) => verdict,
+            never = renewing => never,
+        }
+    }
+
+    async fn confirm(
+        &self,
+        job: &Job<'_>,
+        lease: Option<Lease>,
+        verdict: Verdict,
+    ) -> Result<Verdict, Conflict> {
+        let (Some(idempotency), Some(lease)) = (&self.idempotency, lease) else {
+            return Ok(verdict);
+        };
+        if matches!(verdict, Verdict::Accepted) {
+            return Ok(idempotency.confirm(job.cx, &lease).await);
+        }
+        // Before the retry is published, which would otherwise find this claim.
+        idempotency.release(&lease).await;
+        Ok(verdict)
+    }
+
+    fn report<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        received: &'a Received,
+        verdict: &'a Verdict,
+    ) -> Option<BoxFuture<'a, ()>> {
+        self.handler.report(job, received, verdict)
+    }
+
+    async fn check_store(&self) -> Result<()> {
+        match &self.idempotency {
+            Some(idempotency) => idempotency.check().await,
+            None => Ok(()),
+        }
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        self.idempotency.as_ref()?.retention()
+    }
+}

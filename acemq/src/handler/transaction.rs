@@ -1,0 +1,92 @@
+//! The database interface of transactional consumers.
+
+use std::{future::Future, time::Duration};
+
+use crate::error::{Error, Result};
+
+/// A database that commits a handler's writes together with the idempotency record, so that each
+/// message takes effect exactly once.
+///
+/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MariaDB and SQLite. Implement it to
+/// use another database client with
+/// [`ConsumerBuilder::start_in_transaction`](crate::ConsumerBuilder::start_in_transaction). Methods
+/// can be `async fn`. They must roll back if cancelled at any await.
+pub trait TransactionalStore: Send + Sync + 'static {
+    /// The transaction passed to the handler. It should not expose commit or rollback: the handler
+    /// returns it to commit and drops it to roll back.
+    type Transaction: Send + 'static;
+
+    /// The guard that the consumer keeps while the handler runs. Dropping it must roll back the
+    /// transaction as soon as possible, whoever owns it.
+    type Hold: Send + Sync + 'static;
+
+    /// Begins a transaction and records the key as confirmed in it. Waits up to about `wait` for
+    /// another transaction that holds the key.
+    ///
+    /// # Errors
+    /// If the database is unavailable or refuses. The consumer holds the message and retries.
+    fn begin(
+        &self,
+        key: &str,
+        wait: Duration,
+    ) -> impl Future<Output = Result<TransactionClaim<Self::Transaction, Self::Hold>>> + Send;
+
+    /// Commits the handler's writes and the confirmation.
+    ///
+    /// # Errors
+    /// [`CommitError`] distinguishes a rollback from an unknown outcome.
+    fn commit(
+        &self,
+        hold: Self::Hold,
+        transaction: Self::Transaction,
+    ) -> impl Future<Output = Result<(), CommitError>> + Send;
+
+    /// Rolls back and waits for completion, so that the next attempt does not conflict with this
+    /// one.
+    fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
+
+    /// Whether a handler or commit error is a deadlock, serialization failure or lost transaction.
+    /// If so, the handler may rerun immediately without using an attempt.
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
+
+    /// Checks the store once when a consumer starts. Succeeds by default.
+    ///
+    /// # Errors
+    /// A non-transient error fails the start.
+    fn check(&self) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// How long confirmations are retained; `None` if unknown.
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
+}
+
+/// The result of [`TransactionalStore::begin`].
+#[derive(Debug)]
+#[expect(clippy::exhaustive_enums, reason = "these three are all there is to a claim")]
+pub enum TransactionClaim<T, H> {
+    /// The transaction holds the key and confirms it on commit.
+    Owned {
+        /// Passed to the handler.
+        transaction: T,
+        /// Kept by the consumer.
+        hold: H,
+    },
+    /// The message is a duplicate.
+    AlreadyConfirmed,
+    /// Another transaction or lease holds the key.
+    InProgress,
+}
+
+/// A commit that failed or whose outcome is unknown.
+#[derive(Debug)]
+#[expect(clippy::exhaustive_enums, reason = "either it is known or it is not")]
+pub enum CommitError {
+    /// Nothing was committed. The attempt fails, permanently unless the error is transient.
+    RolledBack(Error),
+    /// The outcome is unknown. The message is requeued (a stream consumer holds it), and the next
+    /// attempt checks the idempotency record.
+    Unknown(Error),
+}

@@ -1,0 +1,142 @@
+//! The stages of a handler inside a database transaction.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::timeout;
+
+use super::{
+    ack::{HandlerError, chain},
+    invoke::invoke,
+    job::Job,
+    key::MessageKey,
+    message::{Message, Received},
+    pacing::COMMIT,
+    pipeline::{Conflict, Stages},
+    store_outage::wait_for_store,
+    transaction::{CommitError, TransactionClaim, TransactionalStore},
+    verdict::Verdict,
+};
+use crate::{
+    error::Result,
+    store_call::{self, bounded},
+};
+
+/// Caps the wait for a competing transaction, whatever the in-progress wait.
+const LONGEST_WAIT: Duration = Duration::from_secs(10);
+/// After this, the hold is dropped and the transaction ends with its connection.
+const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
+
+pub(crate) struct Transactional<T, S, F> {
+    pub(crate) key: MessageKey<T>,
+    pub(crate) store: S,
+    pub(crate) handler: F,
+}
+
+/// An open transaction that holds the claim.
+pub(crate) struct Open<S: TransactionalStore> {
+    hold: S::Hold,
+    /// `None` while the handler has it, and if the handler did not return it.
+    transaction: Option<S::Transaction>,
+    /// Set if the handler returned an error: whether that was a conflict.
+    conflict: Option<bool>,
+}
+
+impl<T, S, F, Fut> Stages<T> for Transactional<T, S, F>
+where
+    T: Send,
+    S: TransactionalStore,
+    F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send,
+{
+    type Claim = Open<S>;
+
+    async fn claim(
+        &self,
+        job: &Job<'_>,
+        received: &Arc<Received>,
+        payload: T,
+    ) -> Result<(Open<S>, T), Verdict> {
+        let (key, payload) = self.key.of(payload, received)?;
+        let (store, wait) = (&self.store, job.cx.in_progress_wait.min(LONGEST_WAIT));
+        match wait_for_store(job, || bounded(|| store.begin(&key, wait))).await? {
+            TransactionClaim::Owned { transaction, hold } => {
+                Ok((Open { hold, transaction: Some(transaction), conflict: None }, payload))
+            }
+            TransactionClaim::AlreadyConfirmed => Err(Verdict::Duplicate),
+            TransactionClaim::InProgress => Err(Verdict::InProgress),
+        }
+    }
+
+    async fn invoke(&self, job: &Job<'_>, open: &mut Open<S>, message: Message<T>) -> Verdict {
+        let Some(transaction) = open.transaction.take() else { return Verdict::Returned };
+        // The call is inside the future, because it may panic too.
+        match invoke(job, async { (self.handler)(message, transaction).await }).await {
+            Ok(Ok(transaction)) => {
+                open.transaction = Some(transaction);
+                Verdict::Accepted
+            }
+            Ok(Err(error)) => {
+                open.conflict = Some(self.store.is_conflict(error.cause()));
+                error.into()
+            }
+            Err(verdict) => verdict,
+        }
+    }
+
+    async fn confirm(
+        &self,
+        job: &Job<'_>,
+        open: Open<S>,
+        verdict: Verdict,
+    ) -> Result<Verdict, Conflict> {
+        let Open { hold, transaction, conflict } = open;
+        if let (Verdict::Accepted, Some(transaction)) = (&verdict, transaction) {
+            return commit(job, &self.store, hold, transaction).await;
+        }
+        // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
+        // transaction with its connection.
+        let Some(is_conflict) = conflict else { return Ok(verdict) };
+        let _ = timeout(LONGEST_ROLLBACK, self.store.roll_back(hold)).await;
+        match verdict {
+            Verdict::Failed(reason) if is_conflict => Err(Conflict(reason)),
+            verdict => Ok(verdict),
+        }
+    }
+
+    async fn check_store(&self) -> Result<()> {
+        bounded(|| self.store.check()).await
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        self.store.retention()
+    }
+}
+
+async fn commit<S: TransactionalStore>(
+    job: &Job<'_>,
+    store: &S,
+    hold: S::Hold,
+    transaction: S::Transaction,
+) -> Result<Verdict, Conflict> {
+    let error = match timeout(store_call::TIMEOUT, store.commit(hold, transaction)).await {
+        Ok(Ok(())) => {
+            job.cx.pacing.succeeded(COMMIT);
+            return Ok(Verdict::Accepted);
+        }
+        Ok(Err(CommitError::RolledBack(error))) => {
+            let reason = format!("its transaction was not committed: {}", chain(&error));
+            return match error.is_transient() {
+                true if store.is_conflict(&error) => Err(Conflict(reason)),
+                true => Ok(Verdict::Failed(reason)),
+                false => Ok(Verdict::Rejected(reason)),
+            };
+        }
+        Ok(Err(CommitError::Unknown(error))) => error.to_string(),
+        Err(_) => format!("no response within {:?}", store_call::TIMEOUT),
+    };
+    tracing::warn!(
+        queue = %job.cx.queue, error,
+        "the outcome of a handler's commit is unknown; the next attempt will check it"
+    );
+    Ok(Verdict::CommitUnknown)
+}

@@ -1,0 +1,84 @@
+//! The result of an attempt, and how its message was settled.
+
+use super::ack::HandlerError;
+
+/// The prefix of the reason when a handler rejects a message.
+pub(crate) const REJECTED: &str = "the handler rejected it: ";
+
+/// The result of an attempt. Each string is the reason.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    Accepted,
+    Duplicate,
+    /// Another consumer holds the idempotency claim.
+    InProgress,
+    /// A transient failure, to which the retry policy applies.
+    Failed(String),
+    /// Dead-letter it without retrying.
+    Rejected(String),
+    /// Dead-letter it with its headers unchanged.
+    Invalid(String),
+    Parked(String),
+    /// Park it with its headers unchanged.
+    Undecodable(String),
+    /// Requeue it: the consumer is closing or has lost its channel.
+    Returned,
+    /// Requeue it with backoff: the handler's output did not reach `target`.
+    ForwardFailed {
+        target: String,
+        reason: String,
+    },
+    /// Requeue it with backoff. The next attempt finds out whether the transaction committed.
+    CommitUnknown,
+}
+
+impl Verdict {
+    pub(crate) fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Failed(reason)
+            | Self::Rejected(reason)
+            | Self::Invalid(reason)
+            | Self::Parked(reason)
+            | Self::Undecodable(reason)
+            | Self::ForwardFailed { reason, .. } => Some(reason),
+            Self::Accepted
+            | Self::Duplicate
+            | Self::InProgress
+            | Self::Returned
+            | Self::CommitUnknown => None,
+        }
+    }
+}
+
+impl From<HandlerError> for Verdict {
+    fn from(error: HandlerError) -> Self {
+        if error.is_fatal() {
+            Self::Rejected(format!("{REJECTED}{error}"))
+        } else {
+            Self::Failed(error.to_string())
+        }
+    }
+}
+
+/// How a message was settled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Settlement {
+    /// Acknowledged after handling, or as a duplicate.
+    Acknowledged,
+    /// Scheduled for a retry, possibly in place.
+    Retried,
+    /// Dead-lettered at the handler's request.
+    Rejected,
+    /// Dead-lettered after reaching the attempt or age limit.
+    DeadLettered,
+    /// Moved to the parking queue.
+    Parked,
+    /// In progress elsewhere, so requeued or held in place.
+    InProgress,
+    /// Requeued or lost with its channel, and will be redelivered. An ordered consumer may instead
+    /// hold it, if publishing its result failed.
+    Returned,
+    /// Failed and halted its key or partition. It is retried on resume.
+    Halted,
+}

@@ -1,0 +1,250 @@
+//! Sending replies and error replies.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+
+use crate::{
+    backoff::Backoff,
+    codec::Encode,
+    connection::Client,
+    envelope::{self, Envelope, REPLY_ERROR},
+    error::{ErrorKind, Result},
+    handler::{
+        HandlerError, Invoke, Job, Message, REJECTED, Received, Verdict, chain, copies::put_reason,
+        invoke,
+    },
+    retry::RetryPolicy,
+    telemetry::{MessageSpan, Operation},
+    transport::{BoxFuture, DIRECT_REPLY_TO, Outgoing},
+};
+
+/// The message type of a reply. The default, its routing key, would be the reply queue's name.
+const REPLY: &str = "reply";
+
+/// The prefix of the reason when a reply is unroutable.
+const UNDELIVERED: &str = "its reply reached no queue: ";
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// A snapshot from [`Responder::counters`](super::Responder::counters). The [`consumer`](super::Responder::consumer) counts how the
+/// requests were settled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ResponderCounters {
+    /// Replies that reached their queue.
+    pub answered: u64,
+    /// Requests that failed permanently.
+    pub failed: u64,
+    /// Requests without a reply address.
+    pub unanswerable: u64,
+    /// Replies whose queue did not exist.
+    pub undelivered: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Counters {
+    answered: AtomicU64,
+    failed: AtomicU64,
+    unanswerable: AtomicU64,
+    undelivered: AtomicU64,
+}
+
+impl Counters {
+    pub(super) fn read(&self) -> ResponderCounters {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        ResponderCounters {
+            answered: read(&self.answered),
+            failed: read(&self.failed),
+            unanswerable: read(&self.unanswerable),
+            undelivered: read(&self.undelivered),
+        }
+    }
+}
+
+/// A handler whose results are replies.
+pub(super) struct Replying<F, D> {
+    pub(super) handler: F,
+    pub(super) codec: D,
+    pub(super) policy: RetryPolicy,
+    pub(super) counters: Arc<Counters>,
+}
+
+impl<F, D> Replying<F, D> {
+    /// Sends the reply, and retries until it is confirmed and routed.
+    async fn send(&self, job: &Job<'_>, mut reply: Arc<Outgoing>) -> Verdict {
+        // Counted first, because the requester may read the counters as soon as it has the reply.
+        let counted = Counted::new(&self.counters.answered);
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        loop {
+            let error = match publish(&job.cx.client, &mut reply).await {
+                Ok(()) => {
+                    counted.keep();
+                    return Verdict::Accepted;
+                }
+                Err(error) => error,
+            };
+            if error.kind() == ErrorKind::Unroutable {
+                self.counters.undelivered.fetch_add(1, Ordering::Relaxed);
+                let text = format!("{UNDELIVERED}{error}; the requester is gone");
+                return Verdict::Rejected(text);
+            }
+            if !error.is_transient() {
+                let text = format!("its reply could not be sent: {}", chain(&error));
+                return Verdict::Rejected(text);
+            }
+            tracing::warn!(queue = %job.cx.queue, %error, "failed to send a reply; retrying");
+            tokio::select! {
+                () = job.cx.lifecycle.closing.cancelled() => return Verdict::Returned,
+                () = backoff.pause() => {}
+            }
+            // The request will be redelivered.
+            if !job.source.is_open() {
+                return Verdict::Returned;
+            }
+        }
+    }
+}
+
+impl<T, F, Fut, R, D> Invoke<T> for Replying<F, D>
+where
+    T: Send,
+    F: Fn(Message<T>) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<R, HandlerError>> + Send,
+    R: Send + Sync,
+    D: Encode<R>,
+{
+    async fn invoke(&self, job: &Job<'_>, message: Message<T>) -> Verdict {
+        let received = message.received();
+        if received.envelope.reply_to().is_none() {
+            self.counters.unanswerable.fetch_add(1, Ordering::Relaxed);
+            let text = format!(
+                "request {} carries neither the acemq-reply-to header nor a reply-to property, so \
+                 there is nowhere to reply",
+                received.envelope.id()
+            );
+            return Verdict::Rejected(text);
+        }
+        let run = async {
+            let reply = (self.handler)(message).await?;
+            Ok::<_, HandlerError>(self.codec.encode(&reply).await)
+        };
+        let body = match invoke(job, run).await {
+            Ok(Ok(Ok(body))) => body,
+            Ok(Ok(Err(error))) => {
+                let reason = format!("its reply could not be written: {}", chain(&error));
+                return if error.is_transient() {
+                    Verdict::Failed(reason)
+                } else {
+                    Verdict::Rejected(reason)
+                };
+            }
+            Ok(Err(error)) => return error.into(),
+            Err(stopped) => return stopped,
+        };
+        let reply = reply(&job.cx.client, &received, self.codec.content_type(), body);
+        self.send(job, Arc::new(reply)).await
+    }
+
+    fn report<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        received: &'a Received,
+        verdict: &'a Verdict,
+    ) -> Option<BoxFuture<'a, ()>> {
+        received.envelope.reply_to()?;
+        let reason = failure(&self.policy, received, verdict)?;
+        self.counters.failed.fetch_add(1, Ordering::Relaxed);
+        Some(Box::pin(send_error(job, received, reason)))
+    }
+}
+
+/// Why a request will get no reply; `None` while it may still get one.
+fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) -> Option<&'a str> {
+    match verdict {
+        Verdict::Failed(reason) => {
+            let age = received.envelope.age(received.clock.now());
+            (!policy.retries(received.envelope.attempt(), age)).then_some(reason)
+        }
+        Verdict::Rejected(reason) if reason.starts_with(UNDELIVERED) => None,
+        Verdict::Rejected(reason) => Some(reason.strip_prefix(REJECTED).unwrap_or(reason)),
+        Verdict::Parked(reason) | Verdict::Undecodable(reason) => Some(reason),
+        _ => None,
+    }
+}
+
+/// Sends an error reply. If that fails, the requester times out.
+async fn send_error(job: &Job<'_>, received: &Received, reason: &str) {
+    /// Bytes for `traceparent` and the longest `tracestate`, which are added when it is sent.
+    const TRACE_HEADERS: usize = 640;
+    // JSON null, which every AceMQ library can decode.
+    let mut reply =
+        reply(&job.cx.client, received, "application/json", Bytes::from_static(b"null"));
+    let room = job.cx.client.frame_max().map(|frame_max| frame_max.saturating_sub(TRACE_HEADERS));
+    put_reason(&mut reply.properties, REPLY_ERROR, reason, room);
+    let mut reply = Arc::new(reply);
+    let sent = tokio::select! {
+        () = job.cx.lifecycle.abort.cancelled() => return,
+        sent = publish(&job.cx.client, &mut reply) => sent,
+    };
+    if let Err(error) = sent {
+        tracing::warn!(
+            queue = %job.cx.queue, message_id = received.envelope.id(), %error,
+            "failed to send an error reply to the requester"
+        );
+    }
+}
+
+/// One attempt at sending a reply, in a span of its own.
+async fn publish(client: &Client, reply: &mut Arc<Outgoing>) -> Result<()> {
+    let mut span = MessageSpan::send(Operation::Publish, client, Arc::make_mut(reply));
+    let published = client.publish(Arc::clone(reply)).await;
+    span.end_publish(published.as_ref().err());
+    published
+}
+
+fn reply(client: &Client, received: &Received, content_type: &str, body: Bytes) -> Outgoing {
+    let request = &received.envelope;
+    let envelope = Envelope::new(REPLY)
+        .with_correlation_id(request.correlation_id())
+        .with_causation_id(request.id())
+        .with_origin(client.origin())
+        .with_first_seen(client.clock().now());
+    let address = request.reply_to().unwrap_or_default();
+    let id = envelope.id.clone();
+    let headers = envelope::into_headers(envelope);
+    // The broker returns every mandatory message to such an address, also one that it delivers.
+    let mandatory = !address.starts_with(DIRECT_REPLY_TO);
+    let target = ("".into(), address.into());
+    let reply = Outgoing::new(target, id, content_type.into(), headers, body);
+    Outgoing { mandatory, ..reply }
+}
+
+/// An increment that is undone on drop unless it is kept.
+struct Counted<'a>(Option<&'a AtomicU64>);
+
+impl<'a> Counted<'a> {
+    fn new(counter: &'a AtomicU64) -> Self {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Self(Some(counter))
+    }
+
+    fn keep(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        if let Some(counter) = self.0 {
+            counter.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}

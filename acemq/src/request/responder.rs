@@ -1,0 +1,155 @@
+//! Starting a responder, and its handle.
+
+use std::{fmt, future::IntoFuture, sync::Arc};
+
+use super::reply::{Counters, Replying, ResponderCounters};
+#[cfg(doc)]
+use crate::{ErrorKind, RetryPolicy};
+use crate::{
+    codec::{Decode, Encode, Json},
+    consume::{Consumer, ConsumerBuilder, StartConsumer},
+    error::Result,
+    handler::{HandlerError, Message},
+    transport::BoxFuture,
+};
+
+/// A consumer that replies to requests. Created by [`ConsumerBuilder::respond`].
+///
+/// A request is acknowledged after its reply is confirmed and routed. While the broker is
+/// unavailable, the reply is retried without rerunning the handler; closing meanwhile requeues the
+/// request. If the reply queue does not exist, the request is dead-lettered without a retry and can
+/// be replayed.
+///
+/// A request fails permanently on [`HandlerError::fatal`], or on any error or panic once the
+/// [`retry`](ConsumerBuilder::retry) policy is exhausted (one attempt by default). Only then does
+/// the requester receive the error. The request is dead-lettered, or parked if it is undecodable.
+///
+/// A request without a reply address is dead-lettered unhandled. An
+/// [`idempotent`](ConsumerBuilder::idempotent) responder acknowledges duplicates without replying.
+///
+/// As with a [`Consumer`], dropping it stops it immediately; [`close`](Self::close) lets handlers
+/// finish and reply.
+#[must_use = "dropping a responder stops it"]
+pub struct Responder {
+    consumer: Consumer,
+    counters: Arc<Counters>,
+}
+
+/// Starts a responder when awaited. Created by [`ConsumerBuilder::respond`].
+#[must_use = "nothing starts until this is awaited"]
+pub struct StartResponder {
+    consumer: StartConsumer,
+    counters: Arc<Counters>,
+}
+
+impl<T, C> ConsumerBuilder<T, C> {
+    /// Starts a request/reply (RPC) server. The handler is an
+    /// `async fn(Message<T>) -> Result<R, HandlerError>`. Its result is sent as JSON to the
+    /// request's reply address, for a [`Requester`](crate::Requester) in any AceMQ language.
+    /// [`Responder`](crate::Responder) describes failure handling.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn respond<F, Fut, R>(self, handler: F) -> StartResponder
+    where
+        T: Send + 'static,
+        C: Decode<T>,
+        F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+        R: Send + Sync + 'static,
+        Json: Encode<R>,
+    {
+        self.respond_in(Json, handler)
+    }
+
+    /// Like [`respond`](Self::respond), with a custom codec for replies.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn respond_in<D, F, Fut, R>(mut self, codec: D, handler: F) -> StartResponder
+    where
+        T: Send + 'static,
+        C: Decode<T>,
+        D: Encode<R>,
+        F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+        R: Send + Sync + 'static,
+    {
+        if self.settings.is_ordered() {
+            self.settings.fault = Some(
+                "a responder cannot be ordered, because it would report a failure before retrying; \
+                 remove the ordering",
+            );
+        }
+        let (policy, counters) = (self.settings.policy.clone(), Arc::<Counters>::default());
+        let replying = Replying { handler, codec, policy, counters: Arc::clone(&counters) };
+        StartResponder { consumer: self.start_invoking(replying), counters }
+    }
+}
+
+impl Responder {
+    /// The name of the request queue.
+    #[must_use]
+    pub fn queue(&self) -> &str {
+        self.consumer.queue()
+    }
+
+    /// The underlying consumer, to inspect, pause or reconfigure.
+    #[must_use = "this only returns the consumer"]
+    pub fn consumer(&self) -> &Consumer {
+        &self.consumer
+    }
+
+    /// A snapshot of the counters.
+    #[must_use]
+    pub fn counters(&self) -> ResponderCounters {
+        self.counters.read()
+    }
+
+    /// Unsubscribes, requeues prefetched requests and waits for running handlers and their replies,
+    /// up to the client's drain timeout.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and
+    /// their messages requeued. Also if the broker did not take the last acks in time, so handled
+    /// messages may be redelivered. The responder is closed regardless.
+    ///
+    /// # Cancellation
+    /// The operation continues if the future is dropped.
+    pub async fn close(&self) -> Result<()> {
+        self.consumer.close().await
+    }
+}
+
+impl IntoFuture for StartResponder {
+    type Output = Result<Responder>;
+    type IntoFuture = BoxFuture<'static, Result<Responder>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self { consumer, counters } = self;
+        Box::pin(async { Ok(Responder { consumer: consumer.await?, counters }) })
+    }
+}
+
+impl fmt::Debug for StartResponder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StartResponder")
+            .field("queue", &self.consumer.settings.queue)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Responder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Responder")
+            .field("queue", &self.queue())
+            .field("counters", &self.counters())
+            .finish_non_exhaustive()
+    }
+}

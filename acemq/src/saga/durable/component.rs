@@ -1,0 +1,46 @@
+//! Health reporting and shutdown of a saga worker.
+
+use tokio::time::Instant;
+
+use super::{SagaWorkerState, task::Core};
+use crate::{
+    connection::{Component, ComponentKind, Condition, Report},
+    error::{Error, ErrorKind, Result},
+    transport::BoxFuture,
+};
+
+impl Component for Core {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.lifecycle.shutdown(deadline).await;
+            if !self.lifecycle.has_timed_out() {
+                return Ok(());
+            }
+            let text = format!(
+                "close the worker of saga \"{}\": the drain timeout expired; unfinished steps were \
+                 cancelled and will be rerun when their leases expire",
+                self.saga
+            );
+            Err(Error::new(ErrorKind::Timeout, text))
+        })
+    }
+
+    fn report(&self) -> Option<Report> {
+        if self.lifecycle.is_closing() {
+            return None;
+        }
+        let condition = match &*self.state.borrow() {
+            SagaWorkerState::Active | SagaWorkerState::Starting => Condition::Up(None),
+            SagaWorkerState::Failing { reason } => Condition::Degraded(format!(
+                "the saga store is failing and instances are waiting: {reason}"
+            )),
+            SagaWorkerState::Stopped => Condition::Exited,
+        };
+        Some(Report::new(ComponentKind::SagaWorker, &self.saga, condition))
+    }
+
+    fn in_flight(&self) -> Option<String> {
+        let runs = *self.state.borrow() != SagaWorkerState::Stopped;
+        runs.then(|| format!("the worker of the saga \"{}\"", self.saga))
+    }
+}

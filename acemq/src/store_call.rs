@@ -1,0 +1,55 @@
+//! Timeouts and retries for calls to a store.
+
+use std::{panic::AssertUnwindSafe, time::Duration};
+
+use futures_util::FutureExt as _;
+
+use crate::{
+    backoff::Backoff,
+    error::{Error, ErrorKind, Result},
+};
+
+/// Bounds a call, because a silent database connection would otherwise hold a message forever.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+
+const ATTEMPTS: u32 = 3;
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const SECOND_PAUSE: Duration = Duration::from_millis(400);
+
+/// Calls a store up to three times, for as long as its errors are transient.
+pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(
+    action: &str,
+    timeout: Duration,
+    call: impl Fn() -> F,
+) -> Result<T> {
+    let mut backoff = Backoff::new(FIRST_PAUSE, SECOND_PAUSE);
+    let mut attempt = 1;
+    loop {
+        let error = match tokio::time::timeout(timeout, call()).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => error,
+            Err(_elapsed) => {
+                Error::new(ErrorKind::Timeout, format!("{action}: timed out after {timeout:?}"))
+            }
+        };
+        if attempt == ATTEMPTS || !error.is_transient() {
+            return Err(error);
+        }
+        tracing::debug!(%error, attempt, "{action} failed; retrying");
+        backoff.pause().await;
+        attempt += 1;
+    }
+}
+
+/// Calls a store once. A timeout or a panic in a custom store becomes a store error.
+pub(crate) async fn bounded<T, F: Future<Output = Result<T>>>(
+    call: impl FnOnce() -> F,
+) -> Result<T> {
+    let failed = |how: &str| Error::new(ErrorKind::Store, format!("call the store: {how}"));
+    let call = AssertUnwindSafe(async { call().await }).catch_unwind();
+    match tokio::time::timeout(TIMEOUT, call).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_)) => Err(failed("it panicked")),
+        Err(_) => Err(failed(&format!("no response within {TIMEOUT:?}"))),
+    }
+}

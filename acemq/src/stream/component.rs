@@ -1,0 +1,37 @@
+//! Health reporting and shutdown of a stream consumer.
+
+use tokio::time::Instant;
+
+use super::{reader::Reader, saving::Checkpoints};
+use crate::{
+    connection::{Component, ComponentKind, Condition, Report},
+    error::Result,
+    handler::{ConsumerState, HandlerContext},
+    transport::BoxFuture,
+};
+
+impl Component for Reader {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.cx.lifecycle.shutdown(deadline).await;
+            self.cx.state.send_replace(ConsumerState::Closed);
+            HandlerContext::check_drained("stream consumer", &self.cx.queue, [&self.cx])?;
+            self.checkpoints.as_ref().map_or(Ok(()), Checkpoints::final_result)
+        })
+    }
+
+    fn report(&self) -> Option<Report> {
+        let state = self.cx.state.borrow();
+        let condition = match self.stop.get() {
+            // A halted consumer is reported until it is closed.
+            Some(stop) if *state != ConsumerState::Closed => Condition::Degraded(stop.to_string()),
+            _ if self.cx.lifecycle.is_closing() => return None,
+            _ => state.condition(),
+        };
+        Some(Report::new(ComponentKind::StreamConsumer, &self.cx.queue, condition))
+    }
+
+    fn in_flight(&self) -> Option<String> {
+        self.cx.in_flight("stream consumer")
+    }
+}

@@ -1,0 +1,44 @@
+//! A checkpoint store as the transactional store of the handler pipeline.
+
+use std::{sync::Arc, time::Duration};
+
+use super::checkpoint::TransactionalCheckpointStore;
+use crate::{
+    error::{Error, ErrorKind, Result},
+    handler::{CommitError, TransactionClaim, TransactionalStore},
+};
+
+/// Uses offsets as idempotency keys: one before the reader's checkpoint is a duplicate.
+pub(super) struct Fenced<S> {
+    pub(super) store: Arc<S>,
+    pub(super) stream: Arc<str>,
+    pub(super) reader: Arc<str>,
+}
+
+impl<S: TransactionalCheckpointStore> TransactionalStore for Fenced<S> {
+    type Transaction = S::Transaction;
+    type Hold = S::Hold;
+
+    async fn begin(
+        &self,
+        key: &str,
+        wait: Duration,
+    ) -> Result<TransactionClaim<S::Transaction, S::Hold>> {
+        let offset = key.parse().map_err(|cause: std::num::ParseIntError| {
+            Error::new(ErrorKind::Config, format!("use {key:?} as an offset")).with_source(cause)
+        })?;
+        self.store.begin(&self.stream, &self.reader, offset, wait).await
+    }
+
+    async fn commit(&self, hold: S::Hold, transaction: S::Transaction) -> Result<(), CommitError> {
+        self.store.commit(hold, transaction).await
+    }
+
+    async fn roll_back(&self, hold: S::Hold) {
+        self.store.roll_back(hold).await;
+    }
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_conflict(error)
+    }
+}

@@ -1,0 +1,96 @@
+//! The state of one stream consumer, shared by its task, its handlers and its handle.
+
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering},
+};
+
+use tokio::time::Instant;
+
+use super::{
+    counters::Counters,
+    filter::Filter,
+    offset::StreamOffset,
+    progress::Progress,
+    saving::Checkpoints,
+    status::{StreamGap, StreamStop},
+};
+use crate::{
+    envelope::HeaderValue,
+    error::{Error, ErrorKind, Result},
+    handler::{HandlerContext, OnFailure, Processor},
+    sync::Mutex,
+};
+
+pub(super) struct Reader {
+    pub(super) cx: HandlerContext,
+    pub(super) processor: Arc<dyn Processor>,
+    pub(super) from: StreamOffset,
+    pub(super) prefetch: u16,
+    pub(super) concurrency: usize,
+    pub(super) filter: Option<Filter>,
+    pub(super) on_failure: OnFailure,
+    pub(super) checkpoints: Option<Checkpoints>,
+    pub(super) counters: Counters,
+    pub(super) progress: Mutex<Progress>,
+    /// Whether the stream was recreated, so that it is read from its beginning.
+    pub(super) recreated: AtomicBool,
+    pub(super) gap: Mutex<Option<StreamGap>>,
+    pub(super) stop: OnceLock<StreamStop>,
+}
+
+impl Reader {
+    /// The subscription argument that starts at `from`.
+    pub(super) fn argument(&self, from: StreamOffset) -> Result<HeaderValue> {
+        let stream = &*self.cx.queue;
+        from.argument().map_err(|why| {
+            Error::new(ErrorKind::Config, format!("read stream \"{stream}\": {why}"))
+                .with_queue(stream)
+        })
+    }
+
+    /// Records that a message is finished, and acknowledges it.
+    pub(super) fn finish(&self, offset: u64, generation: u64, committed: bool) {
+        let receipt = self.progress.lock().finish(offset, generation);
+        if let Some((settler, tag)) = receipt {
+            settler.ack(tag);
+        }
+        if let Some(checkpoints) = &self.checkpoints {
+            checkpoints.finished(offset, committed);
+        }
+    }
+
+    /// The offset to save as the checkpoint.
+    pub(super) fn checkpoint(&self) -> Option<u64> {
+        // The user may already have removed a stale checkpoint for the new stream.
+        let is_stale = matches!(self.stop.get(), Some(StreamStop::MadeAnew { .. }));
+        self.progress.lock().next().filter(|_| !is_stale)
+    }
+
+    pub(super) fn halt(&self, stop: StreamStop) {
+        if self.stop.set(stop).is_ok() {
+            self.cx.lifecycle.close_by(Instant::now() + self.cx.client.options().drain_timeout);
+        }
+    }
+
+    /// Starts over in a recreated stream. A reader with a checkpoint halts instead, because the
+    /// checkpoint refers to the deleted stream.
+    pub(super) fn restart(&self) {
+        let mut progress = self.progress.lock();
+        let (handled, had_position) = (progress.handled(), progress.resume().is_some());
+        if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| had_position) {
+            tracing::error!(
+                stream = %self.cx.queue, reader = %checkpoints.reader, handled,
+                "the stream was deleted and its checkpoint is stale; stopping the consumer"
+            );
+            return self.halt(StreamStop::MadeAnew { last_handled: handled });
+        }
+        if !self.recreated.swap(true, Ordering::AcqRel) || had_position {
+            tracing::warn!(
+                stream = %self.cx.queue, handled,
+                "the stream was deleted; its replacement will be read from the beginning"
+            );
+        }
+        progress.restart();
+    }
+}

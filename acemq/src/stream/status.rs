@@ -1,0 +1,71 @@
+//! Why a stream consumer halted, and what it missed.
+
+use std::fmt;
+
+use crate::handler::ConsumerState;
+
+/// Why a stream consumer halted. Returned by
+/// [`StreamConsumer::stopped_by`](super::StreamConsumer::stopped_by).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StreamStop {
+    /// A message failed and the [`OnFailure`](crate::OnFailure) policy is to stop. A consumer
+    /// started at this offset receives the message again.
+    #[non_exhaustive]
+    Failed {
+        /// The message's offset.
+        offset: u64,
+        /// The message id.
+        message_id: String,
+        /// The number of attempts.
+        attempts: u32,
+        /// The last attempt's error.
+        reason: String,
+    },
+    /// The stream was deleted, so the checkpoint is stale. Call
+    /// [`StreamCheckpointStore::forget`](super::StreamCheckpointStore::forget) before consuming a
+    /// new stream with the same name.
+    #[non_exhaustive]
+    MadeAnew {
+        /// The last offset handled in the deleted stream, if any.
+        last_handled: Option<u64>,
+    },
+}
+
+impl StreamStop {
+    pub(super) fn state(&self) -> ConsumerState {
+        let (message_id, attempts) = match self {
+            Self::Failed { message_id, attempts, .. } => (message_id.clone(), *attempts),
+            Self::MadeAnew { .. } => (String::new(), 0),
+        };
+        ConsumerState::Halted { message_id, attempts, reason: self.to_string() }
+    }
+}
+
+impl fmt::Display for StreamStop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed { offset, reason, .. } => {
+                write!(f, "the message at offset {offset} failed: {reason}")
+            }
+            Self::MadeAnew { last_handled } => {
+                f.write_str("the stream was deleted; the reader's checkpoint ")?;
+                if let Some(last) = last_handled {
+                    write!(f, "after offset {last} ")?;
+                }
+                f.write_str("is stale; remove it with `forget` to consume a recreated stream")
+            }
+        }
+    }
+}
+
+/// A range of messages removed by retention before they were consumed. Returned by
+/// [`StreamConsumer::gap`](super::StreamConsumer::gap).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamGap {
+    /// The first missing offset.
+    pub expected: u64,
+    /// The oldest offset still available.
+    pub oldest: u64,
+}

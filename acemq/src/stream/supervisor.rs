@@ -1,0 +1,162 @@
+//! A stream consumer's task: it starts handlers in offset order, resubscribes and drains.
+
+use std::{collections::VecDeque, future::poll_fn, pin::pin, sync::Arc};
+
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{sleep_until, timeout_at},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    progress::Delivered,
+    reader::Reader,
+    settle::Position,
+    subscribe::{Arrival, Subscribed},
+};
+use crate::{
+    handler::{ConsumerState, count, stream_offset},
+    transport::{ConsumeEnd, ConsumeEvent, Delivery},
+};
+
+/// Why a channel was given up.
+enum Lost {
+    Channel(ConsumeEnd),
+    Recreated,
+}
+
+pub(super) struct Supervisor {
+    reader: Arc<Reader>,
+    slots: Arc<Semaphore>,
+}
+
+impl Supervisor {
+    pub(super) fn new(reader: Arc<Reader>) -> Self {
+        let slots = Arc::new(Semaphore::new(reader.concurrency.min(Semaphore::MAX_PERMITS)));
+        Self { reader, slots }
+    }
+
+    pub(super) async fn run(self, first: Subscribed) {
+        let (reader, cx) = (&*self.reader, &self.reader.cx);
+        let saver = Arc::clone(&self.reader);
+        let saving = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Some(checkpoints) = &saver.checkpoints {
+                checkpoints.keep_saving(|| saver.checkpoint()).await;
+            }
+        }));
+        let mut open = Some(first);
+        while let Some(subscribed) = &mut open {
+            cx.state.send_replace(ConsumerState::Receiving);
+            let Err(lost) = self.pump(subscribed).await else { break };
+            drop(open.take());
+            match lost {
+                Lost::Channel(end) => self.lost(end.to_string()),
+                Lost::Recreated => {
+                    self.lost("the stream was recreated".to_owned());
+                    reader.restart();
+                }
+            }
+            open = cx.lifecycle.unless_closing(Subscribed::recover(reader)).await;
+        }
+        cx.drain().await;
+        if let Some(checkpoints) = &reader.checkpoints {
+            checkpoints
+                .save_last(saving, || reader.checkpoint(), cx.lifecycle.cleanup_deadline())
+                .await;
+        }
+        if let Some(open) = open {
+            // A stream requeues nothing, so a lost ack has no effect.
+            let _ = timeout_at(cx.lifecycle.cleanup_deadline(), open.channel.close()).await;
+        }
+    }
+
+    fn lost(&self, reason: String) {
+        let cx = &self.reader.cx;
+        self.reader.progress.lock().lose();
+        count(&cx.counters.losses);
+        tracing::warn!(stream = %cx.queue, %reason, "stream consumer lost its channel");
+        cx.state.send_replace(ConsumerState::Recovering { attempt: 1, reason });
+    }
+
+    /// Starts handlers until shutdown begins or the channel has to be given up.
+    async fn pump(&self, subscribed: &mut Subscribed) -> Result<(), Lost> {
+        let (reader, cx) = (&*self.reader, &self.reader.cx);
+        let mut waiting = VecDeque::new();
+        let interval = cx.client.options().connect_timeout;
+        let mut next_check = pin!(sleep_until(subscribed.recreation.checked + interval));
+        // The channel is read while all handlers are busy, so that its end is noticed at once.
+        loop {
+            tokio::select! {
+                biased;
+                () = cx.lifecycle.closing.cancelled() => return Ok(()),
+                slot = Arc::clone(&self.slots).acquire_owned(), if !waiting.is_empty() => {
+                    if let (Ok(slot), Some((offset, delivery))) = (slot, waiting.pop_front()) {
+                        self.start(offset, delivery, slot);
+                    }
+                }
+                event = poll_fn(|context| subscribed.channel.poll_next(context)) => match event {
+                    ConsumeEvent::Delivery(delivery) => {
+                        waiting.extend(self.receive(subscribed, delivery).await?);
+                    }
+                    ConsumeEvent::Ended(end) => return Err(Lost::Channel(end)),
+                },
+                () = &mut next_check, if subscribed.recreation.is_possible() => {
+                    if subscribed.recreation.check_silence(reader).await {
+                        return Err(Lost::Recreated);
+                    }
+                    next_check.as_mut().reset(subscribed.recreation.checked + interval);
+                }
+            }
+        }
+    }
+
+    /// Returns the delivery with its offset if a handler has to run for it.
+    async fn receive(
+        &self,
+        subscribed: &mut Subscribed,
+        delivery: Delivery,
+    ) -> Result<Option<(u64, Delivery)>, Lost> {
+        let reader = &*self.reader;
+        let Some(offset) = stream_offset(&delivery.properties.headers) else {
+            tracing::error!(stream = %reader.cx.queue, "a delivery has no stream offset");
+            subscribed.settler.ack(delivery.tag);
+            return Ok(None);
+        };
+        let id = delivery.properties.message_id.as_deref();
+        let delivered = match subscribed.arrived(reader, offset, id).await {
+            Arrival::Wanted => {
+                let receipt = (Arc::clone(&subscribed.settler), delivery.tag);
+                reader.progress.lock().deliver(offset, receipt, id)
+            }
+            Arrival::BeforeStart => Delivered::Finished,
+            Arrival::Recreated => return Err(Lost::Recreated),
+        };
+        let headers = delivery.properties.headers.others();
+        match delivered {
+            Delivered::New if reader.filter.as_ref().is_none_or(|it| it.matches(headers)) => {
+                return Ok(Some((offset, delivery)));
+            }
+            Delivered::New => {
+                count(&reader.counters.filtered);
+                let generation = reader.progress.lock().generation();
+                reader.finish(offset, generation, false);
+            }
+            Delivered::Finished => _ = subscribed.settler.ack(delivery.tag),
+            Delivered::Running => {}
+        }
+        Ok(None)
+    }
+
+    fn start(&self, offset: u64, delivery: Delivery, slot: OwnedSemaphorePermit) {
+        let reader = Arc::clone(&self.reader);
+        let generation = {
+            let mut progress = reader.progress.lock();
+            progress.begin(offset);
+            progress.generation()
+        };
+        self.reader.cx.tasks.spawn(async move {
+            Position { reader: &reader, offset, generation }.process(delivery).await;
+            drop(slot);
+        });
+    }
+}
