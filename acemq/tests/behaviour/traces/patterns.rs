@@ -105,13 +105,14 @@ async fn a_reader_of_a_stream_continues_the_trace_of_each_message() {
         let _reader = reader.start(async |number| invert(number).await.map(drop)).await.unwrap();
 
         let [first, second] = traces.named(&format!("{log} publish")).await;
-        let [handled, skipped] = traces.named(&format!("{log} process")).await;
+        let [handled, retried, skipped] = traces.named(&format!("{log} process")).await;
         assert_chain(&[&first, &handled]);
+        assert_chain(&[&second, &retried]);
         assert_chain(&[&second, &skipped]);
         assert_succeeded(&handled, "acked");
         assert_failed(&skipped, "failed", "failed", "it is zero");
         assert_has(&skipped.attributes, &[("messaging.acemq.stream_offset", "1")]);
-        assert_has(event(&skipped, "message.retried"), &[(ATTEMPT, "1")]);
+        assert_has(event(&retried, "message.retried"), &[(ATTEMPT, "1")]);
     })
     .await;
 }
