@@ -116,6 +116,20 @@ pub struct HandlerTransaction<DB: SqlDatabase> {
 }
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {
+    /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
+    /// writes. It never commits: dropping it closes its connection, which rolls it back.
+    ///
+    /// # Errors
+    /// If no connection is available or the transaction cannot begin.
+    ///
+    /// # Cancellation
+    /// Dropping the future leaves no transaction open.
+    pub async fn for_test(pool: &sqlx::Pool<DB>) -> sqlx::Result<Self> {
+        let mut connection = Guarded::open(pool).await?;
+        connection.begin().await?;
+        Ok(Self::new(connection, None).0)
+    }
+
     /// A transaction that has begun, for a handler, and what its consumer keeps of it.
     pub(crate) fn new(
         connection: Guarded<DB>,

@@ -130,6 +130,7 @@ pub mod streams;
 mod support;
 mod sync;
 mod telemetry;
+pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod topology;
@@ -251,22 +252,3 @@ pub use self::security::DevelopmentCertificates;
 #[cfg(feature = "amqp")]
 #[doc(hidden)]
 pub use self::security::{Credentials, CredentialsProvider, Tls};
-
-/// An in-memory broker for testing services without RabbitMQ.
-///
-/// Clients that connect to the same `memory://NAME` URL share one broker. Use
-/// [`MemoryBroker`](testing::MemoryBroker) to inspect its queues and to inject faults.
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> acemq::Result<()> {
-/// let mq = acemq::connect("memory://testing-example").await?;
-/// mq.declare_queue(&acemq::Queue::new("names")).await?;
-/// mq.send_to_queue("names", "Ada").await?;
-/// assert_eq!(mq.peek("names").messages().await?.len(), 1);
-/// # mq.close().await
-/// # }
-/// ```
-pub mod testing {
-    pub use crate::transport::{MemoryBroker, MemoryMessage};
-}

@@ -99,6 +99,16 @@ impl Lifecycle {
         }
     }
 
+    /// Warns if a handle is dropped without `close`, because the work then stops unnoticed.
+    pub(crate) fn warn_if_running(&self, component: &str, name: &str) {
+        if self.is_running() && !self.is_closing() && !std::thread::panicking() {
+            tracing::warn!(
+                "the {component} {name:?} has stopped because its handle was dropped; keep the \
+                 handle, and call `close` for a graceful shutdown"
+            );
+        }
+    }
+
     /// Runs `work` unless the component begins to close first.
     pub(crate) async fn unless_closing<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {

@@ -1,6 +1,8 @@
-//! A mutex without poisoning.
+//! Small synchronization types.
 
 use std::sync::{MutexGuard, PoisonError};
+
+use tokio::sync::watch;
 
 /// A `std` mutex that stays usable after a panic. No critical section here runs user code.
 #[derive(Debug, Default)]
@@ -13,5 +15,30 @@ impl<T> Mutex<T> {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A lock whose waiters do not queue for it. With a fair lock, two tasks that each wait and then
+/// try to lock would keep handing it to each other.
+#[derive(Debug, Default)]
+pub(crate) struct TryLock(watch::Sender<bool>);
+
+#[derive(Debug)]
+pub(crate) struct TryLockGuard(watch::Sender<bool>);
+
+impl TryLock {
+    pub(crate) fn try_lock(&self) -> Option<TryLockGuard> {
+        let was_free = self.0.send_if_modified(|held| !std::mem::replace(held, true));
+        was_free.then(|| TryLockGuard(self.0.clone()))
+    }
+
+    pub(crate) async fn unlocked(&self) {
+        let _ = self.0.subscribe().wait_for(|held| !held).await;
+    }
+}
+
+impl Drop for TryLockGuard {
+    fn drop(&mut self) {
+        self.0.send_replace(false);
     }
 }

@@ -10,11 +10,7 @@
 //! curl -i localhost:3000/health
 //! ```
 
-use std::sync::Arc;
-
-use acemq::{
-    Client, Exchange, HandlerError, HealthStatus, Message, OutboxRelay, Publisher, Queue, Topology,
-};
+use acemq::{Client, Exchange, HealthStatus, Message, OutboxRelay, Publisher, Queue, Topology};
 use acemq_sql::SqliteOutbox;
 use anyhow::Result;
 use axum::{
@@ -50,6 +46,7 @@ struct Order {
 }
 
 /// State shared by all requests.
+#[derive(Clone)]
 struct Shop {
     mq: Client,
     pool: SqlitePool,
@@ -83,21 +80,25 @@ async fn main() -> Result<()> {
 
     // A clone of the outbox that the requests use, so that they wake the relay.
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
-    let _packing = mq.consumer::<Order>("shop.packing").start(pack).await?;
+    let _packing = mq.consumer("shop.packing").try_start(pack).await?;
 
-    let asked = pool.clone();
+    let shop = Shop {
+        placed: mq.publisher("shop", "order.placed"),
+        mq: mq.clone(),
+        pool: pool.clone(),
+        outbox,
+    };
     mq.health_check("orders", move || {
-        let pool = asked.clone();
-        async move { sqlx::query("SELECT 1").execute(&pool).await.map(drop) }
+        let connection = pool.acquire();
+        async { connection.await.map(drop) }
     });
 
-    let placed = mq.publisher("shop", "order.placed");
     let service = Router::new()
         .route("/orders", post(place))
-        .route("/ready", get(async |State(shop): State<Arc<Shop>>| code(shop.mq.is_ready())))
-        .route("/live", get(async |State(shop): State<Arc<Shop>>| code(shop.mq.is_live())))
+        .route("/ready", get(async |State(shop): State<Shop>| code(shop.mq.is_ready())))
+        .route("/live", get(async |State(shop): State<Shop>| code(shop.mq.is_live())))
         .route("/health", get(health))
-        .with_state(Arc::new(Shop { mq: mq.clone(), pool, outbox, placed }));
+        .with_state(shop);
     let listener = TcpListener::bind(&arguments.listen).await?;
     println!("listening on http://{}", listener.local_addr()?);
 
@@ -113,7 +114,7 @@ fn code(is_well: bool) -> StatusCode {
 }
 
 /// `GET /health`: a line for each component.
-async fn health(State(shop): State<Arc<Shop>>) -> (StatusCode, String) {
+async fn health(State(shop): State<Shop>) -> (StatusCode, String) {
     let health = shop.mq.health().await;
     let lines: Vec<_> =
         health.components.iter().map(|component| format!("{component}\n")).collect();
@@ -121,10 +122,7 @@ async fn health(State(shop): State<Arc<Shop>>) -> (StatusCode, String) {
 }
 
 /// `POST /orders`
-async fn place(
-    State(shop): State<Arc<Shop>>,
-    Json(order): Json<Order>,
-) -> Result<StatusCode, Failure> {
+async fn place(State(shop): State<Shop>, Json(order): Json<Order>) -> Result<StatusCode, Failure> {
     // Encode before the transaction opens, to keep it short. The order ID is the message ID, so
     // consumers can deduplicate.
     let record = shop.placed.record(&order).id(&order.id).await?;
@@ -143,7 +141,7 @@ async fn place(
     Ok(StatusCode::CREATED)
 }
 
-async fn pack(message: Message<Order>) -> Result<(), HandlerError> {
+async fn pack(message: Message<Order>) -> Result<()> {
     println!("packing {} for order {}", message.payload().item, message.id());
     Ok(())
 }

@@ -16,6 +16,16 @@ pub(crate) trait Component: Send + Sync {
     fn in_flight(&self) -> Option<String> {
         None
     }
+
+    /// Resolves once it has applied the client's current pause state.
+    fn pause_applied(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// Whether a handler is running or a delivery is being settled.
+    fn is_handling(&self) -> bool {
+        false
+    }
 }
 
 /// The order in which a client shuts its components down.

@@ -286,6 +286,8 @@ impl Connect {
             announcer,
             meters: Meters::new(transport.name()),
             owned: Mutex::default(),
+            paused: tokio::sync::watch::Sender::new(false),
+            suspect_lock: crate::sync::TryLock::default(),
             transport,
             publish_interceptors,
             consume_interceptors,

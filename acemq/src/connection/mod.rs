@@ -23,6 +23,7 @@ mod events;
 mod flight;
 mod keeper;
 mod owned;
+mod pause;
 mod pauses;
 mod probe;
 mod publish;
@@ -35,7 +36,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
+};
 
 pub(crate) use self::{
     close::{HealthCheck, Owned},
@@ -60,6 +64,7 @@ use crate::{
     handler::ConsumeInterceptor,
     publish::PublishInterceptor,
     small_string::SmallString,
+    sync::TryLock,
     telemetry::Meters,
     transport::{Link, Transport},
 };
@@ -84,6 +89,8 @@ pub(crate) struct Inner {
     consume_interceptors: Vec<Arc<dyn ConsumeInterceptor>>,
     meters: Meters,
     owned: Mutex<Owned>,
+    paused: watch::Sender<bool>,
+    suspect_lock: TryLock,
 }
 
 impl Client {
@@ -171,6 +178,11 @@ impl Client {
 
     pub(crate) fn server(&self) -> Option<(&str, u16)> {
         self.0.transport.server()
+    }
+
+    /// Held for the one message in this client that is suspected of crashing the process.
+    pub(crate) fn suspect_lock(&self) -> &TryLock {
+        &self.0.suspect_lock
     }
 
     pub(crate) fn meters(&self) -> &Meters {

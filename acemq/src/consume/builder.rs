@@ -1,15 +1,17 @@
 //! The consumer builder.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use super::{order::OrderedBy, settings::Settings, start::StartConsumer};
+use super::{
+    breaker::Breaker, order::OrderedBy, rate::RateLimit, settings::Settings, start::StartConsumer,
+};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode},
     connection::Client,
     handler::{
-        Ack, HandlerError, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, OnFailure,
+        Ack, HandlerError, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure,
         Pipeline, Plain, Transactional, TransactionalStore, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
@@ -73,8 +75,8 @@ impl Client {
 }
 
 impl<T, C> ConsumerBuilder<T, C> {
-    /// Sets the maximum number of unacknowledged messages, including retries that wait in the
-    /// consumer. Default 20, minimum 1.
+    /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Up to 50 times as
+    /// many retries may wait in the consumer beside them, unless it is [exclusive](Self::exclusive).
     pub fn prefetch(mut self, count: u16) -> Self {
         self.settings.prefetch = count;
         self
@@ -227,10 +229,77 @@ impl<T, C> ConsumerBuilder<T, C> {
     }
 
     /// Limits how long a handler may run. On timeout it is cancelled at its next await and the
-    /// attempt fails. By default only the broker's consumer timeout applies (normally 30 minutes),
-    /// which closes the channel.
+    /// attempt fails. By default that happens only at the broker's consumer timeout (normally 30
+    /// minutes), and health reports a handler as stalled after 1 minute.
     pub fn handler_timeout(mut self, limit: Duration) -> Self {
         self.settings.handler_timeout = Some(limit);
+        self
+    }
+
+    /// Sets after how many process crashes a message is dead-lettered. Default 5, minimum 3.
+    ///
+    /// After two crashes, the messages that were in flight move to the tail of the queue and run
+    /// one at a time, so that only the one at fault reaches the limit. Graceful shutdowns and
+    /// reconnects do not count.
+    ///
+    /// On a classic queue, crashes are counted only if you call this, and every restart then moves
+    /// the redelivered messages to the tail. Ordered consumers do not count crashes.
+    pub fn crash_limit(mut self, crashes: u32) -> Self {
+        self.settings.crash_limit = Some(crashes);
+        self
+    }
+
+    /// Stops consuming after `failures` consecutive transient failures, and probes with one message
+    /// every `cooldown` until one succeeds. Off by default. A group shares one breaker.
+    ///
+    /// While the circuit is open, failed and prefetched messages move to the tail of the queue, which
+    /// uses neither an attempt nor the delivery limit. Before that, a message whose last attempt
+    /// failed is held for up to `cooldown`. It is dead-lettered unless the circuit opens first.
+    ///
+    /// Return [`HandlerError::fatal`] for bad messages: enough transient failures in a row look like
+    /// an outage. `failures` must not exceed the prefetch, and the consumer must not be ordered.
+    pub fn circuit_breaker(mut self, failures: u16, cooldown: Duration) -> Self {
+        self.settings.breaker = Some(Arc::new(Breaker::new(failures, cooldown)));
+        self
+    }
+
+    /// Limits how often handlers start. Off by default. Messages wait before their idempotency claim
+    /// and handler timeout begin, and the prefetch is lowered to one minute's worth of them. Retries
+    /// in place follow their own delay.
+    pub fn rate_limit(mut self, limit: RateLimit) -> Self {
+        self.settings.rate_limit = Some(limit);
+        self
+    }
+
+    /// Adds async middleware around this consumer's handler. The first one added is the outermost.
+    /// It runs for each attempt, inside the idempotency claim, transaction and handler timeout.
+    ///
+    /// Its error counts as the handler's. If it returns `Ok` although the handler failed or did not
+    /// run, the message is acknowledged and any transaction is rolled back.
+    ///
+    /// ```
+    /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
+    /// # async fn charge(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
+    /// use acemq::HandlerError;
+    ///
+    /// let consumer = mq
+    ///     .consumer("orders")
+    ///     .layer(async |message, next| match message.header("tenant") {
+    ///         Some(_) => next.run().await,
+    ///         None => Err(HandlerError::fatal("the tenant is missing")),
+    ///     })
+    ///     .start(charge)
+    ///     .await?;
+    /// # consumer.close().await }
+    /// ```
+    pub fn layer<F, Fut>(mut self, middleware: F) -> Self
+    where
+        F: Fn(Message<()>, Next) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        self.settings
+            .middleware
+            .push(Arc::new(move |message, next| Box::pin(middleware(message, next))));
         self
     }
 
@@ -262,9 +331,9 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// Starts the consumer. Resolves once the broker accepts the subscription. Call
     /// [`group`](StartConsumer::group) before awaiting to start a resizable group.
     ///
-    /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. To share
-    /// state, write `move |message| charge(app.clone(), message)`; an `async` closure that owns its
-    /// captures is not accepted. An error, panic or timeout fails only that message. Move blocking
+    /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. See also
+    /// [`with_state`](Self::with_state), [`try_start`](Self::try_start) and
+    /// [`route`](ConsumerBuilder::route). An error, panic or timeout fails only that message. Move blocking
     /// or CPU-bound work to tokio's `spawn_blocking`, or it holds up other tasks.
     ///
     /// Each handler runs in a `consume` tracing span that records the queue, message id, type,
@@ -288,7 +357,7 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Into<Ack>,
     {
-        self.start_invoking(UserHandler(handler))
+        self.start_invoking(UserHandler(Arc::new(handler)))
     }
 
     pub(crate) fn start_invoking(self, handler: impl Invoke<T> + 'static) -> StartConsumer
@@ -345,8 +414,24 @@ impl<T, C> ConsumerBuilder<T, C> {
                  transaction already deduplicates",
             );
         }
-        let stages = Transactional { key, store, handler };
+        let stages = Transactional { key, store, handler: Arc::new(handler) };
         StartConsumer::new(settings, Pipeline { codec, stages, order_key })
+    }
+}
+
+impl<C> ConsumerBuilder<(), C> {
+    /// The same settings for a payload type that the user's key functions cannot see.
+    pub(super) fn without_payload<T>(self) -> ConsumerBuilder<T, C> {
+        let Self { mut settings, store, key, order_key, codec } = self;
+        if order_key.is_some() {
+            settings.fault =
+                Some("a router cannot be `ordered_by` payload; use `ordered_by_header`");
+        }
+        let mut keyed = MessageKey::new(key.scope);
+        if let Some(make) = key.make {
+            keyed.make = Some(Box::new(move |message| make(&Message::new((), message.received()))));
+        }
+        ConsumerBuilder { settings, store, key: keyed, order_key: None, codec }
     }
 }
 

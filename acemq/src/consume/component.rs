@@ -5,17 +5,17 @@ use std::sync::{Arc, atomic::Ordering};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::{order::HaltedKey, worker::Workers};
+use super::{order::HaltedKey, shared::Shared};
 use crate::{
     connection::{Component, ComponentKind, Condition, Report},
     counted::counted,
     error::{Error, ErrorKind, Result},
-    handler::HandlerContext,
+    handler::{ConsumerState, HandlerContext},
     transport::BoxFuture,
 };
 
 /// Shuts down consumers of one queue together. `what` names them in an error.
-pub(super) async fn shutdown(what: &str, consumers: &[&Workers], deadline: Instant) -> Result<()> {
+pub(super) async fn shutdown(what: &str, consumers: &[&Shared], deadline: Instant) -> Result<()> {
     let Some(first) = consumers.first() else { return Ok(()) };
     // Before the first await, so that no handler starts once `close` has been called.
     consumers.iter().for_each(|consumer| consumer.dispatcher.stop());
@@ -32,7 +32,7 @@ pub(super) async fn shutdown(what: &str, consumers: &[&Workers], deadline: Insta
     Err(Error::new(ErrorKind::Timeout, text).with_queue(queue))
 }
 
-impl Component for Workers {
+impl Component for Shared {
     fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move { shutdown("consumer", &[self], deadline).await })
     }
@@ -41,10 +41,9 @@ impl Component for Workers {
         if self.cx.lifecycle.is_closing() {
             return None;
         }
-        let condition = self.cx.state.borrow().condition();
-        let condition = match (condition, &*self.dispatcher.halted()) {
-            (Condition::Up(_), [first, others @ ..]) => halted(first, others.len()),
-            (condition, _) => condition,
+        let condition = match self.cx.condition() {
+            up @ Condition::Up(_) => self.degraded().unwrap_or(up),
+            condition => condition,
         };
         let kind = match self.is_group_member {
             true => ComponentKind::ConsumerGroup,
@@ -57,6 +56,27 @@ impl Component for Workers {
 
     fn in_flight(&self) -> Option<String> {
         self.cx.in_flight("consumer")
+    }
+
+    fn pause_applied(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.control.request(|_| ()))
+    }
+
+    fn is_handling(&self) -> bool {
+        !self.cx.tasks.is_empty()
+    }
+}
+
+impl Shared {
+    /// The trouble that the consumer's state does not show.
+    fn degraded(&self) -> Option<Condition> {
+        if let [first, others @ ..] = &*self.dispatcher.halted() {
+            return Some(halted(first, others.len()));
+        }
+        // A half-open consumer is subscribed, but the outage is not over.
+        let trip = self.settings.breaker.as_ref().and_then(|it| it.trip.borrow().clone());
+        let half_open = trip.map(|trip| ConsumerState::CircuitOpen { reason: trip.reason });
+        half_open.map(|state| state.condition()).or_else(|| self.outcomes.condition())
     }
 }
 

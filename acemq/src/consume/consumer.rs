@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use tokio::{sync::watch, time::Instant};
 
-use super::{component::shutdown, order::HaltedKey, settings::NO_PREFETCH, worker::Workers};
+use super::{component::shutdown, order::HaltedKey, settings::NO_PREFETCH, shared::Shared};
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerCounters, ConsumerState},
@@ -13,55 +13,55 @@ use crate::{
 /// A running consumer. Created by [`ConsumerBuilder::start`](super::ConsumerBuilder::start).
 ///
 /// Dropping it cancels running handlers at their next await and requeues unacknowledged messages.
-/// Use [`close`](Self::close) for a graceful shutdown.
+/// It also logs a warning. Use [`close`](Self::close) for a graceful shutdown.
 #[must_use = "dropping a consumer stops it"]
 pub struct Consumer {
-    pub(super) workers: Arc<Workers>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl Consumer {
     /// The name of the consumed queue.
     #[must_use]
     pub fn queue(&self) -> &str {
-        &self.workers.cx.queue
+        &self.shared.cx.queue
     }
 
     /// The current state.
     #[must_use]
     pub fn state(&self) -> ConsumerState {
-        self.workers.cx.state.borrow().clone()
+        self.shared.cx.state.borrow().clone()
     }
 
     /// Subscribes to state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<ConsumerState> {
-        self.workers.cx.state.subscribe()
+        self.shared.cx.state.subscribe()
     }
 
     /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> ConsumerCounters {
-        self.workers.cx.counters.read()
+        self.shared.cx.counters.read()
     }
 
     /// The ordering keys that have halted after a failure. See [`OnFailure`](crate::OnFailure).
     #[must_use]
     pub fn halted(&self) -> Vec<HaltedKey> {
-        self.workers.dispatcher.halted()
+        self.shared.dispatcher.halted()
     }
 
     /// Resumes a halted key, starting with the failed message. Returns `false` if the key is not
     /// halted.
     pub fn resume_key(&self, key: &str) -> bool {
-        let resumed = self.workers.dispatcher.resume(key);
+        let resumed = self.shared.dispatcher.resume(key);
         if let Some(spawn) = resumed {
-            self.workers.spawn(spawn);
+            self.shared.spawn(spawn);
         }
         resumed.is_some()
     }
 
     pub(crate) async fn close_by(&self, deadline: Instant) -> Result<()> {
-        shutdown("consumer", &[&self.workers], deadline).await
+        shutdown("consumer", &[&self.shared], deadline).await
     }
 
     /// Unsubscribes until [`resume`](Self::resume) and requeues prefetched messages. Once this
@@ -81,7 +81,7 @@ impl Consumer {
     /// # Cancellation
     /// The operation continues if the future is dropped.
     pub async fn pause(&self) -> Result<()> {
-        self.workers.control.request(|desired| desired.paused = true).await;
+        self.shared.control.request(|desired| desired.paused = true).await;
         self.unless_closed("pause")
     }
 
@@ -95,11 +95,11 @@ impl Consumer {
     /// # Cancellation
     /// The operation continues if the future is dropped.
     pub async fn resume(&self) -> Result<()> {
-        self.workers
+        self.shared
             .control
             .request(|desired| (desired.paused, desired.halted) = (false, None))
             .await;
-        if self.workers.settings.is_partition() {
+        if self.shared.settings.is_partition() {
             // It may not have unsubscribed yet. A partition's key is empty.
             self.resume_key("");
         }
@@ -137,32 +137,32 @@ impl Consumer {
         if count == 0 {
             return Err(self.error(ErrorKind::Config, WHAT, NO_PREFETCH));
         }
-        if self.workers.settings.exclusive && self.state() != ConsumerState::Paused {
+        if self.shared.settings.exclusive && self.state() != ConsumerState::Paused {
             let why = "an exclusive consumer cannot open a second subscription; pause it first";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
-        if self.workers.settings.is_partition() {
+        if self.shared.settings.is_partition() {
             let why = "a partition needs the same prefetch in every process";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
-        if self.workers.settings.is_ordered() && count < self.workers.control.desired().prefetch {
+        if self.shared.settings.is_ordered() && count < self.shared.control.desired().prefetch {
             let why = "a smaller prefetch could reorder messages; drain the queue and start a new \
                  consumer";
             return Err(self.error(ErrorKind::Unsupported, WHAT, why));
         }
-        self.workers.control.request(|desired| desired.prefetch = count).await;
+        self.shared.control.request(|desired| desired.prefetch = count).await;
         self.unless_closed(WHAT)
     }
 
     fn unless_closed(&self, what: &str) -> Result<()> {
-        if self.workers.cx.lifecycle.is_closing() || self.state() == ConsumerState::Closed {
+        if self.shared.cx.lifecycle.is_closing() || self.state() == ConsumerState::Closed {
             return Err(self.error(ErrorKind::Closed, what, "it is closed"));
         }
         Ok(())
     }
 
     fn error(&self, kind: ErrorKind, what: &str, why: &str) -> Error {
-        self.workers.settings.error(kind, what, why)
+        self.shared.settings.error(kind, what, why)
     }
 
     /// Shuts down gracefully: unsubscribes, requeues prefetched messages and waits for running
@@ -177,22 +177,23 @@ impl Consumer {
     /// # Cancellation
     /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.close_by(Instant::now() + self.workers.cx.client.options().drain_timeout).await
+        self.close_by(Instant::now() + self.shared.cx.client.options().drain_timeout).await
     }
 }
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        self.workers.dispatcher.stop();
-        self.workers.dispatcher.clear();
-        self.workers.cx.lifecycle.stop();
+        self.shared.cx.lifecycle.warn_if_running("consumer of queue", self.queue());
+        self.shared.dispatcher.stop();
+        self.shared.dispatcher.clear();
+        self.shared.cx.lifecycle.stop();
     }
 }
 
 impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Consumer")
-            .field("queue", &self.workers.cx.queue)
+            .field("queue", &self.shared.cx.queue)
             .field("state", &self.state())
             .field("counters", &self.counters())
             .finish_non_exhaustive()

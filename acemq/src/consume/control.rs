@@ -2,23 +2,41 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep_until};
 
-use super::dispatch::Halt;
+use super::{breaker::Trip, dispatch::Halt, settings::Settings};
+use crate::handler::ConsumerState;
 
 #[derive(Clone, Debug)]
 pub(super) struct DesiredState {
     pub(super) paused: bool,
     /// The failure that halted a partition.
     pub(super) halted: Option<Arc<Halt>>,
+    /// Why the circuit breaker is open.
+    circuit_open: Option<String>,
     pub(super) prefetch: u16,
+    /// Changes when the subscription has to be replaced to free its prefetch.
+    pub(super) subscription: u64,
     version: u64,
 }
 
 impl DesiredState {
     /// Whether the consumer must not receive messages.
     pub(super) const fn is_suspended(&self) -> bool {
-        self.paused || self.halted.is_some()
+        self.paused || self.halted.is_some() || self.is_circuit_open()
+    }
+
+    pub(super) const fn is_circuit_open(&self) -> bool {
+        self.circuit_open.is_some()
+    }
+
+    /// The state of a suspended consumer.
+    pub(super) fn state(&self) -> ConsumerState {
+        match (&self.halted, self.circuit_open.clone()) {
+            (Some(halt), _) => halt.state(),
+            (None, Some(reason)) if !self.paused => ConsumerState::CircuitOpen { reason },
+            (None, _) => ConsumerState::Paused,
+        }
     }
 }
 
@@ -34,7 +52,9 @@ impl Control {
             desired: watch::Sender::new(DesiredState {
                 paused,
                 halted: None,
+                circuit_open: None,
                 prefetch,
+                subscription: 0,
                 version: 0,
             }),
             applied: watch::Sender::new(0),
@@ -45,8 +65,14 @@ impl Control {
         self.desired.borrow().clone()
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<DesiredState> {
-        self.desired.subscribe()
+    pub(super) fn watch<'a>(&self, settings: &'a Settings) -> Watcher<'a> {
+        Watcher {
+            settings,
+            desired: self.desired.subscribe(),
+            client_paused: settings.client.watch_paused(),
+            trip: settings.breaker.as_ref().map(|breaker| breaker.trip.subscribe()),
+            open: None,
+        }
     }
 
     /// Changes the desired state and waits until the consumer has applied it or ended. Dropping the
@@ -65,6 +91,10 @@ impl Control {
         self.desired.send_modify(|desired| desired.halted = Some(halt));
     }
 
+    pub(super) fn replace_subscription(&self) {
+        self.desired.send_modify(|desired| desired.subscription += 1);
+    }
+
     pub(super) fn applied(&self, desired: &DesiredState) {
         self.applied.send_modify(|applied| *applied = desired.version.max(*applied));
     }
@@ -73,5 +103,42 @@ impl Control {
     pub(super) fn ended(&self) {
         self.desired.send_modify(|desired| desired.halted = None);
         self.applied.send_replace(u64::MAX);
+    }
+}
+
+/// Combines the consumer's own desired state with its client's pause, breaker and rate limit.
+pub(super) struct Watcher<'a> {
+    settings: &'a Settings,
+    desired: watch::Receiver<DesiredState>,
+    client_paused: watch::Receiver<bool>,
+    trip: Option<watch::Receiver<Option<Trip>>>,
+    /// The trip, if the circuit was open when last read.
+    open: Option<Trip>,
+}
+
+impl Watcher<'_> {
+    pub(super) fn current(&mut self) -> DesiredState {
+        let mut desired = self.desired.borrow_and_update().clone();
+        desired.paused |= *self.client_paused.borrow_and_update();
+        let trip = self.trip.as_mut().and_then(|trip| trip.borrow_and_update().clone());
+        desired.prefetch = if trip.is_some() { 1 } else { self.settings.capped(desired.prefetch) };
+        self.open = trip.filter(Trip::is_open);
+        desired.circuit_open = self.open.as_ref().map(|trip| trip.reason.clone());
+        desired
+    }
+
+    /// Waits until [`current`](Self::current) may return something else.
+    pub(super) async fn changed(&mut self) {
+        let tripped = async { self.trip.as_mut()?.changed().await.ok() };
+        let half_open = async {
+            sleep_until(self.open.as_ref()?.probe_at).await;
+            Some(())
+        };
+        tokio::select! {
+            _ = self.desired.changed() => {}
+            _ = self.client_paused.changed() => {}
+            Some(()) = tripped => {}
+            Some(()) = half_open => {}
+        }
     }
 }

@@ -14,7 +14,7 @@ use std::{
 use super::order::{HaltedKey, OrderKey};
 use crate::{
     handler::ConsumerState,
-    sync::Mutex,
+    sync::{Mutex, TryLockGuard},
     telemetry::Gauged,
     transport::{Delivery, Settler},
 };
@@ -23,6 +23,14 @@ pub(super) struct Task {
     pub(super) delivery: Delivery,
     pub(super) settler: Arc<dyn Settler>,
     pub(super) key: OrderKey,
+    /// The client's suspect lock, if this message may crash the process.
+    pub(super) suspect: Option<TryLockGuard>,
+}
+
+impl Task {
+    pub(super) fn new(delivery: Delivery, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
+        Self { delivery, settler, key, suspect: None }
+    }
 }
 
 pub(super) struct Dispatcher(Mutex<State>);
@@ -92,6 +100,18 @@ impl Dispatcher {
 
     pub(super) fn worker_started(&self) {
         self.0.lock().starting = false;
+    }
+
+    pub(super) fn is_starved(&self) -> bool {
+        self.0.lock().ready.is_empty()
+    }
+
+    /// Frees a worker's slot if no task is ready, and returns whether it did.
+    pub(super) fn retire_if_idle(&self) -> bool {
+        let mut state = self.0.lock();
+        let is_idle = state.stopped || state.ready.is_empty();
+        state.free += usize::from(is_idle);
+        is_idle
     }
 
     /// Returns a worker's next task, or frees its slot if there is none.
@@ -199,7 +219,12 @@ impl State {
             }
             self.lanes.insert(Arc::clone(key), Lane::default());
         }
-        self.ready.push_back(task);
+        // A suspect goes first, because any crash while it waits counts against it.
+        if task.suspect.is_some() {
+            self.ready.push_front(task)
+        } else {
+            self.ready.push_back(task)
+        }
     }
 
     /// Makes a lane's next delivery ready, or removes the empty lane.
@@ -257,7 +282,7 @@ mod tests {
             properties: Properties::default(),
             body: Bytes::new(),
         };
-        Task { delivery, settler: Arc::new(Open(true)), key: OrderKey::Key(key.into()) }
+        Task::new(delivery, Arc::new(Open(true)), OrderKey::Key(key.into()))
     }
 
     fn halt() -> Arc<Halt> {

@@ -245,7 +245,7 @@ impl ConsumerGroup {
     }
 
     async fn close_these(&self, members: &[Arc<Consumer>], deadline: Instant) -> Result<()> {
-        let members: Vec<_> = members.iter().map(|member| &*member.workers).collect();
+        let members: Vec<_> = members.iter().map(|member| &*member.shared).collect();
         shutdown("group of consumers", &members, deadline).await
     }
 

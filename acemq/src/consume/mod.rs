@@ -28,20 +28,29 @@
 //! # }
 //! ```
 
+mod breaker;
 mod builder;
 mod component;
 mod consumer;
 mod control;
+mod crashes;
 mod dispatch;
 mod group;
+mod history;
+mod isolation;
 mod order;
+mod rate;
+mod retry_wait;
+pub mod router;
 mod settings;
 mod settle;
+mod shared;
 mod start;
 mod subscription;
 mod supervisor;
 #[cfg(test)]
 mod tests;
+mod with_state;
 mod worker;
 
 pub use self::{
@@ -49,9 +58,12 @@ pub use self::{
     consumer::Consumer,
     group::{ConsumerGroup, StartConsumerGroup},
     order::HaltedKey,
+    rate::RateLimit,
+    router::Router,
     start::StartConsumer,
+    with_state::WithState,
 };
 pub use crate::handler::{
     Ack, CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerState,
-    HandlerError, Message, OnFailure, Settlement, TransactionClaim, TransactionalStore,
+    HandlerError, Message, Next, OnFailure, Settlement, TransactionClaim, TransactionalStore,
 };

@@ -38,7 +38,7 @@ pub(super) enum OrderedBy {
 pub(super) enum OrderKey {
     Unordered,
     Key(Arc<str>),
-    /// The message has no valid key, and is dead-lettered with this reason.
+    /// The message must not be handled, and is dead-lettered with this reason.
     Invalid(String),
 }
 

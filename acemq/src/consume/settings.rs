@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::order::OrderedBy;
+use super::{breaker::Breaker, crashes::SUSPECT, order::OrderedBy, rate::RateLimit};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::{HandlerContext, OnFailure},
+    handler::{HandlerContext, Middleware, OnFailure},
     retry::RetryPolicy,
     topology::check_names_of,
 };
@@ -29,6 +29,10 @@ pub(crate) struct Settings {
     pub(super) handler_timeout: Option<Duration>,
     pub(super) ordered_by: Option<OrderedBy>,
     pub(super) on_failure: Option<OnFailure>,
+    pub(super) crash_limit: Option<u32>,
+    pub(super) breaker: Option<Arc<Breaker>>,
+    pub(super) rate_limit: Option<RateLimit>,
+    pub(super) middleware: Vec<Middleware>,
     /// A mistake that the builder found, reported at start.
     pub(crate) fault: Option<&'static str>,
 }
@@ -47,6 +51,10 @@ impl Settings {
             handler_timeout: None,
             ordered_by: None,
             on_failure: None,
+            crash_limit: None,
+            breaker: None,
+            rate_limit: None,
+            middleware: Vec::new(),
             fault: None,
         }
     }
@@ -64,7 +72,13 @@ impl Settings {
         self.ordered_by == Some(OrderedBy::Queue { single_active: true })
     }
 
+    /// The prefetch, lowered to what the rate limit can use.
+    pub(super) fn capped(&self, prefetch: u16) -> u16 {
+        self.rate_limit.as_ref().map_or(prefetch, |limit| prefetch.min(limit.max_prefetch()))
+    }
+
     pub(super) fn check(&self) -> Result<()> {
+        let breaker = self.breaker.as_deref();
         let faults = [
             (self.queue.is_empty(), "the queue has no name"),
             (self.prefetch == 0, NO_PREFETCH),
@@ -83,6 +97,33 @@ impl Settings {
             (
                 self.on_failure.is_some_and(|on_failure| on_failure.attempts == 0),
                 "`retry_in_place` needs at least 1 attempt",
+            ),
+            (
+                self.crash_limit.is_some_and(|limit| limit <= SUSPECT),
+                "`crash_limit` must be at least 3",
+            ),
+            (
+                self.crash_limit.is_some() && self.is_ordered(),
+                "an ordered consumer cannot have a `crash_limit`, because counting crashes reorders \
+                 messages",
+            ),
+            (
+                self.rate_limit.as_ref().is_some_and(|limit| !limit.is_valid()),
+                "the count and period of `rate_limit` must be greater than zero",
+            ),
+            (
+                breaker.is_some_and(|it| it.threshold == 0 || it.cooldown.is_zero()),
+                "the failures and cooldown of `circuit_breaker` must be greater than zero",
+            ),
+            (
+                breaker.is_some_and(|it| it.threshold > self.capped(self.prefetch)),
+                "`circuit_breaker` needs more failures than the prefetch allows in flight; lower \
+                 them, or raise `prefetch` or `rate_limit`",
+            ),
+            (
+                breaker.is_some() && self.is_ordered(),
+                "an ordered consumer cannot have a `circuit_breaker`, because probing reorders \
+                 messages; use `on_failure` with `retry_in_place` instead",
             ),
         ];
         if let Some((_, why)) = faults.into_iter().find(|(is_fault, _)| *is_fault) {

@@ -11,31 +11,43 @@ use std::{
     time::Duration,
 };
 
-use super::{settings::Settings, subscription::redeclare};
+use tokio::time::timeout;
+
+use super::{settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
     handler::{
-        COMMIT, Destination, HandlerContext, Processor, Received, Settle, Settlement, Verdict,
-        copies, count,
+        COMMIT, Destination, HandlerContext, Received, Settle, Settlement, Verdict, copies, count,
     },
+    lifecycle::GRACE,
     retry::Wait,
     telemetry::SpanEvent,
-    topology::{classic_fallback, dead_letter_queue, parking_queue},
+    topology::{classic_fallback, dead_letter_queue, declare_for_consumer, parking_queue},
     transport::{BoxFuture, Outgoing, Settler, properties_frame_len},
 };
 
+/// Bounds a copy that replaces a requeue, because a plain requeue is the fallback.
+const REQUEUE_COPY_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The right to settle one delivery.
 pub(super) struct AckToken<'a> {
-    pub(super) cx: &'a HandlerContext,
-    pub(super) settings: &'a Settings,
-    pub(super) processor: &'a dyn Processor,
-    pub(super) settler: &'a dyn Settler,
-    pub(super) tag: u64,
+    consumer: &'a Shared,
+    cx: &'a HandlerContext,
+    settings: &'a Settings,
+    settler: &'a dyn Settler,
+    tag: u64,
+    /// Whether a requeue would count as a crash. See [`super::crashes`].
+    pub(super) is_suspect: bool,
     /// A second settlement would close the channel.
-    pub(super) used: AtomicBool,
+    used: AtomicBool,
 }
 
-impl AckToken<'_> {
+impl<'t> AckToken<'t> {
+    pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
+        let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
+        Self { consumer, cx, settings, settler, tag, is_suspect: false, used }
+    }
+
     pub(super) fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict) -> Settle<'a> {
         let cx = self.cx;
         let move_to = |target: String, make: MakeCopy, reason: &'a str, settlement| {
@@ -44,11 +56,17 @@ impl AckToken<'_> {
         };
         let (dlq, parked) = (|| dead_letter_queue(&cx.queue), || parking_queue(&cx.queue));
         let pending: BoxFuture<'a, Settlement> = match verdict {
-            Verdict::Accepted => return Settle::Done(self.ack(Settlement::Acknowledged)),
+            Verdict::Accepted => {
+                if let Some(breaker) = &self.settings.breaker {
+                    breaker.record_success(&cx.queue);
+                }
+                return Settle::Done(self.ack(Settlement::Acknowledged));
+            }
             Verdict::Duplicate => {
                 count(&cx.counters.duplicates);
                 return Settle::Done(self.ack(Settlement::Acknowledged));
             }
+            Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received)),
             Verdict::Returned => return Settle::Done(self.requeue()),
             Verdict::CommitUnknown => Box::pin(self.requeue_after(cx.pacing.failed(COMMIT))),
             Verdict::ForwardFailed { target, reason } => {
@@ -65,7 +83,11 @@ impl AckToken<'_> {
                 self.replace(received, copy, "it was in progress elsewhere", Settlement::InProgress)
                     .await
             }),
-            Verdict::Failed(reason) => Box::pin(self.retry_or_give_up(received, reason)),
+            // The redelivery gets its own attempt, so there is nothing to wait for.
+            Verdict::Failed(..) if !self.settler.is_open() => {
+                return Settle::Done(Settlement::Returned);
+            }
+            Verdict::Failed(reason, delay) => self.fail(received, reason, *delay),
             Verdict::Rejected(why) => {
                 move_to(dlq(), copies::with_reason, why, Settlement::Rejected)
             }
@@ -80,11 +102,48 @@ impl AckToken<'_> {
         Settle::Pending(pending)
     }
 
-    async fn retry_or_give_up(&self, received: &Received, reason: &str) -> Settlement {
+    /// Settles a transient failure. During an outage it uses no attempt.
+    fn fail<'a>(
+        &'a self,
+        received: &'a Received,
+        reason: &'a str,
+        delay: Option<Duration>,
+    ) -> BoxFuture<'a, Settlement> {
+        let (cx, envelope) = (self.cx, &received.envelope);
+        let is_last = !self
+            .settings
+            .policy
+            .retries(envelope.attempt(), envelope.age(cx.client.clock().now()));
+        // Recorded now, so that the next message already finds the circuit open.
+        let breaker = self.settings.breaker.as_ref();
+        let is_outage = breaker.map(|breaker| breaker.record_failure(&cx.queue, reason, is_last));
+        Box::pin(async move {
+            if let Some(is_outage) = is_outage
+                && tokio::select! {
+                    biased;
+                    is_outage = is_outage => is_outage,
+                    // No other message can succeed while a suspect is held.
+                    () = async {}, if self.is_suspect => true,
+                    () = cx.interrupted() => true,
+                }
+            {
+                // The process survived the attempt, so this copy has no crash count.
+                return self.requeue_as(received, copies::raw(received, &cx.queue)).await;
+            }
+            self.retry_or_give_up(received, reason, delay, is_last).await
+        })
+    }
+
+    async fn retry_or_give_up(
+        &self,
+        received: &Received,
+        reason: &str,
+        delay: Option<Duration>,
+        is_last: bool,
+    ) -> Settlement {
         let (cx, policy) = (self.cx, &self.settings.policy);
         let attempt = received.envelope.attempt();
-        let age = received.envelope.age(cx.client.clock().now());
-        if !policy.retries(attempt, age) {
+        if is_last {
             let reason = if attempt < policy.max_attempts() {
                 format!("exceeded the maximum message age of {:?}: {reason}", policy.age_limit())
             } else {
@@ -95,10 +154,19 @@ impl AckToken<'_> {
             let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
             return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
         }
-        let (copy, delay) = match policy.wait(&cx.queue, attempt) {
+        let wait = match delay {
+            Some(delay) => self.requested_wait(delay).await,
+            None => policy.wait(&cx.queue, attempt),
+        };
+        let (copy, delay) = match wait {
             Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
+            // A suspect holds up the consumer until it is settled.
+            Wait::InConsumer(_) if self.is_suspect => {
+                (copies::next_attempt(received, &cx.queue), Duration::ZERO)
+            }
             Wait::InConsumer(wait) => {
-                cx.sleep(wait).await;
+                let Shared { retry_waits, control, dispatcher, .. } = self.consumer;
+                retry_waits.wait(cx, control, || dispatcher.is_starved(), wait).await;
                 (copies::next_attempt(received, &cx.queue), wait)
             }
         };
@@ -111,6 +179,47 @@ impl AckToken<'_> {
             );
         }
         settlement
+    }
+
+    /// Where to wait for the `delay` that the handler asked for. Declares its delay queue if needed.
+    async fn requested_wait(&self, delay: Duration) -> Wait {
+        let Settings { client, queue, policy, declares, .. } = self.settings;
+        let requested = policy.with_delay(queue, delay, *declares);
+        let wait = requested.wait(queue, 1);
+        let Wait::InBroker(rung) = &wait else { return wait };
+        if policy.rungs(queue).contains(rung) {
+            return wait;
+        }
+        // Declared every time, because a missing queue is otherwise noticed only for the policy's own.
+        let declare = async {
+            declare_for_consumer(&*client.consuming_link().await?, queue, &requested).await
+        };
+        let Err(error) = declare.await else { return wait };
+        tracing::warn!(%queue, %error, "failed to declare the delay queue for retry_after");
+        policy.with_delay(queue, delay, false).wait(queue, 1)
+    }
+
+    /// Moves the message to the tail of its queue without using an attempt or the delivery limit. If
+    /// the copy fails, the message is requeued.
+    pub(super) async fn requeue_copy(&self, received: &Received) -> Settlement {
+        self.requeue_as(
+            received,
+            copies::with_crashes(received, copies::raw(received, &self.cx.queue)),
+        )
+        .await
+    }
+
+    async fn requeue_as(&self, received: &Received, mut copy: Outgoing) -> Settlement {
+        let cx = self.cx;
+        Destination { exchange: &received.exchange, routing_key: &received.routing_key }
+            .record(&mut copy.properties, cx.client.frame_max());
+        let is_aborted = cx.lifecycle.abort.is_cancelled();
+        let bound = if is_aborted { GRACE } else { REQUEUE_COPY_TIMEOUT };
+        // During a resource alarm the copy would wait, and might arrive beside the original.
+        let is_copied = self.settler.is_open()
+            && !cx.client.is_blocked()
+            && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));
+        if is_copied { self.ack(Settlement::Returned) } else { self.requeue() }
     }
 
     /// Moves the message to the dead-letter or parking queue.
@@ -222,7 +331,7 @@ impl AckToken<'_> {
                 SpanEvent::RungMissing { rung: &copy.routing_key }.add();
             }
             // The queue may have been deleted since this consumer declared it.
-            if redeclare(self.settings, self.processor).await {
+            if redeclare(self.settings, &*self.consumer.processor).await {
                 if !self.settler.is_open() {
                     return Ok(false);
                 }
@@ -259,6 +368,7 @@ impl AckToken<'_> {
     fn requeue(&self) -> Settlement {
         if !self.settings.is_ordered() {
             self.used.store(true, Ordering::Relaxed);
+            self.consumer.crashes.note_requeue();
             self.settler.nack(self.tag, true);
         }
         Settlement::Returned

@@ -7,8 +7,16 @@ use std::{
 };
 
 use super::{
-    consumer::Consumer, control::Control, dispatch::Dispatcher, settings::Settings,
-    subscription::Subscribed, supervisor::Supervisor, worker::Workers,
+    consumer::Consumer,
+    control::Control,
+    crashes::Crashes,
+    dispatch::Dispatcher,
+    history::{Outcomes, TimedOut},
+    retry_wait::RetryWaits,
+    settings::Settings,
+    shared::Shared,
+    subscription::Subscribed,
+    supervisor::Supervisor,
 };
 use crate::{
     connection::Phase,
@@ -99,30 +107,38 @@ impl StartConsumer {
         cx.in_progress_wait = settings.in_progress_wait;
         let is_group_member = counters.is_some();
         cx.counters = counters.unwrap_or_default();
-        let desired = control.desired();
+        cx.middleware.clone_from(&settings.middleware);
+        let desired = control.watch(settings).current();
         let subscribed = if desired.is_suspended() {
-            cx.state.send_replace(ConsumerState::Paused);
+            cx.state.send_replace(desired.state());
             None
         } else {
-            Some(Subscribed::open(settings, &*self.processor, desired.prefetch, false).await?)
+            Some(Subscribed::open(settings, &*self.processor, &desired, false).await?)
         };
-        let workers = Arc::new(Workers {
+        let shared = Arc::new(Shared {
             cx,
             settings: settings.clone(),
             processor: Arc::clone(&self.processor),
             dispatcher: Dispatcher::new(settings.concurrency),
             control,
+            crashes: Crashes::new(settings.crash_limit, self.processor.lease()),
+            retry_waits: RetryWaits::new(settings.prefetch),
+            timed_out: TimedOut::default(),
+            outcomes: Outcomes::default(),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });
-        let ended = Arc::clone(&workers);
-        workers.cx.lifecycle.spawn(Supervisor(Arc::clone(&workers)).run(subscribed), move || {
-            ended.cx.state.send_replace(ConsumerState::Closed);
-            ended.control.ended();
-        });
-        let consumer = Consumer { workers };
-        if !settings.client.register(Phase::Consumers, &consumer.workers) {
-            consumer.workers.cx.lifecycle.stop();
+        let ended = Arc::clone(&shared);
+        shared.cx.lifecycle.spawn(
+            Supervisor::new(Arc::clone(&shared)).run(subscribed),
+            move || {
+                ended.cx.state.send_replace(ConsumerState::Closed);
+                ended.control.ended();
+            },
+        );
+        let consumer = Consumer { shared };
+        if !settings.client.register(Phase::Consumers, &consumer.shared) {
+            consumer.shared.cx.lifecycle.stop();
             return Err(settings.error(ErrorKind::Closed, "start", "the client is closed"));
         }
         Ok(consumer)

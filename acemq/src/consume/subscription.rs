@@ -4,7 +4,7 @@ use std::future::poll_fn;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::settings::Settings;
+use super::{control::DesiredState, settings::Settings};
 use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
@@ -16,6 +16,8 @@ use crate::{
 pub(super) struct Subscribed {
     pub(super) channel: Box<dyn ConsumeChannel>,
     pub(super) prefetch: u16,
+    /// See [`DesiredState::subscription`].
+    pub(super) subscription: u64,
     /// The subscription is cancelled, but the channel stays open for settlements.
     pub(super) paused: bool,
     /// A delivery whose ordering key has not been read yet.
@@ -27,7 +29,7 @@ impl Subscribed {
     pub(super) async fn open(
         settings: &Settings,
         processor: &dyn Processor,
-        prefetch: u16,
+        desired: &DesiredState,
         is_recovery: bool,
     ) -> Result<Self> {
         let Settings { client, queue, exclusive, .. } = settings;
@@ -52,9 +54,16 @@ impl Subscribed {
             }
         }
         let (queue, arguments) = (queue.as_ref().to_owned(), Headers::new());
+        let prefetch = desired.prefetch;
         let subscription = Subscription { queue, prefetch, exclusive: *exclusive, arguments };
         let channel = link.subscribe(subscription).await?;
-        Ok(Self { channel, prefetch, paused: false, unkeyed: None })
+        Ok(Self {
+            channel,
+            prefetch,
+            subscription: desired.subscription,
+            paused: false,
+            unkeyed: None,
+        })
     }
 
     /// Cancels the subscription and passes the deliveries that had already arrived to `arrived`.

@@ -7,14 +7,16 @@ use std::{
     task::Poll,
 };
 
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
-    control::DesiredState, dispatch::Task, order::OrderKey, subscription::Subscribed,
-    worker::Workers,
+    control::{DesiredState, Watcher},
+    crashes::{Screening, is_suspect},
+    dispatch::Task,
+    isolation::{isolate, wait_for_suspect},
+    order::OrderKey,
+    shared::Shared,
+    subscription::Subscribed,
 };
 use crate::{
     connection::ResubscribeBackoff,
@@ -23,23 +25,44 @@ use crate::{
     transport::{ConsumeEnd, ConsumeEvent, Delivery, Settler},
 };
 
-type Desired = watch::Receiver<DesiredState>;
+/// Why the pump has stopped.
+enum Stop {
+    /// The desired state has changed, or shutdown has begun.
+    Changed,
+    /// This delivery may have crashed a process.
+    Flagged(Box<(Screening, Delivery)>),
+    Ended(ConsumeEnd),
+}
 
-pub(super) struct Supervisor(pub(super) Arc<Workers>);
+pub(super) struct Supervisor {
+    shared: Arc<Shared>,
+    /// Whether more suspects are expected, so that they are fetched one at a time.
+    expects_suspects: bool,
+}
 
 impl Supervisor {
-    pub(super) async fn run(self, mut open: Option<Subscribed>) {
-        let Workers { cx, control, .. } = &*self.0;
-        let mut changes = control.subscribe();
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, expects_suspects: false }
+    }
+
+    pub(super) async fn run(mut self, mut open: Option<Subscribed>) {
+        let shared = Arc::clone(&self.shared);
+        let Shared { cx, control, settings, .. } = &*shared;
+        let mut changes = control.watch(settings);
         let mut was_cancelled = false;
         while !cx.lifecycle.is_closing() {
-            let desired = changes.borrow_and_update().clone();
+            let mut desired = changes.current();
+            if self.expects_suspects {
+                desired.prefetch = 1;
+            }
             if let Some(subscribed) = open.take() {
                 open = self.reconcile(subscribed, &desired).await;
             }
+            let is_draining = desired.is_suspended() && cx.client.is_paused();
+            cx.unsubscribing
+                .send_if_modified(|it| std::mem::replace(it, is_draining) != is_draining);
             if desired.is_suspended() {
-                let halted = desired.halted.as_ref().map(|halt| halt.state());
-                cx.state.send_replace(halted.unwrap_or(ConsumerState::Paused));
+                cx.state.send_replace(desired.state());
                 control.applied(&desired);
                 cx.lifecycle.unless_closing(changes.changed()).await;
                 continue;
@@ -48,13 +71,26 @@ impl Supervisor {
                 open = self.recover(&mut changes, std::mem::take(&mut was_cancelled)).await;
                 continue;
             };
-            cx.state.send_replace(ConsumerState::Receiving);
+            cx.state.send_if_modified(|state| match state {
+                ConsumerState::Receiving | ConsumerState::Waiting { .. } => false,
+                _ => std::mem::replace(state, ConsumerState::Receiving) != *state,
+            });
             control.applied(&desired);
-            if let Err(end) = self.pump(subscribed, &mut changes).await {
-                open = None;
-                was_cancelled = end == ConsumeEnd::CancelledByBroker;
-                self.lost(end.to_string());
-            }
+            let end = match self.pump(subscribed, &mut changes).await {
+                Stop::Changed => continue,
+                Stop::Ended(end) => end,
+                Stop::Flagged(first) => match isolate(&shared, subscribed, *first).await {
+                    Ok(has_moved) => {
+                        self.expects_suspects |= has_moved;
+                        wait_for_suspect(&shared, subscribed, &mut changes).await;
+                        continue;
+                    }
+                    Err(error) => ConsumeEnd::Lost(error.to_string()),
+                },
+            };
+            open = None;
+            was_cancelled = end == ConsumeEnd::CancelledByBroker;
+            self.lost(&end);
         }
         self.drain(open).await;
     }
@@ -65,43 +101,62 @@ impl Supervisor {
         mut subscribed: Subscribed,
         desired: &DesiredState,
     ) -> Option<Subscribed> {
-        let Workers { cx, settings, .. } = &*self.0;
-        let is_resized = subscribed.prefetch != desired.prefetch;
+        let Shared { cx, settings, .. } = &*self.shared;
+        let DesiredState { prefetch, subscription, .. } = *desired;
+        let is_resized = subscribed.prefetch != prefetch;
         if settings.is_ordered() && (desired.is_suspended() || is_resized) {
             return self.close_ordered(subscribed).await;
         }
+        let is_replaced = subscribed.subscription != subscription && !settings.exclusive;
+        let deadline = Instant::now() + cx.client.options().connect_timeout;
         let applied = match (subscribed.paused, desired.is_suspended()) {
-            (false, true) => {
-                let deadline = Instant::now() + cx.client.options().connect_timeout;
-                self.cancel_and_requeue(&mut subscribed, deadline).await
+            (_, true) => {
+                self.cancel_and_requeue(&mut subscribed, deadline, desired.is_circuit_open()).await
             }
-            (true, false) => subscribed.channel.resume(desired.prefetch).await,
-            (false, false) if is_resized => subscribed.channel.set_prefetch(desired.prefetch).await,
-            _ => return Some(subscribed),
+            (true, false) => subscribed.channel.resume(prefetch).await,
+            // An exclusive consumer cannot have a second subscription even for a moment.
+            (false, false) if is_resized && settings.exclusive => {
+                match self.cancel_and_requeue(&mut subscribed, deadline, false).await {
+                    Ok(()) => subscribed.channel.resume(prefetch).await,
+                    failed => failed,
+                }
+            }
+            (false, false) if is_resized || is_replaced => {
+                subscribed.channel.set_prefetch(prefetch).await
+            }
+            (false, false) => Ok(()),
         };
         if let Err(error) = applied {
-            self.lost(error.to_string());
+            self.lost(&ConsumeEnd::Lost(error.to_string()));
             return None;
         }
-        Some(Subscribed {
-            paused: desired.is_suspended(),
-            prefetch: desired.prefetch,
-            ..subscribed
-        })
+        Some(Subscribed { paused: desired.is_suspended(), prefetch, subscription, ..subscribed })
     }
 
-    /// Stops deliveries and requeues those that no handler has started.
+    /// Stops deliveries and requeues those that no handler has started. `by_copy` preserves their
+    /// delivery limit instead of their position.
     async fn cancel_and_requeue(
         &self,
         subscribed: &mut Subscribed,
         deadline: Instant,
+        by_copy: bool,
     ) -> Result<()> {
-        let mut tags: Vec<_> =
-            self.0.dispatcher.take_ready().into_iter().map(|task| task.delivery.tag).collect();
-        let cancelled = subscribed.cancel(deadline, |delivery| tags.push(delivery.tag)).await;
-        let settler = subscribed.channel.settler();
-        for tag in tags {
-            settler.nack(tag, true);
+        let Shared { dispatcher, crashes, .. } = &*self.shared;
+        let (settler, mut tasks) = (subscribed.channel.settler(), dispatcher.take_ready());
+        let arrived = |delivery| {
+            tasks.push_back(Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered))
+        };
+        let cancelled =
+            if subscribed.paused { Ok(()) } else { subscribed.cancel(deadline, arrived).await };
+        // Another process would count a requeued suspect as a crash.
+        let (copied, requeued): (Vec<_>, Vec<_>) =
+            tasks.into_iter().partition(|task| by_copy || is_suspect(&task.delivery));
+        for task in requeued {
+            crashes.note_requeue();
+            settler.nack(task.delivery.tag, true);
+        }
+        if !copied.is_empty() {
+            self.shared.requeue_copies(copied).await;
         }
         cancelled
     }
@@ -109,7 +164,7 @@ impl Supervisor {
     /// Closes an ordered consumer's channel after its handlers have finished, so that no other
     /// consumer starts later messages early. Returns the subscription if shutdown begins first.
     async fn close_ordered(&self, subscribed: Subscribed) -> Option<Subscribed> {
-        let Workers { cx, settings, dispatcher, .. } = &*self.0;
+        let Shared { cx, settings, dispatcher, .. } = &*self.shared;
         dispatcher.clear();
         cx.unsubscribing.send_replace(true);
         cx.tasks.close();
@@ -127,8 +182,11 @@ impl Supervisor {
         None
     }
 
-    fn lost(&self, reason: String) {
-        let Workers { cx, dispatcher, .. } = &*self.0;
+    fn lost(&self, end: &ConsumeEnd) {
+        let Shared { cx, dispatcher, crashes, .. } = &*self.shared;
+        let reason = end.to_string();
+        cx.cancel_hung_handlers(end);
+        crashes.note_requeue();
         dispatcher.clear();
         count(&cx.counters.losses);
         tracing::warn!(queue = %cx.queue, %reason, "the consumer lost its channel");
@@ -136,27 +194,27 @@ impl Supervisor {
     }
 
     /// Resubscribes. Returns `None` if the consumer is closed or suspended first.
-    async fn recover(&self, changes: &mut Desired, was_cancelled: bool) -> Option<Subscribed> {
+    async fn recover(&self, changes: &mut Watcher<'_>, was_cancelled: bool) -> Option<Subscribed> {
         let mut resubscribe = pin!(self.resubscribe(was_cancelled));
         loop {
             tokio::select! {
                 biased;
-                () = self.0.cx.lifecycle.closing.cancelled() => return None,
+                () = self.shared.cx.lifecycle.closing.cancelled() => return None,
                 subscribed = &mut resubscribe => return Some(subscribed),
-                Ok(()) = changes.changed() => {
-                    let desired = changes.borrow_and_update().clone();
+                () = changes.changed() => {
+                    let desired = changes.current();
                     if desired.is_suspended() {
                         return None;
                     }
                     // The next attempt uses it.
-                    self.0.control.applied(&desired);
+                    self.shared.control.applied(&desired);
                 }
             }
         }
     }
 
     async fn resubscribe(&self, was_cancelled: bool) -> Subscribed {
-        let Workers { cx, settings, processor, control, .. } = &*self.0;
+        let Shared { cx, settings, processor, control, .. } = &*self.shared;
         let mut backoff = ResubscribeBackoff::new(&cx.client);
         if was_cancelled {
             // The queue is being deleted. Asking RabbitMQ 4.0.5 for a quorum queue at that moment
@@ -165,9 +223,8 @@ impl Supervisor {
         }
         let mut attempt = 1_u32;
         loop {
-            let desired = control.desired();
-            let error = match Subscribed::open(settings, &**processor, desired.prefetch, true).await
-            {
+            let desired = control.watch(settings).current();
+            let error = match Subscribed::open(settings, &**processor, &desired, true).await {
                 Ok(subscribed) => {
                     tracing::info!(queue = %cx.queue, attempt, "consuming again");
                     return subscribed;
@@ -183,57 +240,59 @@ impl Supervisor {
         }
     }
 
-    /// Dispatches deliveries until the desired state changes, shutdown begins or the channel ends.
-    async fn pump(
-        &self,
-        subscribed: &mut Subscribed,
-        changes: &mut Desired,
-    ) -> Result<(), ConsumeEnd> {
+    /// Dispatches deliveries.
+    async fn pump(&mut self, subscribed: &mut Subscribed, changes: &mut Watcher<'_>) -> Stop {
+        let Shared { cx, settings, crashes, dispatcher, .. } = &*self.shared;
         let Subscribed { channel, unkeyed, .. } = subscribed;
         let settler = channel.settler();
-        let mut changed = pin!(self.0.cx.lifecycle.unless_closing(changes.changed()));
+        let mut changed = pin!(cx.lifecycle.unless_closing(changes.changed()));
         // The channel is read while all handlers are busy, so that its end is noticed at once. The
         // prefetch bounds the backlog.
         loop {
             let event = tokio::select! {
                 biased;
-                _ = &mut changed => return Ok(()),
+                _ = &mut changed => return Stop::Changed,
                 event = poll_fn(|context| match unkeyed.take() {
                     Some(delivery) => Poll::Ready(ConsumeEvent::Delivery(delivery)),
                     None => channel.poll_next(context),
                 }) => event,
             };
-            let delivery = match event {
+            let mut delivery = match event {
                 ConsumeEvent::Delivery(delivery) => delivery,
-                ConsumeEvent::Ended(end) => return Err(end),
+                ConsumeEvent::Ended(end) => return Stop::Ended(end),
             };
-            let key = match self.0.settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
-                None => OrderKey::Unordered,
+            let key = match settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
+                None => match crashes.screen(&mut delivery, cx.client.clock()) {
+                    Screening::Clear => OrderKey::Unordered,
+                    flagged => return Stop::Flagged(Box::new((flagged, delivery))),
+                },
                 Some(Some(key)) => key,
                 Some(None) => tokio::select! {
                     biased;
                     key = self.payload_key(&delivery, &*settler) => key,
                     _ = &mut changed => {
                         *unkeyed = Some(delivery);
-                        return Ok(());
+                        return Stop::Changed;
                     }
                 },
             };
-            let settler = Arc::clone(&settler);
-            self.0.spawn(self.0.dispatcher.add(Task { delivery, settler, key }));
+            self.shared.spawn(dispatcher.add(Task::new(delivery, Arc::clone(&settler), key)));
+            if std::mem::take(&mut self.expects_suspects) {
+                return Stop::Changed;
+            }
         }
     }
 
     /// Reads the ordering key from the payload. A transient failure holds up all later deliveries,
     /// because they may have the same key.
     async fn payload_key(&self, delivery: &Delivery, settler: &dyn Settler) -> OrderKey {
-        let received = self.0.read(delivery.clone());
-        let mut backoff = ResubscribeBackoff::new(&self.0.cx.client);
+        let received = self.shared.read(delivery.clone());
+        let mut backoff = ResubscribeBackoff::new(&self.shared.cx.client);
         while settler.is_open() {
-            match self.0.processor.order_key(&received).await {
+            match self.shared.processor.order_key(&received).await {
                 Ok(Some(key)) => return OrderKey::Key(key.into()),
                 Err(Verdict::Rejected(reason)) => return OrderKey::Invalid(reason),
-                Err(Verdict::Failed(reason)) => tracing::warn!(
+                Err(Verdict::Failed(reason, _)) => tracing::warn!(
                     queue = %received.queue, message_id = received.envelope.id(), reason,
                     "cannot read a message's ordering key yet; later messages are waiting"
                 ),
@@ -248,10 +307,11 @@ impl Supervisor {
     /// Requeues unstarted deliveries, waits for the handlers and flushes their settlements. An
     /// ordered consumer requeues only by closing its channel.
     async fn drain(&self, mut open: Option<Subscribed>) {
-        let Workers { cx, settings, dispatcher, flush_timed_out, .. } = &*self.0;
+        let Shared { cx, settings, dispatcher, flush_timed_out, .. } = &*self.shared;
         dispatcher.stop();
-        if let Some(subscribed) = open.as_mut().filter(|it| !it.paused && !settings.is_ordered())
-            && let Err(error) = self.cancel_and_requeue(subscribed, cx.lifecycle.deadline()).await
+        if let Some(subscribed) = open.as_mut().filter(|_| !settings.is_ordered())
+            && let Err(error) =
+                self.cancel_and_requeue(subscribed, cx.lifecycle.deadline(), false).await
         {
             tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
         }

@@ -11,20 +11,17 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::join_all};
 
 use super::{
-    control::Control,
-    dispatch::{Dispatcher, Halt, SpawnWorker, Task},
+    dispatch::{Halt, SpawnWorker, Task},
     order::OrderKey,
-    settings::Settings,
     settle::AckToken,
+    shared::Shared,
 };
 use crate::{
-    handler::{
-        self, HandlerContext, Job, OnFailure, Processor, Received, Settle, Settlement, Source,
-        Then, Verdict,
-    },
+    handler::{self, Job, OnFailure, Received, Settle, Settlement, Source, Then, Verdict},
+    sync::{Mutex, TryLockGuard},
     transport::{Delivery, Settler},
 };
 
@@ -36,19 +33,7 @@ const TIME_SLICE: Duration = Duration::from_millis(1);
 /// quorum queue's delivery limit.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 
-/// The state of one consumer, shared by its workers, supervisor and handle.
-pub(super) struct Workers {
-    pub(super) cx: HandlerContext,
-    pub(super) settings: Settings,
-    pub(super) processor: Arc<dyn Processor>,
-    pub(super) dispatcher: Dispatcher,
-    pub(super) control: Control,
-    pub(super) is_group_member: bool,
-    /// Whether the consumer closed before the broker had taken its last acks.
-    pub(super) flush_timed_out: AtomicBool,
-}
-
-impl Workers {
+impl Shared {
     pub(super) fn spawn(self: &Arc<Self>, spawn: SpawnWorker) {
         if spawn == SpawnWorker::Yes {
             self.cx.tasks.spawn(Arc::clone(self).worker_loop());
@@ -59,11 +44,35 @@ impl Workers {
         Received::read(delivery, Arc::clone(&self.cx.queue), self.cx.client.clock())
     }
 
+    /// Moves deliveries to the tail of the queue without using an attempt or the delivery limit.
+    pub(super) async fn requeue_copies(&self, tasks: impl IntoIterator<Item = Task>) {
+        let requeue = async |Task { delivery, settler, .. }: Task| {
+            let received = self.read(delivery);
+            AckToken::new(self, &*settler, received.tag).requeue_copy(&received).await
+        };
+        join_all(tasks.into_iter().map(requeue)).await;
+    }
+
+    /// Waits for the rate limit, then takes a task. Without one, the worker's slot is free.
+    async fn next_task(&self) -> Option<(Task, SpawnWorker)> {
+        if let Some(limit) = &self.settings.rate_limit {
+            if self.dispatcher.retire_if_idle() {
+                return None;
+            }
+            let wait = limit.reserve();
+            // An interruption has emptied or stopped the dispatcher.
+            if !wait.is_zero() {
+                self.cx.sleep(wait).await;
+            }
+        }
+        self.dispatcher.take()
+    }
+
     /// Handles deliveries until none is ready, or until one releases this worker's slot.
     async fn worker_loop(self: Arc<Self>) {
         self.dispatcher.worker_started();
         let mut slice = std::time::Instant::now();
-        while let Some((Task { delivery, settler, key }, spawn)) = self.dispatcher.take() {
+        while let Some((Task { delivery, settler, key, suspect }, spawn)) = self.next_task().await {
             if spawn == SpawnWorker::Yes {
                 self.spawn(spawn);
                 yield_to_queue().await;
@@ -73,7 +82,17 @@ impl Workers {
                 continue;
             }
             let received = Arc::new(self.read(delivery));
-            let slot = WorkerSlot::new(&self, &settler, &key, received.tag);
+            let mut token = AckToken::new(&self, &*settler, received.tag);
+            token.is_suspect = suspect.is_some();
+            let slot = WorkerSlot {
+                shared: &self,
+                settler: &settler,
+                key: &key,
+                token,
+                suspect: Mutex::new(suspect),
+                released: AtomicBool::new(false),
+                halt: OnceLock::new(),
+            };
             slot.process(&received).await;
             match slot.halt.into_inner() {
                 Some(halt) if self.settings.is_partition() => self.control.halt(halt),
@@ -97,45 +116,32 @@ impl Workers {
 
 /// A worker's concurrency slot while it handles one delivery.
 struct WorkerSlot<'a> {
-    workers: &'a Arc<Workers>,
+    shared: &'a Arc<Shared>,
     settler: &'a Arc<dyn Settler>,
     key: &'a OrderKey,
     token: AckToken<'a>,
+    /// Held until a suspect is settled.
+    suspect: Mutex<Option<TryLockGuard>>,
     /// Whether another worker has the slot now, so that this one has to end.
     released: AtomicBool,
     halt: OnceLock<Arc<Halt>>,
 }
 
-impl<'a> WorkerSlot<'a> {
-    fn new(
-        workers: &'a Arc<Workers>,
-        settler: &'a Arc<dyn Settler>,
-        key: &'a OrderKey,
-        tag: u64,
-    ) -> Self {
-        let Workers { cx, settings, processor, .. } = &**workers;
-        let used = AtomicBool::new(false);
-        let token =
-            AckToken { cx, settings, processor: &**processor, settler: &**settler, tag, used };
-        Self {
-            workers,
-            settler,
-            key,
-            token,
-            released: AtomicBool::new(false),
-            halt: OnceLock::new(),
-        }
-    }
-
+impl WorkerSlot<'_> {
     async fn process(&self, received: &Arc<Received>) {
-        let Workers { cx, processor, .. } = &**self.workers;
+        let Shared { cx, processor, settings, timed_out, .. } = &**self.shared;
+        if settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open()) {
+            self.release_slot();
+            Box::pin(self.token.requeue_copy(received)).await;
+            return;
+        }
         loop {
-            let job =
-                Job { cx, source: self, offset: None, in_place: self.on_failure(), attempts: 1 };
-            let preset = match self.key {
-                OrderKey::Invalid(reason) => Some(Verdict::Rejected(reason.clone())),
-                OrderKey::Unordered | OrderKey::Key(_) => None,
+            let (preset, attempts) = match (self.key, timed_out.take(received)) {
+                (OrderKey::Invalid(reason), _) => (Some(Verdict::Rejected(reason.clone())), 1),
+                (_, Some(attempts)) => (Some(Verdict::broker_timeout()), attempts),
+                (_, None) => (None, 1),
             };
+            let job = Job { cx, source: self, offset: None, in_place: self.on_failure(), attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(received), preset);
             if AssertUnwindSafe(handle).catch_unwind().await.is_ok() {
                 return;
@@ -151,17 +157,17 @@ impl<'a> WorkerSlot<'a> {
 
     fn on_failure(&self) -> Option<OnFailure> {
         matches!(self.key, OrderKey::Key(_))
-            .then(|| self.workers.settings.on_failure.unwrap_or_default())
+            .then(|| self.shared.settings.on_failure.unwrap_or_default())
     }
 
     /// Holds the delivery, and all later ones with its key, until the key is resumed.
     fn halt(&self, key: &str, received: &Received, attempts: u32, reason: &str) -> Settlement {
-        let cx = &self.workers.cx;
+        let cx = &self.shared.cx;
         let (message_id, reason) = (received.envelope.id().to_owned(), reason.to_owned());
         let halt = Arc::new(Halt { message_id, attempts, reason, _gauged: cx.meter.halted() });
         let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
-        let task = Task { delivery, settler, key: self.key.clone() };
-        if !self.workers.dispatcher.halt(task, Arc::clone(&halt)) {
+        let task = Task::new(delivery, settler, self.key.clone());
+        if !self.shared.dispatcher.halt(task, Arc::clone(&halt)) {
             return Settlement::Returned;
         }
         let halt = self.halt.get_or_init(|| halt);
@@ -180,7 +186,7 @@ impl Source for WorkerSlot<'_> {
 
     fn release_slot(&self) {
         if !self.released.swap(true, Ordering::Relaxed) {
-            self.workers.spawn(self.workers.dispatcher.release_slot());
+            self.shared.spawn(self.shared.dispatcher.release_slot());
         }
     }
 
@@ -190,16 +196,31 @@ impl Source for WorkerSlot<'_> {
         verdict: &'a Verdict,
         attempts: u32,
     ) -> Settle<'a> {
-        if let (Verdict::Failed(reason), OrderKey::Key(key)) = (verdict, self.key)
+        if let (Verdict::Failed(reason, _), OrderKey::Key(key)) = (verdict, self.key)
             && self.on_failure().is_some_and(|on_failure| on_failure.then == Then::Stop)
         {
             return Settle::Done(self.halt(key, received, attempts, reason));
         }
-        let settle = self.token.settle(received, verdict);
-        if matches!(settle, Settle::Pending(_)) {
-            self.release_slot();
+        let suspect = if self.token.is_suspect { self.suspect.lock().take() } else { None };
+        match self.token.settle(received, verdict) {
+            Settle::Done(settlement) => {
+                self.shared.outcomes.record(settlement);
+                Settle::Done(settlement)
+            }
+            Settle::Pending(settling) => {
+                self.release_slot();
+                // Waiting for a lease must not hold up the consumer.
+                let suspect = suspect.filter(|_| !matches!(verdict, Verdict::InProgress));
+                Settle::Pending(Box::pin(settling.inspect(move |settlement| {
+                    drop(suspect);
+                    self.shared.outcomes.record(*settlement);
+                })))
+            }
         }
-        settle
+    }
+
+    fn timed_out(&self, received: &Received, attempts: u32) {
+        self.shared.timed_out.insert(received, attempts);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Handler results.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use crate::{error::BoxError, publish::Prepared};
 
@@ -60,6 +60,17 @@ impl Ack {
     }
 }
 
+/// A handler's result. Naming it as a whole spares `R: Into<Ack>` a `'static` bound.
+pub(crate) trait IntoAck {
+    fn into_ack(self) -> Result<Ack, HandlerError>;
+}
+
+impl<R: Into<Ack>> IntoAck for Result<R, HandlerError> {
+    fn into_ack(self) -> Result<Ack, HandlerError> {
+        self.map(Into::into)
+    }
+}
+
 impl From<()> for Ack {
     fn from((): ()) -> Self {
         Self::accept()
@@ -68,9 +79,9 @@ impl From<()> for Ack {
 
 /// The error that a handler returns.
 ///
-/// `?` converts a `std::error::Error + Send + Sync + 'static` into a transient error, to which the
-/// retry policy applies. Strings, `Box<dyn Error + Send + Sync>` and `anyhow::Error` need
-/// `.map_err(HandlerError::transient)`. [`HandlerError::fatal`] dead-letters without retrying.
+/// `?` converts a standard error, `anyhow::Error`, `Box<dyn Error + Send + Sync>` or a string into a
+/// transient error, to which the retry policy applies. [`HandlerError::fatal`] dead-letters without
+/// retrying.
 ///
 /// ```
 /// use acemq::HandlerError;
@@ -84,18 +95,33 @@ impl From<()> for Ack {
 /// ```
 pub struct HandlerError {
     fatal: bool,
+    pub(super) retry_after: Option<Duration>,
     cause: BoxError,
 }
 
 impl HandlerError {
     /// Creates an error to which the retry policy applies.
     pub fn transient(cause: impl Into<BoxError>) -> Self {
-        Self { fatal: false, cause: cause.into() }
+        Self { fatal: false, retry_after: None, cause: cause.into() }
     }
 
     /// Creates an error that dead-letters the message without retrying.
     pub fn fatal(cause: impl Into<BoxError>) -> Self {
-        Self { fatal: true, cause: cause.into() }
+        Self { fatal: true, retry_after: None, cause: cause.into() }
+    }
+
+    /// Replaces the delay before this message's next attempt, for example with an HTTP
+    /// `Retry-After`. The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits
+    /// the attempts, so without one the message is not retried. Sagas ignore the delay.
+    ///
+    /// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
+    /// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4,
+    /// 8, 12 or 24 hours. The maximum is 24 hours. A consumer that may not declare uses its policy's
+    /// next longer delay queue, or else waits up to 15 minutes in the consumer.
+    #[must_use]
+    pub fn retry_after(mut self, delay: Duration) -> Self {
+        self.retry_after = Some(delay.min(Duration::from_secs(24 * 3_600)));
+        self
     }
 
     /// Whether the error skips retries.
@@ -109,7 +135,7 @@ impl HandlerError {
     }
 }
 
-impl<E: std::error::Error + Send + Sync + 'static> From<E> for HandlerError {
+impl<E: Into<BoxError>> From<E> for HandlerError {
     fn from(cause: E) -> Self {
         Self::transient(cause)
     }

@@ -53,7 +53,7 @@ impl<'a> Attempt<'a> {
         self.received = Arc::new(received.with_envelope(context.envelope.clone()));
         allowed.map_err(|error| {
             let reason = format!("an interceptor refused it: {error}");
-            if error.is_fatal() { Verdict::Rejected(reason) } else { Verdict::Failed(reason) }
+            if error.is_fatal() { Verdict::Rejected(reason) } else { Verdict::failed(reason) }
         })
     }
 

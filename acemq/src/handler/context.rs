@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     counters::{Counters, count},
+    middleware::Middleware,
     pacing::Pacing,
     state::ConsumerState,
 };
@@ -27,6 +28,7 @@ pub(crate) struct HandlerContext {
     pub(crate) queue: Arc<str>,
     pub(crate) handler_timeout: Option<Duration>,
     pub(crate) in_progress_wait: Duration,
+    pub(crate) middleware: Vec<Middleware>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) meter: Arc<ConsumeMeter>,
     pub(crate) state: watch::Sender<ConsumerState>,
@@ -34,10 +36,15 @@ pub(crate) struct HandlerContext {
     /// The tasks that run handlers.
     pub(crate) tasks: TaskTracker,
     pub(crate) pacing: Pacing,
-    /// True while an ordered consumer waits for its handlers in order to unsubscribe.
+    /// True while an ordered consumer waits for its handlers in order to unsubscribe, and while a
+    /// queue consumer's client is paused.
     pub(crate) unsubscribing: watch::Sender<bool>,
     /// The number of deliveries that wait for the store.
     pub(super) store_waiters: AtomicU64,
+    /// The number of stalled handlers.
+    pub(super) stalled: AtomicU64,
+    /// Announces that the broker's consumer timeout, of this length, has expired.
+    pub(super) broker_timeouts: watch::Sender<Duration>,
     /// The number of handlers that the drain cancelled.
     cancelled: OnceLock<usize>,
 }
@@ -52,6 +59,7 @@ impl HandlerContext {
             queue,
             handler_timeout,
             in_progress_wait: Self::DEFAULT_IN_PROGRESS_WAIT,
+            middleware: Vec::new(),
             counters: Arc::default(),
             state: watch::Sender::new(ConsumerState::Receiving),
             lifecycle: Lifecycle::default(),
@@ -59,6 +67,8 @@ impl HandlerContext {
             pacing: Pacing::default(),
             unsubscribing: watch::Sender::new(false),
             store_waiters: AtomicU64::new(0),
+            stalled: AtomicU64::new(0),
+            broker_timeouts: watch::Sender::default(),
             cancelled: OnceLock::new(),
         }
     }

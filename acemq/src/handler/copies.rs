@@ -8,7 +8,9 @@ use bytes::Bytes;
 
 use super::message::Received;
 use crate::{
-    envelope::{self, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len},
+    envelope::{
+        self, CRASHED_AT, CRASHES, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len,
+    },
     small_string::SmallString,
     transport::{Outgoing, Properties, properties_frame_len},
 };
@@ -35,7 +37,22 @@ pub(crate) fn next_attempt(received: &Received, queue: &str) -> Outgoing {
 
 /// A copy that uses no attempt.
 pub(crate) fn unchanged(received: &Received, queue: &str) -> Outgoing {
-    copy(received, queue, envelope::write(&received.envelope))
+    with_crashes(received, copy(received, queue, envelope::write(&received.envelope)))
+}
+
+/// A copy that uses no attempt and keeps its original headers.
+pub(crate) fn raw(received: &Received, queue: &str) -> Outgoing {
+    copy(received, queue, received.properties.headers.clone())
+}
+
+/// Keeps the crash count on the copy of a message that has not run.
+pub(crate) fn with_crashes(received: &Received, mut copy: Outgoing) -> Outgoing {
+    for name in [CRASHES, CRASHED_AT] {
+        if let Some(value) = received.properties.headers.get(name) {
+            copy.properties.headers.insert(name.to_owned(), value.clone());
+        }
+    }
+    copy
 }
 
 /// A dead letter or parked message.
@@ -162,6 +179,7 @@ fn fits(id: &str) -> bool {
 
 fn is_dropped(name: &str) -> bool {
     matches!(name, "CC" | "BCC" | "x-death" | "x-delivery-count" | "x-acquired-count")
+        || matches!(name, CRASHES | CRASHED_AT)
         || name.starts_with("x-first-death-")
         || name.starts_with("x-last-death-")
 }

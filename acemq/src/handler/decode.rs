@@ -24,7 +24,7 @@ pub(crate) async fn payload_of<T, C: Decode<T>>(
 pub(super) async fn decode<T, C: Decode<T>>(codec: &C, received: &Received) -> Result<T, Verdict> {
     payload_of(codec, received).await.map_err(|error| {
         if error.is_transient() {
-            Verdict::Failed(format!("the body could not be read: {}", chain(&error)))
+            Verdict::failed(format!("the body could not be read: {}", chain(&error)))
         } else {
             Verdict::Undecodable(format!("could not be decoded: {}", chain(&error)))
         }

@@ -34,6 +34,6 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
         ErrorKind::Closed => Verdict::Returned,
         // A broker or network outage uses no attempt.
         _ if error.is_transient() => Verdict::ForwardFailed { target, reason },
-        _ => Verdict::Failed(reason),
+        _ => Verdict::failed(reason),
     }
 }

@@ -40,6 +40,10 @@ impl Idempotency {
         self.store.retention()
     }
 
+    pub(super) fn lease(&self) -> Option<Duration> {
+        self.store.lease()
+    }
+
     /// Claims a key, waiting out any store outage.
     pub(super) async fn claim(&self, job: &Job<'_>, key: &str) -> Result<Claim, Verdict> {
         let try_claim = || async {

@@ -24,8 +24,8 @@ pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Op
     let on_failure = job.in_place?;
     let (cx, message_id) = (job.cx, received.envelope.id());
     let (settlement, delay, envelope) = match verdict {
-        Verdict::Failed(reason) if job.attempts < on_failure.attempts => {
-            let (attempt, delay) = (received.envelope.attempt(), on_failure.delay);
+        Verdict::Failed(reason, delay) if job.attempts < on_failure.attempts => {
+            let (attempt, delay) = (received.envelope.attempt(), delay.unwrap_or(on_failure.delay));
             tracing::info!(queue = %cx.queue, message_id, reason, "a message failed; retrying in place");
             SpanEvent::Retried { attempt, delay, reason }.add();
             (Settlement::Retried, delay, Some(received.envelope.next_attempt()))

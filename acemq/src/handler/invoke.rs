@@ -1,29 +1,38 @@
 //! Running user code with panics caught and its time bounded.
 
-use std::panic::AssertUnwindSafe;
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _, future::Either};
 
-use super::{ack::panic_text, job::Job, verdict::Verdict};
+use super::{
+    ack::{HandlerError, panic_text},
+    job::Job,
+    message::Received,
+    middleware,
+    verdict::Verdict,
+    watchdog,
+};
 use crate::lifecycle::GRACE;
 
-/// Runs a handler. Returns a verdict instead of its output if it panics, times out or is aborted.
-pub(crate) async fn invoke<T>(
+/// Runs a handler inside the consumer's middleware. Returns a verdict instead of its result if it
+/// panics, times out, is aborted or is skipped.
+pub(crate) async fn invoke<T: Send + 'static>(
     job: &Job<'_>,
-    handler: impl Future<Output = T>,
-) -> Result<T, Verdict> {
-    let timeout = async {
-        let Some(limit) = job.cx.handler_timeout else { return std::future::pending().await };
-        tokio::time::sleep(limit).await;
-        Verdict::Failed(format!("the handler ran longer than {limit:?} and was stopped"))
+    received: &Arc<Received>,
+    handler: impl Future<Output = Result<T, HandlerError>> + Send + 'static,
+) -> Result<Result<T, HandlerError>, Verdict> {
+    let handler = match &*job.cx.middleware {
+        [] => Either::Left(handler.map_ok(Some)),
+        layers => Either::Right(middleware::wrap(layers, received, handler)),
     };
     tokio::select! {
         biased;
-        finished = AssertUnwindSafe(handler).catch_unwind() => finished.map_err(|panic| {
-            Verdict::Failed(format!("the handler panicked: {}", panic_text(&*panic)))
-        }),
+        finished = AssertUnwindSafe(handler).catch_unwind() => match finished {
+            Ok(result) => result.transpose().ok_or(Verdict::Accepted),
+            Err(panic) => Err(Verdict::failed(format!("the handler panicked: {}", panic_text(&*panic)))),
+        },
         () = job.cx.lifecycle.abort.cancelled() => Err(Verdict::Returned),
-        verdict = timeout => Err(verdict),
+        verdict = watchdog::watch(job, received) => Err(verdict),
     }
 }
 
@@ -44,7 +53,7 @@ pub(crate) async fn guard(
         finished = AssertUnwindSafe(stages).catch_unwind() => match finished {
             Ok(Ok(verdict) | Err(verdict)) => verdict,
             Err(panic) => {
-                Verdict::Failed(format!("the codec or store panicked: {}", panic_text(&*panic)))
+                Verdict::failed(format!("the codec or store panicked: {}", panic_text(&*panic)))
             }
         },
         () = expired => Verdict::Returned,

@@ -16,6 +16,9 @@ pub(crate) trait Source: Sync {
     /// Lets another handler start, because this delivery now only waits for the broker.
     fn release_slot(&self) {}
 
+    /// Records that the broker's consumer timeout ended this attempt.
+    fn timed_out(&self, _received: &Received, _attempts: u32) {}
+
     /// Settles the delivery after its last attempt. `attempts` counts those made in place.
     fn settle<'a>(
         &'a self,

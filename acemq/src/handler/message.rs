@@ -124,6 +124,12 @@ impl<T> Message<T> {
         self.payload
     }
 
+    /// Converts the payload and keeps the metadata.
+    #[must_use]
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Message<U> {
+        Message { payload: convert(self.payload), received: self.received }
+    }
+
     /// The message's metadata.
     #[must_use]
     pub fn envelope(&self) -> &Envelope {

@@ -19,6 +19,7 @@ mod invoke;
 mod job;
 mod key;
 mod message;
+mod middleware;
 mod on_failure;
 mod pacing;
 mod pipeline;
@@ -28,12 +29,14 @@ mod store_outage;
 mod transaction;
 mod transactional;
 mod verdict;
+mod watchdog;
 
 pub use self::{
     ack::{Ack, HandlerError},
     counters::ConsumerCounters,
     interceptor::{ConsumeContext, ConsumeInterceptor},
     message::Message,
+    middleware::Next,
     on_failure::OnFailure,
     state::ConsumerState,
     transaction::{CommitError, TransactionClaim, TransactionalStore},
@@ -51,6 +54,7 @@ pub(crate) use self::{
     job::{Job, Settle, Source},
     key::{KeyScope, MessageKey},
     message::{Received, stream_offset},
+    middleware::Middleware,
     on_failure::Then,
     pacing::COMMIT,
     pipeline::{MakeOrderKey, Pipeline, Processor, handle},

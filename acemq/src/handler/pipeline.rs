@@ -70,6 +70,10 @@ pub(crate) trait Stages<T>: Send + Sync {
     fn check_store(&self) -> impl Future<Output = Result<()>> + Send;
 
     fn retention(&self) -> Option<Duration>;
+
+    fn lease(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Why the database rolled a transaction back. The handler may rerun without using an attempt.
@@ -102,7 +106,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
                 };
                 match stages.confirm(job, claim, verdict).await {
                     Ok(verdict) => return Ok(verdict),
-                    Err(Conflict(reason)) if run == RUNS => return Ok(Verdict::Failed(reason)),
+                    Err(Conflict(reason)) if run == RUNS => return Ok(Verdict::failed(reason)),
                     Err(Conflict(reason)) => tracing::info!(
                         run,
                         reason,
@@ -141,6 +145,11 @@ pub(crate) trait Processor: Send + Sync {
 
     /// How long the store remembers handled messages.
     fn retention(&self) -> Option<Duration> {
+        None
+    }
+
+    /// How long a claim outlives a crashed process.
+    fn lease(&self) -> Option<Duration> {
         None
     }
 
@@ -183,6 +192,10 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for Pipeline<T, C, S> {
 
     fn retention(&self) -> Option<Duration> {
         self.stages.retention()
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        self.stages.lease()
     }
 }
 

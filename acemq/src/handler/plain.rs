@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    ack::{Ack, AckKind, HandlerError, chain},
+    ack::{AckKind, IntoAck, chain},
     forward::forward,
     idempotency::Idempotency,
     invoke::invoke,
@@ -33,28 +33,29 @@ pub(crate) trait Invoke<T>: Send + Sync {
     }
 }
 
-/// A handler that returns `()` or an [`Ack`].
-pub(crate) struct UserHandler<F>(pub(crate) F);
+/// A handler that returns `()` or an [`Ack`](super::Ack).
+pub(crate) struct UserHandler<F>(pub(crate) Arc<F>);
 
-impl<T, F, Fut, R> Invoke<T> for UserHandler<F>
+impl<T, F, Fut> Invoke<T> for UserHandler<F>
 where
-    T: Send,
-    F: Fn(Message<T>) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<R, HandlerError>> + Send,
-    R: Into<Ack>,
+    T: Send + 'static,
+    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output: IntoAck> + Send + 'static,
 {
     async fn invoke(&self, job: &Job<'_>, message: Message<T>) -> Verdict {
+        let (handler, received) = (Arc::clone(&self.0), message.received());
         // The call is inside the future, because it may panic too.
-        let ack: Ack = match invoke(job, async { (self.0)(message).await.map(Into::into) }).await {
-            Ok(Ok(ack)) => ack,
-            Ok(Err(error)) => return error.into(),
-            Err(verdict) => return verdict,
-        };
+        let ack =
+            match invoke(job, &received, async move { handler(message).await.into_ack() }).await {
+                Ok(Ok(ack)) => ack,
+                Ok(Err(error)) => return error.into(),
+                Err(verdict) => return verdict,
+            };
         match ack.0 {
             AckKind::Accept => Verdict::Accepted,
             // Boxed, because the future is large and most handlers forward nothing.
             AckKind::Forward(output) => Box::pin(forward(job, *output)).await,
-            AckKind::Retry(reason) => Verdict::Failed(chain(&*reason)),
+            AckKind::Retry(reason) => Verdict::failed(chain(&*reason)),
             AckKind::Reject(reason) => Verdict::Rejected(format!("{REJECTED}{}", chain(&*reason))),
             AckKind::Park(reason) => {
                 Verdict::Parked(format!("the handler parked it: {}", chain(&*reason)))
@@ -148,6 +149,10 @@ impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
             Some(idempotency) => idempotency.check().await,
             None => Ok(()),
         }
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        self.idempotency.as_ref()?.lease()
     }
 
     fn retention(&self) -> Option<Duration> {

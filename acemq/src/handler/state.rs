@@ -14,8 +14,15 @@ pub enum ConsumerState {
         /// The store's error.
         reason: String,
     },
-    /// Unsubscribed by [`Consumer::pause`](crate::Consumer::pause).
+    /// Unsubscribed by [`Consumer::pause`](crate::Consumer::pause) or
+    /// [`Client::pause`](crate::Client::pause).
     Paused,
+    /// Unsubscribed by the [circuit breaker](crate::ConsumerBuilder::circuit_breaker) until its next
+    /// probe.
+    CircuitOpen {
+        /// The most recent handler error.
+        reason: String,
+    },
     /// Resubscribing after losing the connection, channel or queue.
     Recovering {
         /// The number of the next attempt, starting at 1.
@@ -46,6 +53,9 @@ impl ConsumerState {
             Self::Paused => Condition::Up(Some("paused by the application".to_owned())),
             Self::Waiting { reason } => {
                 Condition::Degraded(format!("messages are waiting for a failing store: {reason}"))
+            }
+            Self::CircuitOpen { reason } => {
+                Condition::Degraded(format!("the circuit breaker is open: {reason}"))
             }
             Self::Halted { message_id, attempts, reason } => Condition::Degraded(format!(
                 "halted: message {message_id} failed {}: {reason}",

@@ -29,7 +29,7 @@ const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
 pub(crate) struct Transactional<T, S, F> {
     pub(crate) key: MessageKey<T>,
     pub(crate) store: S,
-    pub(crate) handler: F,
+    pub(crate) handler: Arc<F>,
 }
 
 /// An open transaction that holds the claim.
@@ -43,10 +43,10 @@ pub(crate) struct Open<S: TransactionalStore> {
 
 impl<T, S, F, Fut> Stages<T> for Transactional<T, S, F>
 where
-    T: Send,
+    T: Send + 'static,
     S: TransactionalStore,
-    F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send,
+    F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
 {
     type Claim = Open<S>;
 
@@ -69,8 +69,9 @@ where
 
     async fn invoke(&self, job: &Job<'_>, open: &mut Open<S>, message: Message<T>) -> Verdict {
         let Some(transaction) = open.transaction.take() else { return Verdict::Returned };
+        let (handler, received) = (Arc::clone(&self.handler), message.received());
         // The call is inside the future, because it may panic too.
-        match invoke(job, async { (self.handler)(message, transaction).await }).await {
+        match invoke(job, &received, async move { handler(message, transaction).await }).await {
             Ok(Ok(transaction)) => {
                 open.transaction = Some(transaction);
                 Verdict::Accepted
@@ -98,7 +99,7 @@ where
         let Some(is_conflict) = conflict else { return Ok(verdict) };
         let _ = timeout(LONGEST_ROLLBACK, self.store.roll_back(hold)).await;
         match verdict {
-            Verdict::Failed(reason) if is_conflict => Err(Conflict(reason)),
+            Verdict::Failed(reason, _) if is_conflict => Err(Conflict(reason)),
             verdict => Ok(verdict),
         }
     }
@@ -127,7 +128,7 @@ async fn commit<S: TransactionalStore>(
             let reason = format!("its transaction was not committed: {}", chain(&error));
             return match error.is_transient() {
                 true if store.is_conflict(&error) => Err(Conflict(reason)),
-                true => Ok(Verdict::Failed(reason)),
+                true => Ok(Verdict::failed(reason)),
                 false => Ok(Verdict::Rejected(reason)),
             };
         }

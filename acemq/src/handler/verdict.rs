@@ -1,5 +1,7 @@
 //! The result of an attempt, and how its message was settled.
 
+use std::time::Duration;
+
 use super::ack::HandlerError;
 
 /// The prefix of the reason when a handler rejects a message.
@@ -12,8 +14,8 @@ pub(crate) enum Verdict {
     Duplicate,
     /// Another consumer holds the idempotency claim.
     InProgress,
-    /// A transient failure, to which the retry policy applies.
-    Failed(String),
+    /// A transient failure, to which the retry policy applies. The handler may have set the delay.
+    Failed(String, Option<Duration>),
     /// Dead-letter it without retrying.
     Rejected(String),
     /// Dead-letter it with its headers unchanged.
@@ -33,9 +35,17 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    pub(crate) fn failed(reason: String) -> Self {
+        Self::Failed(reason, None)
+    }
+
+    pub(crate) fn broker_timeout() -> Self {
+        Self::failed("the handler outlasted the broker's consumer_timeout and was cancelled".into())
+    }
+
     pub(crate) fn reason(&self) -> Option<&str> {
         match self {
-            Self::Failed(reason)
+            Self::Failed(reason, _)
             | Self::Rejected(reason)
             | Self::Invalid(reason)
             | Self::Parked(reason)
@@ -55,7 +65,7 @@ impl From<HandlerError> for Verdict {
         if error.is_fatal() {
             Self::Rejected(format!("{REJECTED}{error}"))
         } else {
-            Self::Failed(error.to_string())
+            Self::Failed(error.to_string(), error.retry_after)
         }
     }
 }

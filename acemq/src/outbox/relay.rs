@@ -298,6 +298,7 @@ impl OutboxRelay {
 
 impl Drop for OutboxRelay {
     fn drop(&mut self) {
+        self.core.lifecycle.warn_if_running("outbox relay", &self.core.settings.name);
         self.core.lifecycle.stop();
     }
 }

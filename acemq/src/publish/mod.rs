@@ -20,6 +20,7 @@
 mod batch;
 mod content;
 mod draft;
+mod follow_up;
 mod interceptor;
 mod publisher;
 mod record;

@@ -71,7 +71,7 @@ impl Counters {
 
 /// A handler whose results are replies.
 pub(super) struct Replying<F, D> {
-    pub(super) handler: F,
+    pub(super) handler: Arc<F>,
     pub(super) codec: D,
     pub(super) policy: RetryPolicy,
     pub(super) counters: Arc<Counters>,
@@ -115,10 +115,10 @@ impl<F, D> Replying<F, D> {
 
 impl<T, F, Fut, R, D> Invoke<T> for Replying<F, D>
 where
-    T: Send,
-    F: Fn(Message<T>) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<R, HandlerError>> + Send,
-    R: Send + Sync,
+    T: Send + 'static,
+    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+    R: Send + Sync + 'static,
     D: Encode<R>,
 {
     async fn invoke(&self, job: &Job<'_>, message: Message<T>) -> Verdict {
@@ -132,22 +132,22 @@ where
             );
             return Verdict::Rejected(text);
         }
-        let run = async {
-            let reply = (self.handler)(message).await?;
-            Ok::<_, HandlerError>(self.codec.encode(&reply).await)
+        let handler = Arc::clone(&self.handler);
+        let payload = match invoke(job, &received, async move { handler(message).await }).await {
+            Ok(Ok(payload)) => payload,
+            Ok(Err(error)) => return error.into(),
+            Err(verdict) => return verdict,
         };
-        let body = match invoke(job, run).await {
-            Ok(Ok(Ok(body))) => body,
-            Ok(Ok(Err(error))) => {
+        let body = match self.codec.encode(&payload).await {
+            Ok(body) => body,
+            Err(error) => {
                 let reason = format!("its reply could not be written: {}", chain(&error));
                 return if error.is_transient() {
-                    Verdict::Failed(reason)
+                    Verdict::failed(reason)
                 } else {
                     Verdict::Rejected(reason)
                 };
             }
-            Ok(Err(error)) => return error.into(),
-            Err(stopped) => return stopped,
         };
         let reply = reply(&job.cx.client, &received, self.codec.content_type(), body);
         self.send(job, Arc::new(reply)).await
@@ -169,7 +169,7 @@ where
 /// Why a request will get no reply; `None` while it may still get one.
 fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) -> Option<&'a str> {
     match verdict {
-        Verdict::Failed(reason) => {
+        Verdict::Failed(reason, _) => {
             let age = received.envelope.age(received.clock.now());
             (!policy.retries(received.envelope.attempt(), age)).then_some(reason)
         }

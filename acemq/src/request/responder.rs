@@ -88,7 +88,8 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
         }
         let (policy, counters) = (self.settings.policy.clone(), Arc::<Counters>::default());
-        let replying = Replying { handler, codec, policy, counters: Arc::clone(&counters) };
+        let replying =
+            Replying { handler: Arc::new(handler), codec, policy, counters: Arc::clone(&counters) };
         StartResponder { consumer: self.start_invoking(replying), counters }
     }
 }

@@ -15,7 +15,7 @@ const JITTER: f64 = 0.2;
 ///
 /// By default, delays of 30 seconds or more use one broker queue per delay, such as
 /// `{queue}.retry.quorum.5m`, so a restart does not shorten them. Shorter delays run in the
-/// consumer and occupy a prefetch slot, but no handler. The message carries its attempt number.
+/// consumer, where they hold up neither a handler nor other messages. The message carries its attempt number.
 ///
 /// ```
 /// use std::time::Duration;
@@ -158,6 +158,26 @@ impl RetryPolicy {
         } else {
             Wait::InConsumer(self.vary(wait))
         }
+    }
+
+    /// The policy whose one delay is the `delay` that a handler asked for. See
+    /// [`HandlerError::retry_after`](crate::HandlerError::retry_after).
+    pub(crate) fn with_delay(&self, queue: &str, delay: Duration, may_declare: bool) -> Self {
+        const SECONDS: [u64; 18] = [
+            1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 14_400, 28_800,
+            43_200, 86_400,
+        ];
+        const LONGEST_IN_CONSUMER: Duration = Duration::from_secs(900);
+        let mut delays: Vec<_> = self.rungs(queue).iter().map(|rung| rung.wait).collect();
+        if may_declare {
+            delays.extend(SECONDS.map(Duration::from_secs));
+        }
+        let in_broker = delays.into_iter().filter(|it| *it >= delay && self.waits_in_broker(delay));
+        let (delay, broker_wait_from) = match in_broker.min() {
+            Some(rounded) => (rounded, rounded),
+            None => (delay.min(LONGEST_IN_CONSUMER), Duration::ZERO),
+        };
+        Self { broker_wait_from, quorum_rungs: self.quorum_rungs, ..Self::fixed(2, delay) }
     }
 
     /// How long whoever waits in the process does so after `attempt` failed.

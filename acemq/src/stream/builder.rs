@@ -196,8 +196,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     }
 
     /// Sets the handler timeout. On expiry the handler is cancelled at its next await and the
-    /// message fails. By default only the broker's consumer timeout (normally 30 minutes) applies,
-    /// which closes the channel.
+    /// message fails. By default there is no limit, and health reports a handler as stalled after 1
+    /// minute.
     pub fn handler_timeout(mut self, limit: Duration) -> Self {
         self.settings.handler_timeout = Some(limit);
         self
@@ -260,7 +260,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     {
         let Self { settings, codec, .. } = self;
         let fault = settings.fault();
-        let stages = Plain::new(UserHandler(handler), MessageKey::new(KeyScope::Offset), None);
+        let stages =
+            Plain::new(UserHandler(Arc::new(handler)), MessageKey::new(KeyScope::Offset), None);
         let processor = Arc::new(Pipeline { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }
     }
@@ -306,6 +307,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         let stream = Arc::clone(&settings.stream);
         let reader = settings.reader.clone().unwrap_or_default();
         let store = Fenced { store, stream, reader };
+        let handler = Arc::new(handler);
         let stages = Transactional { key: MessageKey::new(KeyScope::Offset), store, handler };
         let processor = Arc::new(Pipeline { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }

@@ -21,17 +21,21 @@ impl Component for Reader {
     }
 
     fn report(&self) -> Option<Report> {
-        let state = self.cx.state.borrow();
+        let is_closed = *self.cx.state.borrow() == ConsumerState::Closed;
         let condition = match self.stop.get() {
             // A halted consumer is reported until it is closed.
-            Some(stop) if *state != ConsumerState::Closed => Condition::Degraded(stop.to_string()),
+            Some(stop) if !is_closed => Condition::Degraded(stop.to_string()),
             _ if self.cx.lifecycle.is_closing() => return None,
-            _ => state.condition(),
+            _ => self.cx.condition(),
         };
         Some(Report::new(ComponentKind::StreamConsumer, &self.cx.queue, condition))
     }
 
     fn in_flight(&self) -> Option<String> {
         self.cx.in_flight("stream consumer")
+    }
+
+    fn is_handling(&self) -> bool {
+        !self.cx.tasks.is_empty()
     }
 }

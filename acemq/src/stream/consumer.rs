@@ -86,6 +86,7 @@ impl StreamConsumer {
 
 impl Drop for StreamConsumer {
     fn drop(&mut self) {
+        self.reader.cx.lifecycle.warn_if_running("consumer of stream", self.stream());
         self.reader.cx.lifecycle.stop();
     }
 }

@@ -46,7 +46,6 @@ impl Supervisor {
         }));
         let mut open = Some(first);
         while let Some(subscribed) = &mut open {
-            cx.state.send_replace(ConsumerState::Receiving);
             let Err(lost) = self.pump(subscribed).await else { break };
             drop(open.take());
             match lost {
@@ -84,12 +83,21 @@ impl Supervisor {
         let mut waiting = VecDeque::new();
         let interval = cx.client.options().connect_timeout;
         let mut next_check = pin!(sleep_until(subscribed.recreation.checked + interval));
+        // A stream requeues nothing, so a paused consumer stays subscribed and keeps its prefetch.
+        let mut paused = cx.client.watch_paused();
+        paused.mark_changed();
+        let mut is_paused = false;
         // The channel is read while all handlers are busy, so that its end is noticed at once.
         loop {
             tokio::select! {
                 biased;
                 () = cx.lifecycle.closing.cancelled() => return Ok(()),
-                slot = Arc::clone(&self.slots).acquire_owned(), if !waiting.is_empty() => {
+                Ok(()) = paused.changed() => {
+                    is_paused = *paused.borrow_and_update();
+                    let state = if is_paused { ConsumerState::Paused } else { ConsumerState::Receiving };
+                    cx.state.send_replace(state);
+                }
+                slot = Arc::clone(&self.slots).acquire_owned(), if !waiting.is_empty() && !is_paused => {
                     if let (Ok(slot), Some((offset, delivery))) = (slot, waiting.pop_front()) {
                         self.start(offset, delivery, slot);
                     }

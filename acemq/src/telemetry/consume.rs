@@ -90,6 +90,11 @@ impl ConsumeMeter {
         Gauged::new(&self.halted)
     }
 
+    /// Counts a stalled handler until dropped.
+    pub(crate) fn stalled(&self) -> Gauged {
+        Gauged::new(&Key::from_parts(names::CONSUME_STALLED, vec![self.queue.clone()]))
+    }
+
     pub(crate) fn set_aside_failed(&self, target: &str) {
         self.count_rare(names::SET_ASIDE_FAILED, "target", target);
     }

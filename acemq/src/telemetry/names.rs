@@ -10,6 +10,7 @@ pub(super) const CONSUME_ATTEMPTS: &str = "acemq.consume.attempts";
 pub(super) const CONSUME_IN_FLIGHT: &str = "acemq.consume.in.flight";
 pub(super) const CONSUME_WAITING_FOR_STORE: &str = "acemq.consume.waiting.for.store";
 pub(super) const CONSUME_HALTED: &str = "acemq.consume.halted";
+pub(super) const CONSUME_STALLED: &str = "acemq.consume.stalled";
 pub(super) const RETRIED_TOTAL: &str = "acemq.messages.retried.total";
 pub(super) const DEAD_LETTERED_TOTAL: &str = "acemq.messages.dead.lettered.total";
 pub(super) const SET_ASIDE_FAILED: &str = "acemq.messages.set.aside.failed";
@@ -55,8 +56,12 @@ pub fn describe_metrics() {
     ];
     let gauges = [
         (CONSUME_IN_FLIGHT, "deliveries received and not yet settled"),
-        (CONSUME_WAITING_FOR_STORE, "deliveries waiting for an unavailable idempotency store"),
+        (
+            CONSUME_WAITING_FOR_STORE,
+            "deliveries waiting for an unavailable idempotency or checkpoint store",
+        ),
         (CONSUME_HALTED, "halted keys and partitions"),
+        (CONSUME_STALLED, "handlers without a timeout that have run for over a minute"),
     ];
     with_recorder(|recorder| {
         for (name, text) in counters {

@@ -84,7 +84,8 @@ async fn ends_in_every_way(broker: Broker) {
 
         let close = start().await.unwrap();
         let (first, second) = tokio::join!(tokio::spawn(close()), tokio::spawn(close()));
-        first.unwrap().and(second.unwrap()).unwrap();
+        first.unwrap().unwrap();
+        second.unwrap().unwrap();
         ended("after closing from two tasks").await;
 
         let close = start().await.unwrap();

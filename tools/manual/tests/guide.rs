@@ -57,7 +57,21 @@ example!(shared_state, "guide_consuming", 1, |mq| {
     ensure!(total.load(Ordering::Relaxed) == 42);
 });
 
-example!(message_types, "guide_consuming", 3, |mq| {
+example!(router, "guide_consuming", 3, |mq| {
+    mq.declare_queue(&Queue::new("receipts")).await?;
+    mq.send_to_queue("orders", &42).message_type("order.placed").await?;
+    mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;
+    acknowledges(&start(&mq).await?, 2).await;
+    holds(&mq, "receipts", 1).await;
+});
+
+example!(flow_control, "guide_flow_control", 1, |mq| {
+    tokio::time::pause();
+    mq.send_to_queue("orders", "o-1").await?;
+    acknowledges(&start(&mq).await?, 1).await;
+});
+
+example!(message_types, "guide_consuming", 4, |mq| {
     mq.send_to_queue("orders", &42).message_type("order.placed").await?;
     mq.send_to_queue("orders", &4_200).message_type("order.placed").version(2).await?;
     mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;

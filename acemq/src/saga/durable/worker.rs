@@ -123,6 +123,7 @@ impl SagaWorker {
 
 impl Drop for SagaWorker {
     fn drop(&mut self) {
+        self.core.lifecycle.warn_if_running("worker of saga", &self.core.saga);
         self.core.lifecycle.stop();
     }
 }

@@ -52,6 +52,10 @@ impl Consumer {
         self.end.is_none() && self.unsettled.len() - self.held < self.prefetch
     }
 
+    pub(super) fn has_unsettled(&self) -> bool {
+        !self.unsettled.is_empty()
+    }
+
     /// Takes a delivery, and says whom to wake.
     pub(super) fn take(&mut self, stored: Stored) -> Option<Waker> {
         self.last_tag += 1;

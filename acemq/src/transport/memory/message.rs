@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::ready::Stored;
 use crate::{
     envelope::Headers,
-    transport::{Outgoing, Properties},
+    transport::{Delivery, Outgoing, Properties},
 };
 
 /// A message published to or queued in a [`MemoryBroker`](super::MemoryBroker).
@@ -25,6 +25,11 @@ impl MemoryMessage {
 
     pub(super) fn ready(stored: &Stored) -> Self {
         Self { message: stored.message.clone(), routed: true, redelivered: stored.redelivered }
+    }
+
+    pub(crate) fn delivery(&self) -> Delivery {
+        let Outgoing { exchange, routing_key, properties, body, .. } = (*self.message).clone();
+        Delivery { tag: 0, redelivered: self.redelivered, exchange, routing_key, properties, body }
     }
 
     /// The exchange it was published to; empty for the default exchange. In a queue after a

@@ -85,6 +85,23 @@ impl MemoryBroker {
         queues
     }
 
+    /// The queues with unsettled deliveries, or with messages for a consumer or in a delay.
+    pub(crate) fn busy_queues(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.broker.act(|state| {
+            let unsettled = state.consumers.values().filter(|it| it.has_unsettled());
+            let waiting = state.queues.values().filter(|queue| {
+                let is_delay =
+                    queue.rules.ttl.is_some() && queue.rules.dead_letter_exchange.is_some();
+                queue.ready.first().is_some() && (is_delay || !queue.consumers.is_empty())
+            });
+            let names = unsettled.map(|it| &it.queue).chain(waiting.map(|it| &it.name));
+            names.map(|name| (**name).to_owned()).collect()
+        });
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
     /// Drops all connections, like a network failure. Exclusive queues, and auto-delete queues that
     /// lose their last consumer, are deleted. Unacknowledged messages are requeued.
     pub fn drop_connections(&self) {

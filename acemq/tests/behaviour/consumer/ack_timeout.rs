@@ -1,13 +1,15 @@
 //! A handler that holds a message longer than the broker waits for its settlement.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
-use acemq::Message;
-use testkit::{BrokerVersion, OwnBroker, eventually};
-use tokio::sync::Semaphore;
+use acemq::{Message, RetryPolicy};
+use testkit::{BrokerVersion, OwnBroker};
 
 use super::{
-    bench::{Bench, SOON, next, recorder, settled},
+    bench::{Bench, next, recorder, settled},
     losses::{consumes_again, is_recovering, own_broker, reason},
 };
 use crate::support::Broker;
@@ -32,23 +34,19 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     let Some(broker) = impatient(version).await else { return };
     let (log, _guard) = testkit::logs::of_this_thread();
     let bench = Bench::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
-    let gate = Arc::new(Semaphore::new(0));
     let (record, mut seen) = recorder::<String>();
-    let handler = {
-        let gate = Arc::clone(&gate);
-        move |message: Message<String>| {
-            let slow = message.payload() == "slow" && !message.redelivered();
-            let (recorded, gate) = (record(message), Arc::clone(&gate));
-            async move {
-                recorded.await?;
-                if slow {
-                    gate.acquire().await?.forget();
-                }
-                Ok(())
+    let handler = move |message: Message<String>| {
+        let hangs = message.payload() == "slow";
+        let recorded = record(message);
+        async move {
+            if hangs {
+                std::future::pending::<()>().await;
             }
+            recorded.await
         }
     };
-    let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).concurrency(2);
+    let builder =
+        bench.mq.consumer::<String>(&*bench.queue).retry(RetryPolicy::fixed(2, Duration::ZERO));
     let consumer = builder.start(handler).await.unwrap();
     let mut changes = consumer.states();
     let states = Arc::new(Mutex::new(Vec::new()));
@@ -60,19 +58,23 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
             }
         })
     };
-    for order in ["slow", "o-1", "o-2"] {
-        bench.send(order).await;
+    bench.send("slow").await;
+    for order in 0..30 {
+        bench.send(&format!("o-{order}")).await;
     }
     assert_eq!(next(&mut seen).await.payload(), "slow");
 
-    // All three come, the slow one again, and its late ack harms nobody.
+    // Each timeout cancels the handler and uses one attempt.
     consumes_again(&consumer, 1).await;
-    eventually("all three are done", SOON, async || consumer.counters().acknowledged == 3).await;
-    gate.add_permits(1);
-    eventually("the late ack is dropped", SOON, async || consumer.counters().returned == 1).await;
-    bench.send("o-3").await;
-    settled(&consumer, 4).await;
-    assert_eq!(consumer.counters().losses, 1);
+    bench.eventually_ready(&bench.dead_letters(), 1).await;
+    settled(&consumer, 30).await;
+    let dead = bench.take(&bench.dead_letters()).await;
+    assert_eq!(&dead.payload()[..], b"\"slow\"");
+    assert_eq!(
+        dead.envelope().error().unwrap(),
+        "exhausted 2 attempts: the handler outlasted the broker's consumer_timeout and was cancelled"
+    );
+    assert_eq!(consumer.counters().losses, 2);
 
     let states = states.lock().unwrap().clone();
     assert!(
@@ -80,7 +82,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
         "{states:?}"
     );
     let logged = log.lines_with(&["WARN", "the consumer lost its channel"]);
-    assert!(logged.len() == 1 && tells_of_the_timeout(&logged[0]), "{logged:?}");
+    assert!(logged.len() == 2 && tells_of_the_timeout(&logged[0]), "{logged:?}");
     // The connection was never lost.
     assert!(log.lines_with(&["connection lost"]).is_empty());
     bench.mq.close().await.unwrap();

@@ -4,11 +4,13 @@ pub(crate) mod ack_timeout;
 pub(crate) mod bench;
 mod closing;
 mod consuming;
+mod crashes;
 mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
 mod faults;
 #[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
+mod flow_control;
 mod formats;
 pub(crate) mod gate;
 mod group;
@@ -25,6 +27,7 @@ mod retrying;
 #[cfg(feature = "avro")]
 mod schemas;
 mod series;
+mod service;
 mod set_aside;
 pub(crate) mod spy;
 mod stranded;

@@ -25,6 +25,20 @@ fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
 }
 
+/// A released line and its replacement, which accepts all that the released one did.
+const WIDENED: (&str, &str) = (
+    "impl<E: core::error::Error + core::marker::Send + core::marker::Sync + 'static> core::convert::From<E> for acemq::HandlerError",
+    "impl<E: core::convert::Into<acemq::BoxError>> core::convert::From<E> for acemq::HandlerError",
+);
+
+#[test]
+fn every_standard_error_still_converts_into_a_handler_error() {
+    fn convert<E: std::error::Error + Send + Sync + 'static>(error: E) -> acemq::HandlerError {
+        error.into()
+    }
+    assert!(!convert(std::fmt::Error).is_fatal());
+}
+
 /// The lines whose removal or addition can stop a dependent crate from compiling.
 fn breaking_changes(old: &str, new: &str) -> Vec<String> {
     let [old, new] = [old, new].map(|it| it.lines().map(normalize).collect::<BTreeSet<_>>());
@@ -53,6 +67,7 @@ fn the_released_api_is_intact() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
     for file in ["acemq.txt", "acemq-sql.txt"] {
         let old = fs::read_to_string(released("api").join(file)).unwrap();
+        let old = old.replace(WIDENED.0, WIDENED.1);
         let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
         assert!(changes.is_empty(), "breaking changes in {file}:\n{}", changes.join("\n"));
     }

@@ -1,0 +1,94 @@
+//! Finding the message that crashes the process.
+//!
+//! A crash redelivers every prefetched message, so the broker's delivery count cannot tell which
+//! one was at fault. After two crashes a message becomes a *suspect*: it is replaced by a copy that
+//! records the count in a header. A client holds one suspect at a time, so a suspect that is
+//! redelivered was running when its process died.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use crate::{
+    clock::{Clock, epoch_millis, from_epoch_millis},
+    envelope::{CRASHED_AT, CRASHES, HeaderValue},
+    transport::Delivery,
+};
+
+pub(super) const DEFAULT_LIMIT: u32 = 5;
+
+/// The count from which a message is a suspect.
+pub(super) const SUSPECT: u32 = 2;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Screening {
+    Clear,
+    /// Its count has risen, and has to be recorded by a copy.
+    Record,
+    /// It must run as the client's only suspect.
+    Suspect,
+    DeadLetter(String),
+}
+
+pub(super) fn is_suspect(delivery: &Delivery) -> bool {
+    let crashes = delivery.properties.headers.get(CRASHES).and_then(HeaderValue::as_i64);
+    crashes.is_some_and(|crashes| crashes >= SUSPECT.into())
+}
+
+pub(super) struct Crashes {
+    /// `None` unless the user has set it.
+    limit: Option<u32>,
+    /// The lease of the idempotency store.
+    lease: Option<Duration>,
+    /// Whether this consumer has caused redeliveries itself, by a reconnect, pause or requeue. It
+    /// then counts none. After a real crash, the restarted process does.
+    has_requeued: AtomicBool,
+}
+
+impl Crashes {
+    pub(super) fn new(limit: Option<u32>, lease: Option<Duration>) -> Self {
+        Self { limit, lease, has_requeued: AtomicBool::new(false) }
+    }
+
+    pub(super) fn note_requeue(&self) {
+        self.has_requeued.store(true, Ordering::Relaxed);
+    }
+
+    /// Classifies a delivery, and updates the count in its headers.
+    pub(super) fn screen(&self, delivery: &mut Delivery, clock: Clock) -> Screening {
+        let headers = &mut delivery.properties.headers;
+        if !delivery.redelivered && headers.others().is_empty() {
+            return Screening::Clear;
+        }
+        let integer = |name| headers.get(name).and_then(HeaderValue::as_i64);
+        let count = |name| integer(name).and_then(|count| u32::try_from(count).ok());
+        let (recorded, deliveries) = (count(CRASHES).unwrap_or(0), count("x-delivery-count"));
+        // The dead process still has the lease, so the message only waits for it to expire.
+        let crashed_at = integer(CRASHED_AT).and_then(from_epoch_millis);
+        let is_leased = self.lease.zip(crashed_at).is_some_and(|(lease, crashed_at)| {
+            clock.now().duration_since(crashed_at).is_ok_and(|since| since < lease / 2)
+        });
+        // A classic queue counts no deliveries, so every restart would need copies.
+        let is_counted = deliveries.is_some() || self.limit.is_some();
+        let is_crash =
+            delivery.redelivered && is_counted && !self.has_requeued.load(Ordering::Relaxed);
+        delivery.redelivered |= recorded > 0;
+        if is_leased || !is_crash {
+            let is_suspect = recorded >= SUSPECT && !is_leased;
+            return if is_suspect { Screening::Suspect } else { Screening::Clear };
+        }
+        let crashes = match recorded {
+            ..SUSPECT => recorded.saturating_add(deliveries.unwrap_or(1)).min(SUSPECT),
+            _ => recorded.saturating_add(1),
+        };
+        if crashes >= self.limit.unwrap_or(DEFAULT_LIMIT) {
+            return Screening::DeadLetter(format!(
+                "the process crashed {crashes} times while this message was in flight"
+            ));
+        }
+        headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(crashes)));
+        headers.insert(CRASHED_AT.to_owned(), HeaderValue::from(epoch_millis(clock.now())));
+        if crashes < SUSPECT && deliveries.is_some() { Screening::Clear } else { Screening::Record }
+    }
+}

@@ -1,0 +1,91 @@
+//! What a consumer remembers about earlier deliveries.
+
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use crate::{
+    connection::Condition,
+    handler::{Received, Settlement},
+    sync::Mutex,
+};
+
+/// The consumer is degraded if `FAILING` of its last `RECENT` messages were dead-lettered or parked.
+const RECENT: u32 = 20;
+const FAILING: u32 = 18;
+/// Without further dead letters, that lasts this long.
+const FAILING_FOR: Duration = Duration::from_secs(300);
+
+/// The most recent final outcomes.
+#[derive(Default)]
+pub(super) struct Outcomes {
+    /// One bit each, set for a dead-lettered or parked message.
+    bits: AtomicU32,
+    last_failure: Mutex<Option<Instant>>,
+}
+
+impl Outcomes {
+    pub(super) fn record(&self, settlement: Settlement) {
+        let bit = match settlement {
+            Settlement::Acknowledged if self.bits.load(Ordering::Relaxed) != 0 => 0,
+            Settlement::Rejected | Settlement::DeadLettered | Settlement::Parked => {
+                *self.last_failure.lock() = Some(Instant::now());
+                1
+            }
+            _ => return,
+        };
+        let push = |bits: u32| Some((bits << 1 | bit) & ((1 << RECENT) - 1));
+        let _ = self.bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, push);
+    }
+
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let failed = self.bits.load(Ordering::Relaxed).count_ones();
+        let is_recent = self.last_failure.lock().is_some_and(|at| at.elapsed() < FAILING_FOR);
+        (failed >= FAILING && is_recent).then(|| {
+            Condition::Degraded(format!(
+                "{failed} of the last {RECENT} messages were dead-lettered or parked"
+            ))
+        })
+    }
+}
+
+/// Messages whose handler outlasted the broker's consumer timeout. Their channel is gone, so the
+/// failed attempt is settled when they are redelivered.
+#[derive(Default)]
+pub(super) struct TimedOut(Mutex<VecDeque<(u64, u32)>>);
+
+impl TimedOut {
+    /// Messages that are redelivered to another consumer stay here, so old entries are evicted.
+    const CAPACITY: usize = 1_000;
+
+    pub(super) fn insert(&self, received: &Received, attempts: u32) {
+        let entry = (fingerprint(received), attempts);
+        let mut entries = self.0.lock();
+        entries.truncate(Self::CAPACITY - 1);
+        entries.push_front(entry);
+    }
+
+    /// The number of in-place attempts, if this is the redelivery of such a message.
+    pub(super) fn take(&self, received: &Received) -> Option<u32> {
+        if !received.redelivered || self.0.lock().is_empty() {
+            return None;
+        }
+        let wanted = fingerprint(received);
+        let mut entries = self.0.lock();
+        let index = entries.iter().position(|(fingerprint, _)| *fingerprint == wanted)?;
+        entries.remove(index).map(|(_, attempts)| attempts)
+    }
+}
+
+/// The envelope's id does not identify a message that was published without one.
+fn fingerprint(received: &Received) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (received.properties.message_id.as_deref(), &*received.routing_key, &received.body)
+        .hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,29 @@
+//! The state of one running consumer.
+
+use std::sync::{Arc, atomic::AtomicBool};
+
+use super::{
+    control::Control,
+    crashes::Crashes,
+    dispatch::Dispatcher,
+    history::{Outcomes, TimedOut},
+    retry_wait::RetryWaits,
+    settings::Settings,
+};
+use crate::handler::{HandlerContext, Processor};
+
+/// The state of one consumer, shared by its workers, supervisor and handle.
+pub(super) struct Shared {
+    pub(super) cx: HandlerContext,
+    pub(super) settings: Settings,
+    pub(super) processor: Arc<dyn Processor>,
+    pub(super) dispatcher: Dispatcher,
+    pub(super) control: Control,
+    pub(super) crashes: Crashes,
+    pub(super) retry_waits: RetryWaits,
+    pub(super) timed_out: TimedOut,
+    pub(super) outcomes: Outcomes,
+    pub(super) is_group_member: bool,
+    /// Whether the consumer closed before the broker had taken its last acks.
+    pub(super) flush_timed_out: AtomicBool,
+}

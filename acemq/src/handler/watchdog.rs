@@ -1,0 +1,89 @@
+//! Noticing and cancelling a handler that does not return.
+
+use std::{future::pending, sync::atomic::Ordering, time::Duration};
+
+use tokio::time::{Instant, sleep};
+
+use super::{
+    context::HandlerContext, counters::count, job::Job, message::Received, verdict::Verdict,
+};
+use crate::{connection::Condition, counted::counted, transport::ConsumeEnd};
+
+/// A handler without a timeout counts as stalled after this long.
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+
+/// RabbitMQ advises against a shorter `consumer_timeout`.
+const SHORTEST_BROKER_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Resolves when a running handler has to be cancelled.
+pub(super) async fn watch(job: &Job<'_>, received: &Received) -> Verdict {
+    let (cx, started) = (job.cx, Instant::now());
+    let own_timeout = async {
+        let Some(limit) = cx.handler_timeout else { return report_stall(cx, received).await };
+        sleep(limit).await;
+        Verdict::failed(format!("the handler ran longer than {limit:?} and was stopped"))
+    };
+    let mut timeouts = cx.broker_timeouts.subscribe();
+    let broker_timeout = async {
+        // The delivery that timed out may only have waited in the prefetch. A handler that started
+        // recently is not at fault.
+        while timeouts.changed().await.is_ok() && started.elapsed() < *timeouts.borrow() / 2 {}
+        job.source.timed_out(received, job.attempts);
+        Verdict::broker_timeout()
+    };
+    tokio::select! {
+        verdict = own_timeout => verdict,
+        verdict = broker_timeout => verdict,
+    }
+}
+
+async fn report_stall(cx: &HandlerContext, received: &Received) -> Verdict {
+    sleep(STALLED_AFTER).await;
+    count(&cx.stalled);
+    let _stalled = (Stalled(cx), cx.meter.stalled());
+    tracing::warn!(
+        queue = %cx.queue, message_id = received.envelope.id(),
+        "a handler has run for {STALLED_AFTER:?}; set handler_timeout to limit it"
+    );
+    pending().await
+}
+
+struct Stalled<'a>(&'a HandlerContext);
+
+impl Drop for Stalled<'_> {
+    fn drop(&mut self) {
+        self.0.stalled.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl HandlerContext {
+    /// Cancels hung handlers if the subscription ended because of the broker's `consumer_timeout`.
+    pub(crate) fn cancel_hung_handlers(&self, end: &ConsumeEnd) {
+        if let Some(timeout) = broker_timeout(end) {
+            self.broker_timeouts.send_replace(timeout);
+        }
+    }
+
+    /// The health that the consumer's state and its stalled handlers give.
+    pub(crate) fn condition(&self) -> Condition {
+        match (self.state.borrow().condition(), self.stalled.load(Ordering::Relaxed)) {
+            (Condition::Up(_), stalled @ 1..) => Condition::Degraded(format!(
+                "stalled: {} running for over {STALLED_AFTER:?}",
+                counted(stalled, "handler")
+            )),
+            (condition, _) => condition,
+        }
+    }
+}
+
+fn broker_timeout(end: &ConsumeEnd) -> Option<Duration> {
+    match end {
+        // RabbitMQ 4.3 cancels the consumer, and says neither why nor after how long.
+        ConsumeEnd::CancelledByBroker => Some(SHORTEST_BROKER_TIMEOUT),
+        ConsumeEnd::Lost(reason) => {
+            let (_, rest) = reason.split_once("Timeout value used: ")?;
+            rest.split_once(" ms")?.0.parse().ok().map(Duration::from_millis)
+        }
+        ConsumeEnd::Cancelled => None,
+    }
+}

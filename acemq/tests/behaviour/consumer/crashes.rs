@@ -1,0 +1,232 @@
+//! A message that crashes the process is dead-lettered alone.
+
+use std::{
+    collections::BTreeSet,
+    process::Stdio,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Client, ConsumerBuilder, HandlerError, MemoryIdempotencyStore, Message, Queue, RetryPolicy,
+    testing::MemoryBroker,
+};
+use testkit::eventually;
+use tokio::{
+    process::Command,
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use super::bench::{Bench, SOON, next, recorder};
+use crate::support::Broker;
+
+const CHILD_URL: &str = "ACEMQ_TEST_CRASH_URL";
+const CHILD_QUEUE: &str = "ACEMQ_TEST_CRASH_QUEUE";
+const CRASHED: i32 = 42;
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// A service that exits on the poison, and reports every other message to `{queue}.done`.
+async fn child(url: String, queue: String) {
+    let mq = acemq::connect(url).await.unwrap();
+    let handle = async |(mq, done): (Client, String), message: Message<String>| {
+        if message.payload() == "poison" {
+            std::process::exit(CRASHED);
+        }
+        mq.send_to_queue(&done, message.payload()).await.map(drop)
+    };
+    let retries = RetryPolicy::exponential(5, Duration::from_secs(1), Duration::from_secs(10));
+    let state = (mq.clone(), format!("{queue}.done"));
+    let _consumer =
+        mq.consumer(queue).retry(retries).with_state(state).start(handle).await.unwrap();
+    sleep(SOON * 2).await;
+}
+
+async fn only_the_poison_is_dead_lettered(url: Option<String>, test: &str) {
+    if let (Ok(url), Ok(queue)) = (std::env::var(CHILD_URL), std::env::var(CHILD_QUEUE)) {
+        return child(url, queue).await;
+    }
+    let Some(broker) = Broker::rabbitmq(url) else { return };
+    let run = async |broker: Broker| {
+        let bench = Bench::new(&broker).await;
+        let done = format!("{}.done", bench.queue);
+        broker.leaves(&done);
+        bench.mq.declare_queue(&Queue::new(&*done).classic()).await.unwrap();
+        let (record, mut seen) = recorder::<String>();
+        let _watcher = bench.mq.consumer(&*done).declare(false).start(record).await.unwrap();
+        bench.send("poison").await;
+        for order in 0..30 {
+            bench.send(&format!("o-{order}")).await;
+        }
+
+        let mut crashes = 0;
+        let restart_forever = async {
+            loop {
+                let mut child = Command::new(std::env::current_exe().unwrap());
+                child
+                    .args(["--exact", &format!("consumer::crashes::{test}")])
+                    .stdout(Stdio::null());
+                child.env(CHILD_URL, &broker.url).env(CHILD_QUEUE, &bench.queue).kill_on_drop(true);
+                assert_eq!(child.status().await.unwrap().code(), Some(CRASHED));
+                crashes += 1;
+                assert!(crashes < 10, "the crashes do not end");
+            }
+        };
+        let all_settled = async {
+            let mut handled = BTreeSet::new();
+            while handled.len() < 30 {
+                handled.insert(next(&mut seen).await.into_payload());
+            }
+            bench.eventually_ready(&bench.dead_letters(), 1).await;
+        };
+        tokio::select! {
+            () = restart_forever => {}
+            () = all_settled => {}
+        }
+        let dead = bench.take(&bench.dead_letters()).await;
+        assert_eq!(&dead.payload()[..], b"\"poison\"");
+        let reason = dead.envelope().error().unwrap();
+        assert_eq!(reason, "the process crashed 5 times while this message was in flight");
+        assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
+        bench.mq.close().await.unwrap();
+    };
+    broker.run(run).await;
+}
+
+#[tokio::test]
+async fn on_rabbitmq_3() {
+    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3").await;
+}
+
+// promise: RT-6
+#[tokio::test]
+async fn on_rabbitmq_4() {
+    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4").await;
+}
+
+/// A service on the in-memory broker. A crash drops its connections and consumers.
+#[derive(Clone, Default)]
+struct Service {
+    broker: MemoryBroker,
+    handled: Arc<Mutex<BTreeSet<String>>>,
+    crash: Arc<Notify>,
+}
+
+impl Service {
+    async fn fill(&self, queue: Queue, name: &str, payloads: impl IntoIterator<Item = String>) {
+        let mq = acemq::connect(self.broker.url()).await.unwrap();
+        mq.declare_queue(&queue.dead_letters()).await.unwrap();
+        for payload in payloads {
+            mq.send_to_queue(name, &payload).await.unwrap();
+        }
+    }
+
+    /// Healthy messages take longer than the poison, so that they are in flight at a crash.
+    async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
+        if message.payload() == "poison" {
+            sleep(Duration::from_millis(10)).await;
+            self.crash.notify_one();
+            return std::future::pending().await;
+        }
+        sleep(Duration::from_secs(1)).await;
+        self.handled.lock().unwrap().insert(message.into_payload());
+        Ok(())
+    }
+
+    /// Restarts the service until the broker is idle, and returns the number of crashes.
+    async fn run(
+        &self,
+        queues: &[&str],
+        configure: impl Fn(ConsumerBuilder<String>) -> ConsumerBuilder<String>,
+    ) -> u32 {
+        // One client, because each has its own wall clock, which a paused runtime does not advance.
+        let mq = acemq::connect(self.broker.url()).await.unwrap();
+        for crashes in 0..20 {
+            let mut consumers = Vec::new();
+            for queue in queues {
+                let builder = configure(mq.consumer(*queue).concurrency(4));
+                consumers.push(builder.with_state(self.clone()).start(Self::handle).await.unwrap());
+            }
+            tokio::select! {
+                () = self.crash.notified() => {}
+                idle = self.broker.wait_until_idle(HOUR) => return idle.map(|()| crashes).unwrap(),
+            }
+            // First, so that the dropped consumers can neither settle nor publish.
+            self.broker.drop_connections();
+            drop(consumers);
+            sleep(Duration::from_secs(1)).await;
+        }
+        panic!("the crashes do not end");
+    }
+
+    async fn dead_letters(&self, queue: &str) -> Vec<String> {
+        let dead = self.broker.messages(&format!("{queue}.dlq")).await.unwrap();
+        dead.into_iter().map(Message::into_payload).collect()
+    }
+}
+
+fn orders(prefix: &str) -> impl Iterator<Item = String> {
+    (0..30).map(move |order| format!("{prefix}-{order}"))
+}
+
+fn poisoned() -> impl Iterator<Item = String> {
+    ["poison".to_owned()].into_iter().chain(orders("o"))
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn concurrent_handlers_and_other_queues_are_not_blamed() {
+    let service = Service::default();
+    service.fill(Queue::new("orders"), "orders", poisoned()).await;
+    service.fill(Queue::new("mails"), "mails", orders("m")).await;
+    assert_eq!(service.run(&["orders", "mails"], |builder| builder).await, 5);
+    assert_eq!(service.dead_letters("orders").await, ["poison"]);
+    assert_eq!(service.dead_letters("mails").await, [""; 0]);
+    assert_eq!(service.handled.lock().unwrap().len(), 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_classic_queue_counts_crashes_on_request() {
+    let service = Service::default();
+    service.fill(Queue::new("orders").classic(), "orders", poisoned()).await;
+    assert_eq!(service.run(&["orders"], |builder| builder.crash_limit(3)).await, 3);
+    assert_eq!(service.dead_letters("orders").await, ["poison"]);
+    assert_eq!(service.handled.lock().unwrap().len(), 30);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_count_survives_waiting_for_the_lease_of_the_crashed_process() {
+    let (service, store) = (Service::default(), MemoryIdempotencyStore::new());
+    service.fill(Queue::new("orders"), "orders", poisoned()).await;
+    let crashes = service.run(&["orders"], |builder| builder.idempotent(store.clone())).await;
+    assert!((5..=7).contains(&crashes), "{crashes}");
+    assert_eq!(service.dead_letters("orders").await, ["poison"]);
+    assert_eq!(service.handled.lock().unwrap().len(), 30);
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn restarts_and_reconnects_never_dead_letter_a_slow_message() {
+    let service = Service::default();
+    let unlimited = Queue::new("orders").argument("x-delivery-limit", 1_000);
+    service.fill(unlimited, "orders", orders("o").take(3)).await;
+    let slow = async |_: Message<String>| {
+        sleep(HOUR).await;
+        Ok(())
+    };
+    for restart in 0..30 {
+        let mq = acemq::connect(service.broker.url()).await.unwrap();
+        let consumer = mq.consumer("orders").start(slow).await.unwrap();
+        for _ in 0..restart % 3 * 5 {
+            sleep(Duration::from_secs(1)).await;
+            service.broker.drop_connections();
+            eventually("it has reconnected", SOON, async || mq.is_ready()).await;
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert!(timeout(HOUR, mq.close()).await.unwrap().is_err(), "a handler outlasts the drain");
+        assert_eq!(consumer.counters().rejected, 0, "restart {restart}");
+    }
+    assert_eq!(service.run(&["orders"], |builder| builder).await, 0);
+    assert_eq!(service.dead_letters("orders").await, [""; 0]);
+    assert_eq!(service.handled.lock().unwrap().len(), 3);
+}

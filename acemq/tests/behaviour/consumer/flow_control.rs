@@ -1,0 +1,331 @@
+//! Failing messages, outages and limits do not hurt healthy messages.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Client, ConsumerBuilder, ConsumerState, ErrorKind, HandlerError, HealthStatus, Message,
+    OnFailure, Queue, RetryPolicy, consume::RateLimit, testing::MemoryBroker,
+};
+use testkit::eventually;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
+
+use super::bench::{Bench, SOON, next, recorder, settled};
+use crate::{on_every_broker, support::metrics::Metrics};
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The in-memory broker with the queue `orders`.
+async fn orders(queue: Queue, payloads: impl IntoIterator<Item = i32>) -> (MemoryBroker, Client) {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&queue.dead_letters()).await.unwrap();
+    let payloads: Vec<_> = payloads.into_iter().collect();
+    mq.publisher("", "orders").send_all(&payloads).await.unwrap();
+    (broker, mq)
+}
+
+/// The start times of all handler calls.
+type Calls = Arc<Mutex<Vec<Instant>>>;
+
+/// Fails for negative payloads, and for all before `until`.
+async fn call((calls, until): (Calls, Instant), message: Message<i32>) -> Result<(), HandlerError> {
+    calls.lock().unwrap().push(Instant::now());
+    match *message.payload() < 0 || Instant::now() < until {
+        true => Err(HandlerError::transient("the bank is unavailable")),
+        false => Ok(()),
+    }
+}
+
+async fn health(mq: &Client) -> (HealthStatus, String) {
+    let health = mq.health().await;
+    (health.status, health.to_string())
+}
+
+on_every_broker! {
+    async fn a_healthy_message_does_not_wait_for_the_retries_before_it(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let payloads: Vec<i32> = (-100..=0).collect();
+        bench.mq.publisher("", &*bench.queue).send_all(&payloads).await.unwrap();
+        let consumer = bench.mq.consumer(&*bench.queue).retry(RetryPolicy::fixed(2, 29 * SECOND));
+        let consumer = consumer.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+        eventually("the healthy one is handled", SOON, async || consumer.counters().acknowledged == 1).await;
+        assert_eq!(consumer.counters().retried, 0, "it waited for a retry");
+
+        bench.mq.close().await.unwrap();
+        assert_eq!(consumer.counters().retried, 100);
+    }
+
+    async fn probing_does_not_use_up_attempts_or_the_delivery_limit(broker: Broker) {
+        let (mq, queue) = (broker.client().await, broker.name("orders"));
+        // RabbitMQ itself requeues a delivery that is in transit when a subscription is cancelled.
+        let strict = Queue::new(&*queue).dead_letters().argument("x-delivery-limit", 1);
+        mq.declare_queue(&strict).await.unwrap();
+        let payloads: Vec<i32> = (0..100).collect();
+        mq.publisher("", &*queue).send_all(&payloads).await.unwrap();
+        let calls = Calls::default();
+        let first_20_fail = async |calls: Calls, message: Message<i32>| {
+            let is_down = calls.lock().unwrap().len() < 20;
+            call((calls, Instant::now() + DAY * u32::from(is_down)), message).await
+        };
+        let consumer = mq.consumer(&*queue).circuit_breaker(1, Duration::from_millis(20));
+        let consumer = consumer.with_state(Arc::clone(&calls)).start(first_20_fail).await.unwrap();
+        eventually("all are handled", SOON, async || consumer.counters().acknowledged == 100).await;
+        assert_eq!(calls.lock().unwrap().len(), 120);
+        assert_eq!(mq.inspect_queue(&format!("{queue}.dlq")).await.unwrap().unwrap().messages, 0);
+        mq.close().await.unwrap();
+    }
+
+    async fn a_client_pauses_drains_and_resumes(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let (mq, gate) = (&bench.mq, Arc::new(Semaphore::new(0)));
+        let (record, mut seen) = recorder::<String>();
+        let handle = move |gate: Arc<Semaphore>, message| {
+            let recorded = record(message);
+            async move {
+                gate.acquire().await?.forget();
+                recorded.await
+            }
+        };
+        let start = || mq.consumer(&*bench.queue).with_state(Arc::clone(&gate)).start(handle.clone());
+        let first = start().await.unwrap();
+        for order in ["o-1", "o-2", "o-3"] {
+            bench.send(order).await;
+        }
+        next(&mut seen).await;
+
+        mq.pause().await.unwrap();
+        let second = start().await.unwrap();
+        assert!(mq.is_paused());
+        assert_eq!([first.state(), second.state()], [ConsumerState::Paused, ConsumerState::Paused]);
+        bench.eventually_ready(&bench.queue, 2).await;
+        let (drained, ()) = tokio::join!(mq.drain(), async { gate.add_permits(3) });
+        drained.unwrap();
+        assert_eq!((first.counters().acknowledged, first.counters().in_flight), (1, 0));
+        assert!(seen.is_empty());
+
+        first.pause().await.unwrap();
+        mq.resume().await.unwrap();
+        assert_eq!([first.state(), second.state()], [ConsumerState::Paused, ConsumerState::Receiving]);
+        settled(&second, 2).await;
+        mq.close().await.unwrap();
+        assert_eq!(mq.pause().await.unwrap_err().kind(), ErrorKind::Closed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_times_out_names_the_handler_and_flushes_waiting_retries() {
+    let (broker, mq) = orders(Queue::new("orders"), [-1, 1]).await;
+    let handle = async |message: Message<i32>| match message.payload() {
+        -1 => Err(HandlerError::transient("no")),
+        _ => std::future::pending::<Result<(), _>>().await,
+    };
+    let builder = mq.consumer("orders").retry(RetryPolicy::fixed(2, 29 * SECOND));
+    let _consumer = builder.start(handle).await.unwrap();
+    sleep(SECOND).await;
+    let error = mq.drain().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Timeout);
+    assert!(error.to_string().contains("1 handler of the consumer of \"orders\""), "{error}");
+    assert_eq!(broker.messages::<i32>("orders").await.unwrap()[0].attempt(), 2);
+}
+
+// promise: RT-7
+#[tokio::test(start_paused = true)]
+async fn healthy_messages_start_at_once_while_100_keep_failing() {
+    let (_broker, mq) = orders(Queue::new("orders"), -100..0).await;
+    let policy = RetryPolicy::exponential(8, SECOND, 300 * SECOND);
+    let builder = mq.consumer("orders").retry(policy);
+    let consumer =
+        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+    for healthy in 1..=120 {
+        mq.send_to_queue("orders", &1).await.unwrap();
+        sleep(SECOND).await;
+        assert_eq!(consumer.counters().acknowledged, healthy);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_longer_than_the_retry_schedule_does_not_use_up_a_backlog() {
+    for attempts in [5, 8] {
+        let (broker, mq) = orders(Queue::new("orders"), 0..500).await;
+        let builder =
+            mq.consumer("orders").retry(RetryPolicy::exponential(attempts, SECOND, 300 * SECOND));
+        let outage = (Calls::default(), Instant::now() + 45 * SECOND);
+        let consumer = builder.with_state(outage).start(call).await.unwrap();
+        broker.wait_until_idle(DAY).await.unwrap();
+        assert_eq!(consumer.counters().acknowledged, 500, "{attempts} attempts");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_retries_are_bounded() {
+    let (broker, mq) = orders(Queue::new("orders"), -120..0).await;
+    let builder = mq.consumer("orders").prefetch(2).retry(RetryPolicy::fixed(2, 2 * SECOND));
+    let consumer =
+        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+    sleep(SECOND).await;
+    assert!((100..=104).contains(&consumer.counters().in_flight), "{:?}", consumer.counters());
+    broker.wait_until_idle(DAY).await.unwrap();
+    assert_eq!(consumer.counters().dead_lettered, 120);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_dead_letters_nearly_everything_is_degraded() {
+    let (broker, mq) = orders(Queue::new("orders"), -30..0).await;
+    let state = (Calls::default(), Instant::now());
+    let _consumer = mq.consumer("orders").with_state(state).start(call).await.unwrap();
+    broker.wait_until_idle(SOON).await.unwrap();
+    let (status, text) = health(&mq).await;
+    assert_eq!(status, HealthStatus::Degraded);
+    assert!(text.contains("20 of the last 20 messages were dead-lettered"), "{text}");
+    assert!(mq.is_ready());
+
+    mq.publisher("", "orders").send_all(&[1, 2, 3]).await.unwrap();
+    broker.wait_until_idle(SOON).await.unwrap();
+    assert_eq!(health(&mq).await.0, HealthStatus::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_handler_shows_in_health_and_a_gauge() {
+    let metrics = Metrics::of_this_thread();
+    let (broker, mq) = orders(Queue::new("orders"), [1]).await;
+    let slow = async |_: Message<i32>| {
+        sleep(100 * SECOND).await;
+        Ok(())
+    };
+    let _consumer = mq.consumer("orders").start(slow).await.unwrap();
+    sleep(59 * SECOND).await;
+    assert_eq!(health(&mq).await.0, HealthStatus::Up);
+    sleep(2 * SECOND).await;
+    let (status, text) = health(&mq).await;
+    assert_eq!((status, metrics.value("acemq.consume.stalled")), (HealthStatus::Degraded, 1.0));
+    assert!(text.contains("stalled: 1 handler running for over 60s"), "{text}");
+
+    broker.wait_until_idle(DAY).await.unwrap();
+    assert_eq!(
+        (health(&mq).await.0, metrics.value("acemq.consume.stalled")),
+        (HealthStatus::Up, 0.0)
+    );
+}
+
+// promise: RT-8
+#[tokio::test(start_paused = true)]
+async fn a_breaker_rides_out_ten_minutes_with_10_000_messages() {
+    let strict = Queue::new("orders").argument("x-delivery-limit", 0);
+    let (broker, mq) = orders(strict, 0..10_000).await;
+    let calls = Calls::default();
+    let outage = (Arc::clone(&calls), Instant::now() + 600 * SECOND);
+    let builder = mq.consumer("orders").concurrency(4).circuit_breaker(5, 10 * SECOND);
+    let group = builder.with_state(outage).start(call).group(2).await.unwrap();
+
+    sleep(595 * SECOND).await;
+    let open = ConsumerState::CircuitOpen { reason: "the bank is unavailable".to_owned() };
+    assert_eq!(group.member_states(), [open.clone(), open]);
+    assert_eq!(health(&mq).await.0, HealthStatus::Degraded);
+    let probes = calls.lock().unwrap().len() - 5;
+    assert!((59..=2 * 59).contains(&probes), "{probes} probes");
+
+    sleep(10 * SECOND).await;
+    broker.wait_until_idle(DAY).await.unwrap();
+    assert_eq!(group.counters().acknowledged, 10_000);
+    assert_eq!(broker.queue("orders.dlq").unwrap().len(), 0);
+    assert_eq!(health(&mq).await.0, HealthStatus::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_breaker_still_dead_letters_isolated_failures() {
+    let (broker, mq) = orders(Queue::new("orders"), [-1, 1, -2, -3, 2, -4]).await;
+    let builder = mq.consumer("orders").circuit_breaker(3, 10 * SECOND);
+    let consumer =
+        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(consumer.counters().dead_lettered, 3, "a success has cleared these");
+    broker.wait_until_idle(SOON).await.unwrap();
+    assert_eq!(
+        (consumer.counters().dead_lettered, consumer.state()),
+        (4, ConsumerState::Receiving)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn consumers_share_a_rate_limit() {
+    for per_second in [10, 5_000] {
+        let (broker, mq) = orders(Queue::new("orders"), 0..2 * per_second).await;
+        let (calls, limit) = (Calls::default(), RateLimit::per_second(per_second.cast_unsigned()));
+        let start = || {
+            let builder = mq.consumer("orders").concurrency(2).rate_limit(limit.clone());
+            builder.with_state((Arc::clone(&calls), Instant::now())).start(call)
+        };
+        let _consumers = (start().await.unwrap(), start().await.unwrap());
+        broker.wait_until_idle(SOON).await.unwrap();
+        let calls = calls.lock().unwrap();
+        let took = (calls[calls.len() - 1] - calls[0]).as_secs_f64();
+        assert!((1.9..=2.3).contains(&took), "{took} s at {per_second} a second");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_rate_limit_lowers_the_prefetch() {
+    let (broker, mq) = orders(Queue::new("orders"), 0..10).await;
+    let builder = mq.consumer("orders").rate_limit(RateLimit::new(1, 600 * SECOND));
+    let _consumer =
+        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(broker.queue("orders").unwrap().len(), 8, "one is handled and one waits");
+    mq.close().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_replaces_the_delay() {
+    type Configure = fn(ConsumerBuilder<i32>) -> ConsumerBuilder<i32>;
+    let retry: Configure = |builder| builder.retry(RetryPolicy::fixed(2, SECOND));
+    let undeclared: Configure =
+        |builder| builder.retry(RetryPolicy::fixed(2, SECOND)).declare(false);
+    let in_place: Configure =
+        |builder| builder.ordered_by_routing_key().on_failure(OnFailure::retry_in_place(2, SECOND));
+    for (configure, asked, waited) in
+        [(retry, 7, 7), (retry, 90, 120), (undeclared, 90, 90), (in_place, 90, 90)]
+    {
+        let (broker, mq) = orders(Queue::new("orders"), [asked]).await;
+        let handle = async |calls: Calls, message: Message<i32>| {
+            calls.lock().unwrap().push(Instant::now());
+            let delay = SECOND * message.payload().cast_unsigned();
+            match message.attempt() {
+                1 => Err(HandlerError::transient("429").retry_after(delay)),
+                _ => Ok(()),
+            }
+        };
+        let calls = Calls::default();
+        let builder = configure(mq.consumer("orders")).with_state(Arc::clone(&calls));
+        let _consumer = builder.start(handle).await.unwrap();
+        broker.wait_until_idle(DAY).await.unwrap();
+        let calls = calls.lock().unwrap();
+        assert_eq!((calls[1] - calls[0]).as_secs(), waited, "asked for {asked} s");
+    }
+}
+
+#[tokio::test]
+async fn invalid_settings_fail_at_start_and_name_the_option() {
+    let (_broker, mq) = orders(Queue::new("orders"), []).await;
+    let builder = || mq.consumer::<i32>("orders");
+    for (builder, option) in [
+        (builder().circuit_breaker(0, SECOND), "`circuit_breaker`"),
+        (builder().circuit_breaker(5, Duration::ZERO), "`circuit_breaker`"),
+        (builder().circuit_breaker(21, SECOND), "`prefetch`"),
+        (builder().circuit_breaker(5, SECOND).ordered_by_routing_key(), "`retry_in_place`"),
+        (builder().rate_limit(RateLimit::per_second(0)), "`rate_limit`"),
+        (builder().rate_limit(RateLimit::new(1, Duration::ZERO)), "`rate_limit`"),
+        (builder().crash_limit(2), "`crash_limit`"),
+        (builder().crash_limit(5).ordered_by_routing_key(), "`crash_limit`"),
+    ] {
+        let error = builder.start(async |_| Ok(())).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(error.to_string().contains(option), "{error}");
+    }
+}

@@ -1,0 +1,239 @@
+//! Writing a service: routers, error types, middleware, follow-ups and test helpers.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Ack, BoxError, Client, CommitError, Envelope, ErrorKind, HandlerError, MemoryOutboxStore,
+    Message, OutboxRelay, Publisher, Queue, TransactionClaim, TransactionalStore, consume::Router,
+    testing::MemoryBroker,
+};
+
+use super::bench::SOON;
+
+type Log = Arc<Mutex<Vec<String>>>;
+
+async fn orders() -> (MemoryBroker, Client) {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    (broker, mq)
+}
+
+/// The reasons in a queue, once the broker is idle.
+async fn reasons(broker: &MemoryBroker, queue: &str) -> Vec<String> {
+    broker.wait_until_idle(SOON).await.unwrap();
+    let messages = broker.queue(queue).unwrap();
+    messages.iter().map(|message| message.envelope().error().unwrap().to_owned()).collect()
+}
+
+/// A database whose transactions are lists of lines.
+struct Database(Log);
+
+impl TransactionalStore for Database {
+    type Transaction = Vec<String>;
+    type Hold = ();
+
+    async fn begin(
+        &self,
+        key: &str,
+        _: Duration,
+    ) -> acemq::Result<TransactionClaim<Vec<String>, ()>> {
+        Ok(TransactionClaim::Owned { transaction: vec![key.to_owned()], hold: () })
+    }
+
+    async fn commit(&self, (): (), transaction: Vec<String>) -> Result<(), CommitError> {
+        self.0.lock().unwrap().push(transaction.join(" "));
+        Ok(())
+    }
+
+    async fn roll_back(&self, (): ()) {}
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+async fn placed(log: Log, message: Message<u64>) -> anyhow::Result<()> {
+    anyhow::ensure!(*message.payload() > 0, "it is free");
+    log.lock().unwrap().push(format!("placed {}", message.payload()));
+    Ok(())
+}
+
+async fn cancelled(message: Message<String>) -> Result<Ack, HandlerError> {
+    Ok(Ack::reject(format!("{} has shipped", message.payload())))
+}
+
+#[tokio::test]
+async fn a_router_calls_the_handler_of_each_type() {
+    let ((broker, mq), log) = (orders().await, Log::default());
+    let router =
+        Router::with_state(Arc::clone(&log)).on("placed", placed).on("cancelled", cancelled);
+    let _consumer = mq.consumer("orders").route(router).await.unwrap();
+    for cents in [250, 0] {
+        mq.send_to_queue("orders", &cents).message_type("placed").await.unwrap();
+    }
+    mq.send_to_queue("orders", "o-1").message_type("cancelled").await.unwrap();
+    mq.send_to_queue("orders", "o-1").message_type("placed").await.unwrap();
+    mq.send_to_queue("orders", "o-1").message_type("lost").await.unwrap();
+
+    assert_eq!(
+        reasons(&broker, "orders.dlq").await,
+        ["exhausted 1 attempt: it is free", "the handler rejected it: o-1 has shipped"]
+    );
+    let parked = reasons(&broker, "orders.parked").await;
+    assert!(
+        parked.len() == 2 && parked[1].ends_with("registered: cancelled, placed"),
+        "{parked:?}"
+    );
+    assert_eq!(*log.lock().unwrap(), ["placed 250"]);
+}
+
+#[tokio::test]
+async fn a_router_without_handlers_or_with_two_for_a_type_fails_to_start() {
+    let (_broker, mq) = orders().await;
+    for router in [Router::new(), Router::new().on("a", cancelled).on("a", cancelled)] {
+        let error = mq.consumer("orders").route(router).await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Config && error.to_string().contains("`on`"), "{error}");
+    }
+}
+
+async fn book(
+    shop: &'static str,
+    message: Message<u64>,
+    mut lines: Vec<String>,
+) -> Result<Vec<String>, BoxError> {
+    lines.push(format!("{shop} booked {}", u8::try_from(*message.payload())?));
+    Ok(lines)
+}
+
+#[tokio::test]
+async fn a_router_runs_its_handlers_in_transactions() {
+    let ((broker, mq), log) = (orders().await, Log::default());
+    let refund = async |_: Message<String>, lines: Vec<String>| anyhow::Ok(lines);
+    let router = Router::with_state("books").on("placed", book).on("refunded", refund);
+    let builder = mq.consumer("orders").idempotency_key(|message| format!("key-{}", message.id()));
+    let _consumer = builder.route_in_transaction(Database(Arc::clone(&log)), router).await.unwrap();
+    mq.send_to_queue("orders", &7).message_type("placed").id("1").await.unwrap();
+    mq.send_to_queue("orders", &999).message_type("placed").id("2").await.unwrap();
+    mq.send_to_queue("orders", "o-1").message_type("refunded").id("3").await.unwrap();
+
+    assert_eq!(reasons(&broker, "orders.dlq").await.len(), 1);
+    assert_eq!(*log.lock().unwrap(), ["orders/key-1 books booked 7", "orders/key-3"]);
+}
+
+#[tokio::test]
+async fn handlers_may_use_their_own_error_types() {
+    async fn parse(message: Message<String>) -> anyhow::Result<()> {
+        anyhow::Context::context(message.payload().parse::<u8>().map(drop), "parse the amount")
+    }
+    let (broker, mq) = orders().await;
+    let _consumer = mq.consumer("orders").try_start(parse).await.unwrap();
+    mq.send_to_queue("orders", "x").await.unwrap();
+    assert_eq!(
+        reasons(&broker, "orders.dlq").await,
+        ["exhausted 1 attempt: parse the amount: invalid digit found in string"]
+    );
+
+    let converted: [HandlerError; 4] = [
+        anyhow::anyhow!("no").into(),
+        BoxError::from("no").into(),
+        "no".into(),
+        std::io::Error::other("no").into(),
+    ];
+    assert!(converted.iter().all(|error| !error.is_fatal() && error.to_string() == "no"));
+}
+
+#[tokio::test]
+async fn middleware_wraps_the_handler_and_decides_about_its_transaction() {
+    let ((broker, mq), log) = (orders().await, Log::default());
+    let outer = Arc::clone(&log);
+    let _consumer = mq
+        .consumer("orders")
+        .layer(move |message, next| {
+            let log = Arc::clone(&outer);
+            async move {
+                let result = next.run().await;
+                log.lock().unwrap().push(format!("{} ok: {}", message.id(), result.is_ok()));
+                result
+            }
+        })
+        .layer(async |message, next| match message.id() {
+            "skipped" => Ok(()),
+            "vetoed" => next.run().await.and(Err(HandlerError::fatal("vetoed"))),
+            _ => next.run().await,
+        })
+        .with_state("books")
+        .start_in_transaction(Database(Arc::clone(&log)), book)
+        .await
+        .unwrap();
+    for id in ["handled", "skipped", "vetoed"] {
+        mq.send_to_queue("orders", &7).id(id).await.unwrap();
+    }
+
+    assert_eq!(reasons(&broker, "orders.dlq").await, ["the handler rejected it: vetoed"]);
+    assert_eq!(
+        *log.lock().unwrap(),
+        [
+            "handled ok: true",
+            "orders/handled books booked 7",
+            "skipped ok: true",
+            "vetoed ok: false"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_follow_up_inherits_correlation_and_causation() {
+    let (broker, mq) = orders().await;
+    let cause = Envelope::new("placed").with_id("o-1").with_correlation_id("checkout-7");
+    let message = Message::for_test(()).with_envelope(cause);
+    let publisher: Publisher<u64> = mq.publisher("", "orders");
+    message.send(&publisher, &1).await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    outbox.add(&message.record(&publisher, &2).await.unwrap());
+    OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap();
+
+    let sent = broker.messages::<u64>("orders").await.unwrap();
+    assert_eq!(sent.iter().map(|message| *message.payload()).collect::<Vec<_>>(), [1, 2]);
+    for envelope in sent.iter().map(Message::envelope) {
+        assert_eq!(
+            (envelope.correlation_id(), envelope.causation_id()),
+            ("checkout-7", Some("o-1"))
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_for_a_busy_broker_times_out_and_names_the_queue() {
+    let (broker, mq) = orders().await;
+    let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
+    mq.send_to_queue("orders", "o-1").await.unwrap();
+    broker.wait_until_idle(Duration::ZERO).await.expect("nobody consumes the queue");
+    let _consumer = mq.consumer("orders").start(hang).await.unwrap();
+    let error = broker.wait_until_idle(SOON).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::Timeout && error.to_string().ends_with(": orders"),
+        "{error}"
+    );
+    assert_eq!(broker.messages::<String>("other").await.unwrap_err().kind(), ErrorKind::NotFound);
+}
+
+#[tokio::test]
+async fn dropping_a_running_handle_logs_a_warning() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (_broker, mq) = orders().await;
+    let consumer = || mq.consumer("orders").start(cancelled);
+    let relay = || OutboxRelay::builder(&mq, MemoryOutboxStore::new());
+    consumer().await.unwrap().close().await.unwrap();
+    relay().start().close().await.unwrap();
+    drop(relay().build());
+    assert!(log.lines_with(&["WARN"]).is_empty());
+
+    drop((consumer().await.unwrap(), relay().start()));
+    for name in ["consumer of queue \"orders\"", "outbox relay \"outbox\""] {
+        assert_eq!(log.lines_with(&["WARN", name, "its handle was dropped"]).len(), 1, "{name}");
+    }
+}
