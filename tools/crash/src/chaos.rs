@@ -36,7 +36,7 @@ use crate::{
     report::{self, Report, Run},
     role::Role,
     run::{Outcome, conclude},
-    shop::{Effect, Shop, routes},
+    shop::{Effect, Shop, fate::Fate, routes},
     tables,
 };
 
@@ -205,5 +205,7 @@ fn add_effects(report: &mut Report, books: &Books, evidence: &Evidence) {
         report.add(format!("sagas {}", status.to_lowercase()), sagas.count());
     }
     report.add("poison planted", rules::planted(&books.orders).len());
+    let lethal = books.orders.iter().filter(|order| Fate::of(order) == Fate::Lethal);
+    report.add("  of which crash the process", lethal.count());
     report.add("dead letters, without their copies", evidence.dead_letters.len());
 }

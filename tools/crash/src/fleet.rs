@@ -272,6 +272,8 @@ impl<'a> Fleet<'a> {
         let Worker { role, place, life, point, .. } = worker;
         let ending = match (status.signal(), point) {
             (Some(SIGABRT), Some(point)) => Ending::Died(point),
+            // A lethal order.
+            (Some(SIGABRT), None) if role == Role::Inspector => Ending::Died(Point::InHandler),
             (Some(_), _) if killed => Ending::Killed,
             _ => bail!("{life} ended by itself ({status}); see {}-{place}.log", role.name()),
         };

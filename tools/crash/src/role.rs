@@ -4,6 +4,7 @@ mod biller;
 mod bookkeeper;
 mod consumer;
 mod fuse;
+mod inspector;
 mod packer;
 mod payer;
 mod proxy;
@@ -56,6 +57,8 @@ pub(crate) enum Role {
     Packer,
     /// Schedules a reminder for each order, and receives it.
     Reminder,
+    /// Hangs and crashes on planted orders, and dispatches orders behind a circuit breaker.
+    Inspector,
     /// Duplicates and reorders messages on their way to the consumers.
     Proxy,
 }
@@ -64,8 +67,15 @@ impl Role {
     /// The roles of every run.
     pub(crate) const CORE: [Self; 3] = [Self::Writer, Self::Relay, Self::Consumer];
     /// The roles that a chaos run adds, beside its proxy.
-    pub(crate) const SHOP: [Self; 6] =
-        [Self::Biller, Self::Courier, Self::Bookkeeper, Self::Payer, Self::Packer, Self::Reminder];
+    pub(crate) const SHOP: [Self; 7] = [
+        Self::Biller,
+        Self::Courier,
+        Self::Bookkeeper,
+        Self::Payer,
+        Self::Packer,
+        Self::Reminder,
+        Self::Inspector,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -78,6 +88,7 @@ impl Role {
             Self::Payer => "payer",
             Self::Packer => "packer",
             Self::Reminder => "reminder",
+            Self::Inspector => "inspector",
             Self::Proxy => "proxy",
         }
     }
@@ -101,7 +112,7 @@ impl Role {
         match self {
             Self::Writer => &[Point::BeforeCommit, Point::InCommit, Point::AfterCommit],
             Self::Payer => &[Point::InHandler],
-            Self::Proxy => &[],
+            Self::Inspector | Self::Proxy => &[],
             Self::Relay | Self::Courier => {
                 &[Point::AfterClaim, Point::BeforeMark, Point::InMark, Point::AfterMark]
             }
@@ -210,6 +221,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         Role::Payer => payer::run(worker, shop()?).await,
         Role::Packer => packer::run(worker, shop()?).await,
         Role::Reminder => reminder::run(worker, shop()?).await,
+        Role::Inspector => inspector::run(worker, shop()?).await,
         Role::Proxy => proxy::run(worker).await,
     }
 }

@@ -52,6 +52,8 @@ pub(crate) enum Effect {
     Scheduled,
     /// Its number is the moment at which it was due.
     Reminded,
+    Inspected,
+    Dispatched,
 }
 
 /// A message about an order, and the number that its effect is to have.

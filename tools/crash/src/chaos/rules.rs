@@ -62,7 +62,8 @@ fn is_due(order: &str, effect: Effect) -> bool {
         Effect::Captured => !matches!(fate, Fate::Unbillable | Fate::Declined),
         Effect::Released => fate == Fate::Declined,
         Effect::Picked | Effect::Shipped => fate != Fate::Unpickable,
-        Effect::Scheduled | Effect::Reminded => true,
+        Effect::Inspected => fate != Fate::Lethal,
+        Effect::Scheduled | Effect::Reminded | Effect::Dispatched => true,
     }
 }
 
@@ -94,6 +95,7 @@ fn doubled(evidence: &Evidence, packers: &Holds<'_>) -> Vec<String> {
         let most = match effect {
             // At least once: the step behind each has to drop the copies.
             Effect::Picked | Effect::Scheduled => usize::MAX,
+            Effect::Inspected | Effect::Dispatched => usize::MAX,
             // Idempotent, outside of a transaction.
             Effect::Shipped => allowed(packers.on(order), |hold| hold.was_cut_off_in_handler()),
             _ => 1,
@@ -159,6 +161,7 @@ pub(super) fn planted(orders: &Orders) -> BTreeMap<String, Vec<String>> {
         Fate::Unbillable => Some((order.clone(), vec![format!("{}.dlq", routes::BILLING)])),
         Fate::Unpickable => Some((order.clone(), vec![format!("{}.dlq", routes::PICK)])),
         Fate::Garbled => Some((fate::garbled(order), parked.to_vec())),
+        Fate::Lethal => Some((order.clone(), vec![format!("{}.dlq", routes::INSPECTION)])),
         Fate::Plain | Fate::Declined | Fate::Flaky => None,
     });
     poison.collect()

@@ -15,8 +15,10 @@ pub(crate) enum Fate {
     Unpickable,
     /// Its posting is followed by one that nobody can read.
     Garbled,
-    /// Its first attempts at the biller and in the pipeline fail.
+    /// Its first attempts at the biller and in the pipeline fail, and at the inspector it hangs.
     Flaky,
+    /// It crashes the inspector.
+    Lethal,
 }
 
 impl Fate {
@@ -27,6 +29,7 @@ impl Fate {
             4 => Self::Unpickable,
             5 => Self::Garbled,
             6 => Self::Flaky,
+            7 if serial(order) % 240 == 7 => Self::Lethal,
             _ => Self::Plain,
         }
     }

@@ -11,13 +11,25 @@ pub(crate) const BILLING: &str = "billing";
 pub(crate) const BANK: &str = "bank";
 pub(crate) const FOLLOW_UP: &str = "follow-up";
 pub(crate) const REMINDERS: &str = "reminders";
+pub(crate) const INSPECTION: &str = "inspection";
+pub(crate) const DISPATCH: &str = "dispatch";
 pub(crate) const PIPELINE: &str = "fulfilment";
 pub(crate) const PICK: &str = "fulfilment.pick";
 pub(crate) const POSTINGS: [&str; 2] = ["postings.p0", "postings.p1"];
 
 /// The queues that the shop's roles consume.
-pub(crate) const CONSUMED: [&str; 8] =
-    [BILLING, BANK, FOLLOW_UP, REMINDERS, PICK, "fulfilment.ship", POSTINGS[0], POSTINGS[1]];
+pub(crate) const CONSUMED: [&str; 10] = [
+    BILLING,
+    BANK,
+    FOLLOW_UP,
+    REMINDERS,
+    INSPECTION,
+    DISPATCH,
+    PICK,
+    "fulfilment.ship",
+    POSTINGS[0],
+    POSTINGS[1],
+];
 /// The other queues that end empty.
 pub(crate) const ON_THE_WAY: [&str; 5] = [
     PROXY,
@@ -44,7 +56,7 @@ pub(crate) async fn declare(mq: &Client, names: &Names) -> acemq::Result<()> {
         .bind(&names.audit, &names.exchange, Names::ROUTING_KEY)
         .bind(PROXY, &names.exchange, "#")
         .bind(BANK, PROXY, BANK);
-    for queue in [&*names.work, BILLING, FOLLOW_UP, PICK] {
+    for queue in [&*names.work, BILLING, FOLLOW_UP, INSPECTION, DISPATCH, PICK] {
         topology =
             topology.queue(Queue::new(queue).dead_letters()).bind(queue, PROXY, Names::ROUTING_KEY);
     }

@@ -28,7 +28,10 @@ impl Run {
             ("o-6", plain, Some(COMPLETED)),
         ] {
             run.books.orders.insert(order.to_owned());
-            effects.iter().chain(&[Scheduled, Reminded]).for_each(|effect| run.add(order, *effect));
+            effects
+                .iter()
+                .chain(&[Scheduled, Reminded, Inspected, Dispatched])
+                .for_each(|effect| run.add(order, *effect));
             saga.into_iter().for_each(|status| run.saga(order, status));
             run.live(
                 Role::Packer,
@@ -88,6 +91,8 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         ("all its effects", "o-1: Shipped", |run| run.remove("o-1", Shipped)),
         ("all its effects", "o-2: Released", |run| run.remove("o-2", Released)),
         ("all its effects", "o-3: Reminded", |run| run.remove("o-3", Reminded)),
+        ("all its effects", "o-6: Inspected", |run| run.remove("o-6", Inspected)),
+        ("poison", "o-7: not set aside", |run| _ = run.books.orders.insert("o-7".to_owned())),
         ("has no effect", "x-1: Picked", |run| run.add("x-1", Picked)),
         ("has no effect", "o-3: Charged", |run| run.add("o-3", Charged)),
         ("has no effect", "o-2: Captured", |run| run.add("o-2", Captured)),
