@@ -206,8 +206,10 @@ impl Supervisor {
                     if desired.is_suspended() {
                         return None;
                     }
-                    // The next attempt uses it.
-                    self.shared.control.applied(&desired);
+                    // An outage must not hold up the caller. The next attempt uses the change.
+                    if matches!(*self.shared.cx.state.borrow(), ConsumerState::Recovering { .. }) {
+                        self.shared.control.applied(&desired);
+                    }
                 }
             }
         }

@@ -155,6 +155,7 @@ impl Service {
             self.broker.drop_connections();
             drop(consumers);
             sleep(Duration::from_secs(1)).await;
+            eventually("it has reconnected", HOUR, async || mq.is_ready()).await;
         }
         panic!("the crashes do not end");
     }
