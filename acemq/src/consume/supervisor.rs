@@ -20,8 +20,9 @@ use super::{
 };
 use crate::{
     connection::ResubscribeBackoff,
-    error::{ErrorKind, Result},
+    error::{Error, ErrorKind, Result},
     handler::{ConsumerState, Verdict, count},
+    lifecycle::GRACE,
     transport::{ConsumeEnd, ConsumeEvent, Delivery, Settler},
 };
 
@@ -79,14 +80,17 @@ impl Supervisor {
             let end = match self.pump(subscribed, &mut changes).await {
                 Stop::Changed => continue,
                 Stop::Ended(end) => end,
-                Stop::Flagged(first) => match isolate(&shared, subscribed, *first).await {
-                    Ok(has_moved) => {
-                        self.expects_suspects |= has_moved;
-                        wait_for_suspect(&shared, subscribed, &mut changes).await;
-                        continue;
+                Stop::Flagged(first) => {
+                    match cx.lifecycle.until_deadline(isolate(&shared, subscribed, *first)).await {
+                        None => break,
+                        Some(Ok(has_moved)) => {
+                            self.expects_suspects |= has_moved;
+                            wait_for_suspect(&shared, subscribed, &mut changes).await;
+                            continue;
+                        }
+                        Some(Err(error)) => ConsumeEnd::Lost(error.to_string()),
                     }
-                    Err(error) => ConsumeEnd::Lost(error.to_string()),
-                },
+                }
             };
             open = None;
             was_cancelled = end == ConsumeEnd::CancelledByBroker;
@@ -155,10 +159,10 @@ impl Supervisor {
             crashes.note_requeue();
             settler.nack(task.delivery.tag, true);
         }
-        if !copied.is_empty() {
-            self.shared.requeue_copies(copied).await;
-        }
-        cancelled
+        let copying = self.shared.requeue_copies(copied);
+        // After this error the channel is closed, which requeues the rest.
+        let late = |_| Error::new(ErrorKind::Timeout, "the broker did not confirm in time");
+        timeout_at(deadline.max(Instant::now() + GRACE), copying).await.map_err(late).and(cancelled)
     }
 
     /// Closes an ordered consumer's channel after its handlers have finished, so that no other
