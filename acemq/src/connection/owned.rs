@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::{
     error::{ErrorKind, Result},
-    transport::{BindingSpec, ExchangeSpec, Link, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec},
 };
 
 #[derive(Debug, Default)]
@@ -36,12 +36,16 @@ impl OwnedTopology {
         }
     }
 
-    /// Remembers a binding if it is of such a queue.
+    /// Remembers a binding of such a queue, or between exchanges of which one is remembered.
     pub(crate) fn add_binding(&self, binding: &BindingSpec) {
         let mut owned = self.lock();
-        if owned.queues.iter().any(|queue| queue.name == binding.queue)
-            && !owned.bindings.contains(binding)
-        {
+        let is_owned = match &binding.target {
+            BindTarget::Queue(name) => owned.queues.iter().any(|queue| queue.name == *name),
+            BindTarget::Exchange(name) => {
+                owned.exchanges.iter().any(|it| it.name == *name || it.name == binding.exchange)
+            }
+        };
+        if is_owned && !owned.bindings.contains(binding) {
             owned.bindings.push(binding.clone());
         }
     }
@@ -49,13 +53,13 @@ impl OwnedTopology {
     pub(crate) fn remove_exchange(&self, name: &str) {
         let mut owned = self.lock();
         owned.exchanges.retain(|exchange| exchange.name != name);
-        owned.bindings.retain(|binding| binding.exchange != name);
+        owned.bindings.retain(|it| it.exchange != name && !it.target.is_exchange(name));
     }
 
     pub(crate) fn remove_queue(&self, name: &str) {
         let mut owned = self.lock();
         owned.queues.retain(|queue| queue.name != name);
-        owned.bindings.retain(|binding| binding.queue != name);
+        owned.bindings.retain(|binding| !binding.target.is_queue(name));
     }
 
     pub(crate) fn remove_binding(&self, binding: &BindingSpec) {
@@ -82,7 +86,7 @@ impl OwnedTopology {
         }
         let mut restored = Ok(());
         for binding in &bindings {
-            match link.bind_queue(binding).await {
+            match link.bind(binding).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => restored = Err(error),
                 bound => bound?,
             }
@@ -92,8 +96,15 @@ impl OwnedTopology {
 
     fn of_queue(&self, name: &str) -> Objects {
         let owned = self.lock();
-        let bindings: Vec<_> =
-            owned.bindings.iter().filter(|binding| binding.queue == name).cloned().collect();
+        let mut bindings: Vec<_> =
+            owned.bindings.iter().filter(|it| it.target.is_queue(name)).cloned().collect();
+        // An auto-delete exchange also loses the bindings that feed it.
+        while let Some(upstream) = owned.bindings.iter().find(|it| {
+            !bindings.contains(it)
+                && bindings.iter().any(|fed| it.target.is_exchange(&fed.exchange))
+        }) {
+            bindings.push(upstream.clone());
+        }
         let is_bound = |it: &&ExchangeSpec| bindings.iter().any(|bound| bound.exchange == it.name);
         Objects {
             exchanges: owned.exchanges.iter().filter(is_bound).cloned().collect(),

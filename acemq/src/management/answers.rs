@@ -148,6 +148,22 @@ pub struct Binding {
     pub arguments: Headers,
 }
 
+/// An exchange-to-exchange binding. From
+/// [`Management::exchange_bindings_of`](super::Management::exchange_bindings_of).
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[non_exhaustive]
+pub struct ExchangeBinding {
+    /// The exchange that routes by this binding.
+    pub source: String,
+    /// The exchange that receives the messages.
+    pub destination: String,
+    /// The routing key.
+    pub routing_key: String,
+    /// The match arguments of a headers exchange. Integers are [`I64`](crate::HeaderValue::I64).
+    #[serde(default, deserialize_with = "json::table")]
+    pub arguments: Headers,
+}
+
 /// A consumer. From [`Management::consumers`](super::Management::consumers).
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[non_exhaustive]

@@ -33,7 +33,8 @@ use std::{
 use serde::Deserialize;
 
 pub use self::answers::{
-    Binding, Cluster, Consumer, ExchangeDetails, Node, Permissions, QueueDetails, User,
+    Binding, Cluster, Consumer, ExchangeBinding, ExchangeDetails, Node, Permissions, QueueDetails,
+    User,
 };
 use self::{address::Target, http::Http};
 #[cfg(doc)]
@@ -285,6 +286,17 @@ impl Management {
         let mut bindings = bindings.unwrap_or_default();
         bindings.retain(|binding| !binding.exchange.is_empty());
         Ok(bindings)
+    }
+
+    /// Returns the exchange-to-exchange bindings that lead to `destination`. Empty if it does not
+    /// exist.
+    ///
+    /// # Errors
+    /// See [`Management`].
+    pub async fn exchange_bindings_of(&self, destination: &str) -> Result<Vec<ExchangeBinding>> {
+        let doing = format!("read the bindings of exchange \"{destination}\"");
+        let path = ["exchanges", &self.vhost, destination, "bindings", "destination"];
+        Ok(self.http.find(&doing, &path, &[]).await?.unwrap_or_default())
     }
 
     /// Returns all consumers in the virtual host in one request. Empty for a user without access.

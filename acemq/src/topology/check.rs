@@ -6,7 +6,7 @@ use super::{ALTERNATE, Exchange, Queue, Topology, headers, objects::Objects};
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
-    transport::ExchangeKind,
+    transport::{BindTarget, BindingSpec, ExchangeKind},
 };
 
 impl Topology {
@@ -14,7 +14,7 @@ impl Topology {
     ///
     /// * duplicate exchanges, queues or bindings;
     /// * empty names and names with control characters;
-    /// * bindings to the default exchange and ineffective header matches;
+    /// * bindings of the default exchange or of an exchange to itself, and ineffective header matches;
     /// * exclusive, auto-delete or transient quorum queues;
     /// * conflicting dead-letter targets and unusable alternate exchanges;
     /// * limits, strategies or expiry that the queue type rejects or ignores.
@@ -51,40 +51,50 @@ impl Topology {
             }
         }
         for (place, binding) in self.bindings.iter().enumerate() {
-            let [queue, exchange] = [&binding.queue, &binding.exchange];
-            if queue.is_empty() {
-                return refuse(&format!("a binding to exchange \"{exchange}\" names no queue"));
-            }
-            if exchange.is_empty() {
-                return refuse(&format!(
-                    "queue \"{queue}\" is bound to the default exchange, which already routes to \
-                     every queue by name; remove the binding"
-                ));
-            }
-            if let Some(fault) = headers::fault(binding) {
-                return refuse(&format!(
-                    "the binding of queue \"{queue}\" to exchange \"{exchange}\" {fault}"
-                ));
-            }
-            let kind = self.exchanges.iter().find(|it| it.0.name == *exchange).map(|it| it.0.kind);
-            if binding.arguments.contains_key("x-match")
-                && kind.is_some_and(|kind| kind != ExchangeKind::Headers)
-            {
-                return refuse(&format!(
-                    "queue \"{queue}\" is bound by headers to exchange \"{exchange}\", which is \
-                     not a headers exchange; use `Exchange::headers`"
-                ));
-            }
+            self.check_binding(binding)?;
             if self.bindings.iter().take(place).any(|other| other == binding) {
-                let key = &binding.routing_key;
+                let BindingSpec { target, exchange, routing_key: key, .. } = binding;
                 return refuse(&format!(
-                    "queue \"{queue}\" is bound twice to exchange \"{exchange}\" with \"{key}\""
+                    "{target} is bound twice to exchange \"{exchange}\" with \"{key}\""
                 ));
             }
         }
         let objects = Objects::of(self)?;
         objects.check()?;
         objects.check_lengths()
+    }
+
+    fn check_binding(&self, binding: &BindingSpec) -> Result<()> {
+        let BindingSpec { target, exchange, .. } = binding;
+        if target.name().is_empty() {
+            let kind = target.kind();
+            return refuse(&format!("a binding to exchange \"{exchange}\" names no {kind}"));
+        }
+        if exchange.is_empty() {
+            let why = match target {
+                BindTarget::Queue(_) => "already routes to every queue by name",
+                BindTarget::Exchange(_) => "cannot have bindings",
+            };
+            return refuse(&format!(
+                "{target} is bound to the default exchange, which {why}; remove the binding"
+            ));
+        }
+        if target.is_exchange(exchange) {
+            return refuse(&format!("{target} is bound to itself; remove the binding"));
+        }
+        if let Some(fault) = headers::fault(binding) {
+            return refuse(&format!("the binding of {target} to exchange \"{exchange}\" {fault}"));
+        }
+        let kind = self.exchanges.iter().find(|it| it.0.name == *exchange).map(|it| it.0.kind);
+        if binding.arguments.contains_key("x-match")
+            && kind.is_some_and(|kind| kind != ExchangeKind::Headers)
+        {
+            return refuse(&format!(
+                "{target} is bound by headers to exchange \"{exchange}\", which is not a headers \
+                 exchange; use `Exchange::headers`"
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -93,7 +103,8 @@ impl Objects {
     fn check(&self) -> Result<()> {
         let exchanges: Vec<&str> = self.exchanges.iter().map(|it| &*it.name).collect();
         let queues: Vec<&str> = self.queues.iter().map(|it| &*it.name).collect();
-        let ends = self.bindings.iter().flat_map(|it| [&*it.queue, &*it.routing_key]);
+        let ends =
+            self.bindings.iter().flat_map(|it| [it.target.name(), &it.exchange, &it.routing_key]);
         let mut names = exchanges.iter().chain(&queues).copied().chain(ends);
         if let Some(name) = names.find(|name| name.chars().any(char::is_control)) {
             return refuse(&format!("the name {name:?} has a control character in it"));
@@ -211,6 +222,13 @@ mod tests {
             (Topology::new().queue(Queue::new("")), "a queue has no name"),
             (bound(""), "bound to the default exchange"),
             (Topology::new().bind("", "x", "k"), "names no queue"),
+            (Topology::new().bind_exchange("", "x", "k"), "names no exchange"),
+            (Topology::new().bind_exchange("x", "", "k"), "which cannot have bindings"),
+            (Topology::new().bind_exchange("x", "x", "k"), "exchange \"x\" is bound to itself"),
+            (
+                bound("x").bind_exchange("q", "x", "k").bind_exchange("q", "x", "k"),
+                "exchange \"q\" is bound twice",
+            ),
             (bound("x").bind("q", "x", "k"), "bound twice to exchange \"x\" with \"k\""),
             (Queue::new("a\n  present  queue b").into(), "a control character"),
             (

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    transport::{BindingSpec, Link},
+    transport::{BindTarget, BindingSpec, Link},
 };
 
 /// What every plan over AMQP has to say of itself.
@@ -140,7 +140,7 @@ impl Client {
         let link = self.consuming_link().await?;
         for item in plan.changes() {
             match &item.object {
-                TopologyObject::Binding { .. } => {}
+                TopologyObject::Binding { .. } | TopologyObject::ExchangeBinding { .. } => {}
                 TopologyObject::Queue { name, .. }
                     if topology.is_auxiliary(name) && has_fallback(&*link, name).await => {}
                 _ => {
@@ -172,25 +172,25 @@ async fn status(exists: Result<bool>, same: impl AsyncFn() -> Result<()>) -> Res
 
 /// Refuses a binding one of whose ends is nowhere.
 async fn look_for_ends(link: &dyn Link, objects: &Objects, binding: &BindingSpec) -> Result<()> {
-    let BindingSpec { queue, exchange, .. } = binding;
-    let missing = |what: String| {
-        Err(Error::new(
-            ErrorKind::NotFound,
-            format!(
-                "bind queue \"{queue}\" to exchange \"{exchange}\": {what} is neither in this \
-                 topology nor on the broker; add it"
-            ),
-        )
-        .with_queue(&**queue)
-        .with_exchange(&**exchange))
-    };
-    let declared = objects.exchanges.iter().any(|it| it.name == *exchange);
-    if !declared && !link.exchange_exists(exchange).await? {
-        return missing(format!("exchange \"{exchange}\""));
-    }
-    let declared = objects.queues.iter().any(|it| it.name == *queue);
-    if !declared && link.inspect_queue(queue).await?.is_none() {
-        return missing(format!("queue \"{queue}\""));
+    let BindingSpec { target, exchange, .. } = binding;
+    for end in [&BindTarget::Exchange(exchange.clone()), target] {
+        let exists = match end {
+            BindTarget::Queue(name) => {
+                objects.queues.iter().any(|it| it.name == *name)
+                    || link.inspect_queue(name).await?.is_some()
+            }
+            BindTarget::Exchange(name) => {
+                objects.exchanges.iter().any(|it| it.name == *name)
+                    || link.exchange_exists(name).await?
+            }
+        };
+        if !exists {
+            let text = format!(
+                "bind {target} to exchange \"{exchange}\": {end} is neither in this topology nor \
+                 on the broker; add it"
+            );
+            return Err(binding.annotate(Error::new(ErrorKind::NotFound, text)));
+        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::{
     error::Result,
     retry::RetryPolicy,
     stream::require_streams,
-    transport::{Link, QueueInfo, QueueSpec, Streams},
+    transport::{BindTarget, BindingSpec, Link, QueueInfo, QueueSpec, Streams},
 };
 
 impl Client {
@@ -42,7 +42,7 @@ impl Client {
             declare_queue(self, &*link, queue).await?;
         }
         for binding in &topology.bindings {
-            link.bind_queue(binding).await?;
+            link.bind(binding).await?;
             self.owned_topology().add_binding(binding);
         }
         Ok(())
@@ -79,9 +79,26 @@ impl Client {
     /// # Errors
     /// A connection error.
     pub async fn unbind(&self, queue: &str, exchange: &str, routing_key: &str) -> Result<()> {
-        let binding = binding(queue, exchange, routing_key);
-        self.owned_topology().remove_binding(&binding);
-        self.consuming_link().await?.unbind_queue(&binding).await
+        self.remove_binding(&binding(queue, exchange, routing_key)).await
+    }
+
+    /// Removes an [exchange-to-exchange binding](Topology::bind_exchange), if it exists.
+    ///
+    /// # Errors
+    /// A connection error.
+    pub async fn unbind_exchange(
+        &self,
+        destination: &str,
+        source: &str,
+        routing_key: &str,
+    ) -> Result<()> {
+        let target = BindTarget::Exchange(destination.to_owned());
+        self.remove_binding(&BindingSpec::new(target, source, routing_key)).await
+    }
+
+    pub(super) async fn remove_binding(&self, binding: &BindingSpec) -> Result<()> {
+        self.owned_topology().remove_binding(binding);
+        self.consuming_link().await?.unbind(binding).await
     }
 
     /// Deletes a queue and its messages, if it exists.

@@ -7,7 +7,7 @@ use crate::{
     connection::Client,
     envelope::{HeaderValue, Headers},
     error::Result,
-    transport::BindingSpec,
+    transport::{BindTarget, BindingSpec},
 };
 
 const MATCH: &str = "x-match";
@@ -70,10 +70,10 @@ impl HeaderMatch {
         self.header(name, HeaderValue::Null)
     }
 
-    fn binding(&self, queue: String, exchange: String) -> BindingSpec {
+    fn binding(&self, target: BindTarget, exchange: String) -> BindingSpec {
         let mut arguments = self.headers.clone();
         arguments.insert(MATCH.to_owned(), self.how.into());
-        BindingSpec { queue, exchange, routing_key: String::new(), arguments }
+        BindingSpec { target, exchange, routing_key: String::new(), arguments }
     }
 }
 
@@ -85,7 +85,19 @@ impl Topology {
         exchange: impl Into<String>,
         headers: HeaderMatch,
     ) -> Self {
-        self.bindings.push(headers.binding(queue.into(), exchange.into()));
+        self.bindings.push(headers.binding(BindTarget::Queue(queue.into()), exchange.into()));
+        self
+    }
+
+    /// Like [`bind_exchange`](Self::bind_exchange), where `source` is a headers exchange.
+    pub fn bind_exchange_headers(
+        mut self,
+        destination: impl Into<String>,
+        source: impl Into<String>,
+        headers: HeaderMatch,
+    ) -> Self {
+        self.bindings
+            .push(headers.binding(BindTarget::Exchange(destination.into()), source.into()));
         self
     }
 }
@@ -101,9 +113,22 @@ impl Client {
         exchange: &str,
         headers: &HeaderMatch,
     ) -> Result<()> {
-        let binding = headers.binding(queue.to_owned(), exchange.to_owned());
-        self.owned_topology().remove_binding(&binding);
-        self.consuming_link().await?.unbind_queue(&binding).await
+        let target = BindTarget::Queue(queue.to_owned());
+        self.remove_binding(&headers.binding(target, exchange.to_owned())).await
+    }
+
+    /// Removes the exchange-to-exchange binding with exactly this header match, if it exists.
+    ///
+    /// # Errors
+    /// A connection error.
+    pub async fn unbind_exchange_headers(
+        &self,
+        destination: &str,
+        source: &str,
+        headers: &HeaderMatch,
+    ) -> Result<()> {
+        let target = BindTarget::Exchange(destination.to_owned());
+        self.remove_binding(&headers.binding(target, source.to_owned())).await
     }
 }
 

@@ -1,11 +1,11 @@
 //! Comparing a topology through the management API.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use super::{
     Topology,
     existing::is_essential,
-    objects::{Objects, binding},
+    objects::Objects,
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
     management::{ExchangeDetails, Management, QueueDetails},
-    transport::{BindingSpec, ExchangeSpec, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec},
 };
 
 impl Client {
@@ -22,7 +22,7 @@ impl Client {
     /// them on redeclaration. Policies appear in [`notes`](TopologyPlan::notes) and extra bindings
     /// in [`other_bindings`](TopologyPlan::other_bindings). Nothing is changed.
     ///
-    /// This makes one request per exchange and two per queue. It fails if the API is unreachable;
+    /// This makes two requests per exchange and queue. It fails if the API is unreachable;
     /// use `plan` then.
     ///
     /// ```
@@ -74,16 +74,12 @@ impl Client {
         }
         let there = bindings_there(management, &objects).await?;
         for (item, declared) in bindings.iter_mut().zip(&objects.bindings) {
-            let on_queue = there.get(&*declared.queue).map_or(&[][..], Vec::as_slice);
-            if on_queue.iter().any(|it| is_same_binding(it, declared)) {
+            if there.iter().any(|it| is_same_binding(it, declared)) {
                 item.status = PlannedStatus::Present;
             }
         }
-        plan.other_bindings = objects
-            .queues
-            .iter()
-            .filter_map(|queue| there.get(&*queue.name))
-            .flatten()
+        plan.other_bindings = targets(&objects)
+            .flat_map(|target| there.iter().filter(move |it| it.target == target))
             .filter(|it| !objects.bindings.iter().any(|declared| is_same_binding(it, declared)))
             .map(TopologyObject::from)
             .collect();
@@ -91,20 +87,31 @@ impl Client {
     }
 }
 
-/// The bindings of every queue that the topology declares or binds.
-async fn bindings_there<'a>(
-    management: &Management,
-    objects: &'a Objects,
-) -> Result<BTreeMap<&'a str, Vec<BindingSpec>>> {
-    let declared = objects.queues.iter().map(|queue| &*queue.name);
-    let bound = objects.bindings.iter().map(|binding| &*binding.queue);
-    let mut there: BTreeMap<&str, _> =
-        declared.chain(bound).map(|queue| (queue, Vec::new())).collect();
-    for (queue, bindings) in &mut there {
-        for found in management.bindings_of(queue).await? {
-            let mut spec = binding(&found.queue, &found.exchange, &found.routing_key);
-            spec.arguments = found.arguments;
-            bindings.push(spec);
+/// The queues and exchanges that the topology declares.
+fn targets(objects: &Objects) -> impl Iterator<Item = BindTarget> {
+    let queues = objects.queues.iter().map(|it| BindTarget::Queue(it.name.clone()));
+    queues.chain(objects.exchanges.iter().map(|it| BindTarget::Exchange(it.name.clone())))
+}
+
+/// The existing bindings to every queue and exchange that the topology declares or binds.
+async fn bindings_there(management: &Management, objects: &Objects) -> Result<Vec<BindingSpec>> {
+    let bound = objects.bindings.iter().map(|binding| binding.target.clone());
+    let mut there = Vec::new();
+    for target in targets(objects).chain(bound).collect::<BTreeSet<_>>() {
+        let mut add = |exchange, routing_key, arguments| {
+            there.push(BindingSpec { target: target.clone(), exchange, routing_key, arguments });
+        };
+        match &target {
+            BindTarget::Queue(name) => {
+                for found in management.bindings_of(name).await? {
+                    add(found.exchange, found.routing_key, found.arguments);
+                }
+            }
+            BindTarget::Exchange(name) => {
+                for found in management.exchange_bindings_of(name).await? {
+                    add(found.source, found.routing_key, found.arguments);
+                }
+            }
         }
     }
     Ok(there)
@@ -223,7 +230,7 @@ fn of_arguments(differences: &mut Vec<String>, there: &Headers, here: &Headers, 
 }
 
 fn is_same_binding(there: &BindingSpec, here: &BindingSpec) -> bool {
-    there.queue == here.queue
+    there.target == here.target
         && there.exchange == here.exchange
         && there.routing_key == here.routing_key
         && there.arguments.len() == here.arguments.len()

@@ -55,7 +55,7 @@ pub use self::{
 use crate::{
     envelope::{HeaderValue, Headers},
     retry::RetryPolicy,
-    transport::{BindingSpec, ExchangeKind, ExchangeSpec, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, QueueSpec},
 };
 
 /// The argument that names the exchange for what another one has no queue for.
@@ -309,12 +309,35 @@ impl Topology {
         exchange: impl Into<String>,
         routing_key: impl Into<String>,
     ) -> Self {
-        self.bindings.push(BindingSpec {
-            queue: queue.into(),
-            exchange: exchange.into(),
-            routing_key: routing_key.into(),
-            arguments: Headers::new(),
-        });
+        let target = BindTarget::Queue(queue.into());
+        self.bindings.push(BindingSpec::new(target, &exchange.into(), &routing_key.into()));
+        self
+    }
+
+    /// Binds the exchange `destination` to `source`. Matching messages are routed again by
+    /// `destination`, with their original routing key. A queue receives a message once, however
+    /// many paths lead to it. For a headers exchange as the source, use
+    /// [`bind_exchange_headers`](Self::bind_exchange_headers).
+    ///
+    /// ```
+    /// use acemq::{Exchange, Queue, Topology};
+    ///
+    /// let topology = Topology::new()
+    ///     .exchange(Exchange::topic("events"))
+    ///     .exchange(Exchange::fanout("billing").internal())
+    ///     .queue(Queue::new("invoices").dead_letters())
+    ///     .bind_exchange("billing", "events", "order.*")
+    ///     .bind("invoices", "billing", "");
+    /// topology.check().unwrap();
+    /// ```
+    pub fn bind_exchange(
+        mut self,
+        destination: impl Into<String>,
+        source: impl Into<String>,
+        routing_key: impl Into<String>,
+    ) -> Self {
+        let target = BindTarget::Exchange(destination.into());
+        self.bindings.push(BindingSpec::new(target, &source.into(), &routing_key.into()));
         self
     }
 }

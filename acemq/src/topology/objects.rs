@@ -7,11 +7,11 @@ use super::{
     parking_queue,
 };
 use crate::{
-    envelope::Headers,
     error::{Error, ErrorKind, Result},
     retry::RetryPolicy,
     transport::{
-        BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name, check_queue_name,
+        BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name,
+        check_queue_name,
     },
 };
 
@@ -138,8 +138,10 @@ impl Objects {
                 Err(error) => return Err(error),
             }
         }
-        for binding in self.bindings.iter().filter(|binding| !skipped.contains(&&binding.queue)) {
-            link.bind_queue(binding).await?;
+        for binding in &self.bindings {
+            if !skipped.iter().any(|queue| binding.target.is_queue(queue)) {
+                link.bind(binding).await?;
+            }
         }
         Ok(())
     }
@@ -189,10 +191,5 @@ pub(super) fn with_dead_letters(queue: &Queue) -> QueueSpec {
 }
 
 pub(super) fn binding(queue: &str, exchange: &str, routing_key: &str) -> BindingSpec {
-    BindingSpec {
-        queue: queue.to_owned(),
-        exchange: exchange.to_owned(),
-        routing_key: routing_key.to_owned(),
-        arguments: Headers::new(),
-    }
+    BindingSpec::new(BindTarget::Queue(queue.to_owned()), exchange, routing_key)
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::headers;
 use crate::{
     envelope::Headers,
-    transport::{BindingSpec, ExchangeSpec, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec},
 };
 
 /// The changes that declaring a topology would make. Returned by
@@ -62,13 +62,25 @@ pub enum TopologyObject {
         /// `quorum`, `classic`, `stream`, `untyped`, or what else its `x-queue-type` says.
         kind: String,
     },
-    /// A binding.
+    /// A binding of a queue.
     #[non_exhaustive]
     Binding {
         /// The queue that is bound.
         queue: String,
         /// The exchange that it is bound to.
         exchange: String,
+        /// The routing key.
+        routing_key: String,
+        /// The match condition of a headers binding, such as `all format=pdf`.
+        headers: Option<String>,
+    },
+    /// An exchange-to-exchange binding.
+    #[non_exhaustive]
+    ExchangeBinding {
+        /// The exchange that receives the messages.
+        destination: String,
+        /// The exchange that it is bound to.
+        source: String,
         /// The routing key.
         routing_key: String,
         /// The match condition of a headers binding, such as `all format=pdf`.
@@ -120,8 +132,8 @@ impl TopologyPlan {
         self.items.iter().any(|item| matches!(item.status, PlannedStatus::Drift { .. }))
     }
 
-    /// Existing bindings of the topology's queues that it does not list. Applying never removes
-    /// them. Empty without the management API.
+    /// Existing bindings to the topology's queues and exchanges that it does not list. Applying
+    /// never removes them. Empty without the management API.
     #[must_use]
     pub fn other_bindings(&self) -> &[TopologyObject] {
         &self.other_bindings
@@ -174,26 +186,32 @@ impl PlannedObject {
 
 impl TopologyObject {
     fn json(&self) -> Value {
-        match self {
+        let mut json = match self {
             Self::Exchange { name, kind } => {
                 json!({"object": "exchange", "name": name, "kind": kind})
             }
             Self::Queue { name, kind } => {
                 json!({"object": "queue", "name": name, "kind": kind})
             }
-            Self::Binding { queue, exchange, routing_key, headers } => {
-                let mut json = json!({
-                    "object": "binding",
-                    "queue": queue,
-                    "exchange": exchange,
-                    "routing_key": routing_key,
-                });
-                if let Some(headers) = headers {
-                    json["headers"] = headers.as_str().into();
-                }
-                json
-            }
+            Self::Binding { queue, exchange, routing_key, .. } => json!({
+                "object": "binding",
+                "queue": queue,
+                "exchange": exchange,
+                "routing_key": routing_key,
+            }),
+            Self::ExchangeBinding { destination, source, routing_key, .. } => json!({
+                "object": "exchange_binding",
+                "destination": destination,
+                "source": source,
+                "routing_key": routing_key,
+            }),
+        };
+        if let Self::Binding { headers: Some(headers), .. }
+        | Self::ExchangeBinding { headers: Some(headers), .. } = self
+        {
+            json["headers"] = headers.as_str().into();
         }
+        json
     }
 }
 
@@ -231,6 +249,10 @@ impl fmt::Display for TopologyObject {
                 let by = headers.as_ref().unwrap_or(routing_key);
                 write!(f, "binding {queue} <- {exchange} [{by}]")
             }
+            Self::ExchangeBinding { destination, source, routing_key, headers } => {
+                let by = headers.as_ref().unwrap_or(routing_key);
+                write!(f, "binding exchange {destination} <- {source} [{by}]")
+            }
         }
     }
 }
@@ -249,11 +271,13 @@ impl From<&QueueSpec> for TopologyObject {
 
 impl From<&BindingSpec> for TopologyObject {
     fn from(binding: &BindingSpec) -> Self {
-        Self::Binding {
-            queue: binding.queue.clone(),
-            exchange: binding.exchange.clone(),
-            routing_key: binding.routing_key.clone(),
-            headers: headers::shown(&binding.arguments),
+        let BindingSpec { target, exchange, routing_key, arguments } = binding.clone();
+        let headers = headers::shown(&arguments);
+        match target {
+            BindTarget::Queue(queue) => Self::Binding { queue, exchange, routing_key, headers },
+            BindTarget::Exchange(destination) => {
+                Self::ExchangeBinding { destination, source: exchange, routing_key, headers }
+            }
         }
     }
 }

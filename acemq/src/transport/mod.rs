@@ -36,7 +36,7 @@ pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
     memory::MemoryTransport,
     message::{Delivery, Outgoing, Properties},
-    topology::{BindingSpec, ExchangeSpec, QueueSpec, QueueType},
+    topology::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec, QueueType},
 };
 pub use self::{
     memory::{MemoryBroker, MemoryMessage},
@@ -174,10 +174,10 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
     /// the argument and both values. An empty name asks the broker for one.
     fn declare_queue<'a>(&'a self, queue: &'a QueueSpec) -> BoxFuture<'a, Result<QueueInfo>>;
 
-    /// Binds a queue to an exchange. `NotFound` names the one that is missing.
-    fn bind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>>;
+    /// Binds a queue or an exchange to an exchange. `NotFound` names the one that is missing.
+    fn bind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>>;
 
-    fn unbind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>>;
+    fn unbind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>>;
 
     /// Asks for a queue without declaring it; `None` where there is none.
     fn inspect_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueInfo>>>;

@@ -1,6 +1,8 @@
 //! Exchanges, queues and bindings as a transport declares them.
 
-use crate::envelope::Headers;
+use std::fmt;
+
+use crate::{envelope::Headers, error::Error};
 
 /// How an exchange routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +51,62 @@ pub(crate) struct QueueSpec {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct BindingSpec {
-    pub(crate) queue: String,
+    pub(crate) target: BindTarget,
+    /// The source exchange.
     pub(crate) exchange: String,
     pub(crate) routing_key: String,
     pub(crate) arguments: Headers,
+}
+
+impl BindingSpec {
+    pub(crate) fn new(target: BindTarget, exchange: &str, routing_key: &str) -> Self {
+        let (exchange, routing_key) = (exchange.to_owned(), routing_key.to_owned());
+        Self { target, exchange, routing_key, arguments: Headers::new() }
+    }
+
+    /// Adds the binding's queue and source exchange to an error.
+    pub(crate) fn annotate(&self, error: Error) -> Error {
+        let error = error.with_exchange(&self.exchange);
+        match &self.target {
+            BindTarget::Queue(queue) => error.with_queue(queue),
+            BindTarget::Exchange(_) => error,
+        }
+    }
+}
+
+/// The destination of a binding. Displays as `queue "name"` or `exchange "name"`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BindTarget {
+    Queue(String),
+    Exchange(String),
+}
+
+impl BindTarget {
+    pub(crate) fn name(&self) -> &str {
+        let (Self::Queue(name) | Self::Exchange(name)) = self;
+        name
+    }
+
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Queue(_) => "queue",
+            Self::Exchange(_) => "exchange",
+        }
+    }
+
+    pub(crate) fn is_queue(&self, name: &str) -> bool {
+        matches!(self, Self::Queue(queue) if queue == name)
+    }
+
+    pub(crate) fn is_exchange(&self, name: &str) -> bool {
+        matches!(self, Self::Exchange(exchange) if exchange == name)
+    }
+}
+
+impl fmt::Display for BindTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:?}", self.kind(), self.name())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -131,7 +131,9 @@ struct RetriesEntry {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct BindingEntry {
-    queue: String,
+    queue: Option<String>,
+    /// Instead of `queue`.
+    destination_exchange: Option<String>,
     exchange: String,
     routing_key: Option<String>,
     r#match: Option<Match>,
@@ -353,21 +355,32 @@ impl RetriesEntry {
 
 impl BindingEntry {
     fn bind(self, topology: Topology) -> std::result::Result<Topology, String> {
-        let Self { queue, exchange, routing_key, r#match, headers, present } = self;
-        let by_headers = !headers.0.is_empty() || !present.is_empty();
-        let Some(how) = r#match else {
-            if by_headers {
+        let Self { queue, destination_exchange, exchange, routing_key, r#match, headers, present } =
+            self;
+        let (is_queue, name) = match (queue, destination_exchange) {
+            (Some(queue), None) => (true, queue),
+            (None, Some(destination)) => (false, destination),
+            _ => {
                 return Err(format!(
-                    "the binding of queue \"{queue}\" to exchange \"{exchange}\" has headers: \
-                     set match = all, any, all-with-x or any-with-x"
+                    "a binding to exchange \"{exchange}\" needs either queue or \
+                     destination-exchange"
                 ));
             }
-            return Ok(topology.bind(queue, exchange, routing_key.unwrap_or_default()));
+        };
+        let kind = if is_queue { "queue" } else { "exchange" };
+        let binding = format!("the binding of {kind} \"{name}\" to exchange \"{exchange}\"");
+        let Some(how) = r#match else {
+            if !headers.0.is_empty() || !present.is_empty() {
+                return Err(format!(
+                    "{binding} has headers: set match = all, any, all-with-x or any-with-x"
+                ));
+            }
+            let bind = if is_queue { Topology::bind } else { Topology::bind_exchange };
+            return Ok(bind(topology, name, exchange, routing_key.unwrap_or_default()));
         };
         if routing_key.is_some() {
             return Err(format!(
-                "the binding of queue \"{queue}\" to exchange \"{exchange}\" has both \
-                 routing-key and match, but headers exchanges ignore the key"
+                "{binding} has both routing-key and match, but headers exchanges ignore the key"
             ));
         }
         let mut asked = match how {
@@ -382,7 +395,8 @@ impl BindingEntry {
         for name in present {
             asked = asked.present(name);
         }
-        Ok(topology.bind_headers(queue, exchange, asked))
+        let bind = if is_queue { Topology::bind_headers } else { Topology::bind_exchange_headers };
+        Ok(bind(topology, name, exchange, asked))
     }
 }
 

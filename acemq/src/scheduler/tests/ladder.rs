@@ -143,8 +143,8 @@ fn the_ladder_is_declared_argument_for_argument_as_by_the_family() {
         let spec = &queue.spec;
         assert!(spec.durable && !spec.exclusive && !spec.auto_delete && !queue.dead_letters);
         assert_eq!(
-            (&binding.queue, &*binding.exchange, &binding.routing_key),
-            (&spec.name, EXCHANGE, &spec.name)
+            (binding.target.name(), &*binding.exchange, &binding.routing_key),
+            (&*spec.name, EXCHANGE, &spec.name)
         );
     }
     assert_eq!(topology.bindings.len(), 6);

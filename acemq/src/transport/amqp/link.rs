@@ -138,11 +138,11 @@ impl Link for AmqpLink {
         Box::pin(declare::queue(&self.connection, queue))
     }
 
-    fn bind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
+    fn bind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(declare::bind(&self.connection, binding))
     }
 
-    fn unbind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
+    fn unbind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(declare::unbind(&self.connection, binding))
     }
 

@@ -13,9 +13,9 @@ use crate::{
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind},
     transport::{
-        BindingSpec, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions, ExchangeKind,
-        ExchangeSpec, Link, Outgoing, Properties, Publish, PublishAnswer, PublishFailure,
-        QueueSpec, Subscription, Transport,
+        BindTarget, BindingSpec, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions,
+        ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish, PublishAnswer,
+        PublishFailure, QueueSpec, Subscription, Transport,
     },
 };
 
@@ -93,7 +93,7 @@ impl Bench {
     }
 
     pub(super) async fn bind(&self, queue: &str, exchange: &str, routing_key: &str) {
-        self.link.bind_queue(&binding(queue, exchange, routing_key)).await.unwrap();
+        self.link.bind(&binding(queue, exchange, routing_key)).await.unwrap();
     }
 
     /// Publishes and waits for the verdict.
@@ -245,12 +245,7 @@ pub(super) fn with_alternate(mut exchange: ExchangeSpec, alternate: &str) -> Exc
 }
 
 pub(super) fn binding(queue: &str, exchange: &str, routing_key: &str) -> BindingSpec {
-    BindingSpec {
-        queue: queue.to_owned(),
-        exchange: exchange.to_owned(),
-        routing_key: routing_key.to_owned(),
-        arguments: Headers::new(),
-    }
+    BindingSpec::new(BindTarget::Queue(queue.to_owned()), exchange, routing_key)
 }
 
 /// A persistent, mandatory message.

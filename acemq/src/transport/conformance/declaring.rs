@@ -125,11 +125,11 @@ async fn a_binding_of_something_missing_names_it(bench: Arc<Bench>) {
     let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Topic).await);
     let missing = testkit::unique("missing");
 
-    let error = bench.link.bind_queue(&binding(&queue, &missing, "#")).await.unwrap_err();
+    let error = bench.link.bind(&binding(&queue, &missing, "#")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.exchange(), Some(missing.as_str()));
 
-    let error = bench.link.bind_queue(&binding(&missing, &exchange, "#")).await.unwrap_err();
+    let error = bench.link.bind(&binding(&missing, &exchange, "#")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.queue(), Some(missing.as_str()));
 }
@@ -225,7 +225,7 @@ async fn an_auto_delete_exchange_goes_with_its_last_binding(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.bind(&queue, &name, "a").await;
     bench.bind(&queue, &name, "b").await;
-    bench.link.unbind_queue(&binding(&queue, &name, "a")).await.unwrap();
+    bench.link.unbind(&binding(&queue, &name, "a")).await.unwrap();
     assert!(bench.link.exchange_exists(&name).await.unwrap());
     bench.link.delete_queue(&queue).await.unwrap();
     assert!(!bench.link.exchange_exists(&name).await.unwrap());
@@ -265,7 +265,7 @@ async fn a_declaration_that_makes_no_sense_is_refused(bench: Arc<Bench>) {
     assert_eq!(kind(bench.link.declare_exchange(&default).await), ErrorKind::Refused);
     bench.link.declare_queue(&queue(&name)).await.unwrap();
     let default = binding(&name, "", &name);
-    assert_eq!(kind(bench.link.bind_queue(&default).await), ErrorKind::Refused);
+    assert_eq!(kind(bench.link.bind(&default).await), ErrorKind::Refused);
 }
 
 async fn a_different_limit_names_what_differs(bench: Arc<Bench>) {

@@ -39,7 +39,7 @@ async fn bound<const N: usize>(
     arguments: [(&str, HeaderValue); N],
 ) -> (String, String) {
     let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Headers).await);
-    bench.link.bind_queue(&asking(&queue, &exchange, arguments)).await.unwrap();
+    bench.link.bind(&asking(&queue, &exchange, arguments)).await.unwrap();
     (queue, exchange)
 }
 
@@ -140,12 +140,12 @@ async fn header_values_are_compared_by_what_they_are(bench: Arc<Bench>) {
         alike.iter().enumerate().flat_map(|(row, values)| values.iter().map(move |v| (row, v)));
     for (row, value) in rows.clone() {
         let queue = bench.queue().await;
-        bench.link.bind_queue(&asking(&queue, &exchange, [("k", value.clone())])).await.unwrap();
+        bench.link.bind(&asking(&queue, &exchange, [("k", value.clone())])).await.unwrap();
         queues.push((row, queue));
     }
     // Asking for nothing is asking whether it is there.
     let any_value = bench.queue().await;
-    bench.link.bind_queue(&asking(&any_value, &exchange, [("k", Null)])).await.unwrap();
+    bench.link.bind(&asking(&any_value, &exchange, [("k", Null)])).await.unwrap();
 
     let mut sent = 0;
     for (row, value) in rows {
@@ -176,7 +176,7 @@ async fn a_match_that_is_none_of_the_four_is_refused(bench: Arc<Bench>) {
     let binary = HeaderValue::Bytes(Bytes::from_static(b"all"));
     for how in ["some".into(), "ALL".into(), "".into(), 1.into(), HeaderValue::Null, binary] {
         let senseless = asking(&queue, &exchange, [("x-match", how), ("a", 1.into())]);
-        assert_eq!(kind(bench.link.bind_queue(&senseless).await), ErrorKind::Config);
+        assert_eq!(kind(bench.link.bind(&senseless).await), ErrorKind::Config);
     }
     assert!(!routes(&bench, &exchange, [("a", 1.into())]).await);
 }
@@ -184,19 +184,19 @@ async fn a_match_that_is_none_of_the_four_is_refused(bench: Arc<Bench>) {
 async fn a_binding_to_a_headers_exchange_is_told_by_its_headers_as_well(bench: Arc<Bench>) {
     let (queue, exchange) = bound(&bench, [("a", 1_i32.into())]).await;
     let (wider, other) = ([("a", 1_i64.into())], [("b", 2.into())]);
-    bench.link.bind_queue(&asking(&queue, &exchange, wider.clone())).await.unwrap();
-    bench.link.bind_queue(&asking(&queue, &exchange, other.clone())).await.unwrap();
+    bench.link.bind(&asking(&queue, &exchange, wider.clone())).await.unwrap();
+    bench.link.bind(&asking(&queue, &exchange, other.clone())).await.unwrap();
     assert!(routes(&bench, &exchange, [("a", 1.into()), ("b", 2.into())]).await);
     assert_eq!(bench.take(&queue, 1).await.len(), 1, "one copy for one queue");
 
     // Another width is another binding, and so is another key.
-    bench.link.unbind_queue(&asking(&queue, &exchange, [("a", 1_i32.into())])).await.unwrap();
+    bench.link.unbind(&asking(&queue, &exchange, [("a", 1_i32.into())])).await.unwrap();
     assert!(routes(&bench, &exchange, [("a", 1.into())]).await);
     let elsewhere =
         BindingSpec { routing_key: "key".to_owned(), ..asking(&queue, &exchange, wider.clone()) };
-    bench.link.unbind_queue(&elsewhere).await.unwrap();
+    bench.link.unbind(&elsewhere).await.unwrap();
     assert!(routes(&bench, &exchange, [("a", 1.into())]).await);
-    bench.link.unbind_queue(&asking(&queue, &exchange, wider)).await.unwrap();
+    bench.link.unbind(&asking(&queue, &exchange, wider)).await.unwrap();
     assert!(!routes(&bench, &exchange, [("a", 1.into())]).await);
     assert!(routes(&bench, &exchange, [("b", 2.into())]).await);
 }
@@ -207,11 +207,11 @@ async fn bindings_of_other_exchanges_are_told_by_their_arguments_as_well(bench: 
         arguments: table([("note", "by hand".into())]),
         ..binding(&queue, &exchange, "a.*")
     };
-    bench.link.bind_queue(&noted).await.unwrap();
+    bench.link.bind(&noted).await.unwrap();
     assert!(!is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
-    bench.link.unbind_queue(&binding(&queue, &exchange, "a.*")).await.unwrap();
+    bench.link.unbind(&binding(&queue, &exchange, "a.*")).await.unwrap();
     assert!(!is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
-    bench.link.unbind_queue(&noted).await.unwrap();
+    bench.link.unbind(&noted).await.unwrap();
     assert!(is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
 }
 
@@ -230,7 +230,7 @@ async fn the_brokers_own_headers_exchanges_are_there(bench: Arc<Bench>) {
         let same = super::bench::exchange(exchange, ExchangeKind::Headers);
         bench.link.declare_exchange(&same).await.unwrap();
         let asked = [("conformance", mine.as_str().into())];
-        bench.link.bind_queue(&asking(&queue, exchange, asked.clone())).await.unwrap();
+        bench.link.bind(&asking(&queue, exchange, asked.clone())).await.unwrap();
         assert!(routes(&bench, exchange, asked).await);
         assert_eq!(bench.take(&queue, 1).await.len(), 1);
     }

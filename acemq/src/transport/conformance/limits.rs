@@ -57,8 +57,8 @@ async fn names_over_255_bytes_are_refused_wherever_they_stand(bench: Arc<Bench>)
     for (queue, exchange, key) in
         [(&long, &events, &own), (&own, &long, &own), (&own, &events, &long)]
     {
-        refused(link.bind_queue(&binding(queue, exchange, key)).await, "bind");
-        refused(link.unbind_queue(&binding(queue, exchange, key)).await, "unbind");
+        refused(link.bind(&binding(queue, exchange, key)).await, "bind");
+        refused(link.unbind(&binding(queue, exchange, key)).await, "unbind");
     }
     let named = with_arguments(queue(&own), [(&*long, 1.into())]);
     refused(link.declare_queue(&named).await, "an argument's name");
@@ -76,12 +76,12 @@ async fn names_over_255_bytes_are_refused_wherever_they_stand(bench: Arc<Bench>)
     assert!(!link.exchange_exists(&missing).await.unwrap());
     link.declare_queue(&queue(&longest)).await.unwrap();
     link.declare_exchange(&topic(&longest)).await.unwrap();
-    link.bind_queue(&binding(&longest, &longest, &longest)).await.unwrap();
+    link.bind(&binding(&longest, &longest, &longest)).await.unwrap();
     bench.publish(message(&longest, &longest, "1")).await.unwrap();
     bench.until_ready(&longest, 1).await;
     link.subscribe(subscription(&longest, 1)).await.unwrap().close().await.unwrap();
     assert_eq!(*link.state().borrow(), LinkState::Open);
-    link.unbind_queue(&binding(&longest, &longest, &longest)).await.unwrap();
+    link.unbind(&binding(&longest, &longest, &longest)).await.unwrap();
     bench.until_ready(&longest, 1).await;
     assert_eq!(link.purge_queue(&longest).await.unwrap(), 1);
     link.delete_queue(&longest).await.unwrap();
@@ -146,8 +146,8 @@ async fn arguments_that_no_frame_holds_are_refused(bench: Arc<Bench>) {
     for (what, kind) in [
         ("queue", kind(link.declare_queue(&large_queue).await)),
         ("exchange", kind(link.declare_exchange(&large_exchange).await)),
-        ("binding", kind(link.bind_queue(&large_binding).await)),
-        ("binding", kind(link.unbind_queue(&large_binding).await)),
+        ("binding", kind(link.bind(&large_binding).await)),
+        ("binding", kind(link.unbind(&large_binding).await)),
         ("subscription", kind(link.subscribe(large_subscription).await)),
     ] {
         assert_eq!(kind, ErrorKind::TooLarge, "{what}");

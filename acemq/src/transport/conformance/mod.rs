@@ -12,6 +12,7 @@ mod consuming;
 mod dead_letters;
 mod declaring;
 mod delivery_limit;
+mod exchange_bindings;
 mod expiry;
 mod headers;
 mod lengths;

@@ -32,7 +32,7 @@ async fn expiring(bench: &Bench, queue_type: &str) -> String {
 /// Whether a queue is there, without asking for it: that would be a use of it.
 async fn is_there(bench: &Bench, queue: &str) -> bool {
     let bound = binding(queue, "amq.fanout", "never published to");
-    bench.link.bind_queue(&bound).await.is_ok()
+    bench.link.bind(&bound).await.is_ok()
 }
 
 async fn until_gone(bench: &Bench, queue: &str) {

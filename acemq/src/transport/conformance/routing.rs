@@ -103,14 +103,14 @@ async fn what_was_unbound_is_not_routed(bench: Arc<Bench>) {
     bench.publish(message(&exchange, "a", "before")).await.unwrap();
 
     let bound = binding(&queue, &exchange, "a");
-    bench.link.unbind_queue(&bound).await.unwrap();
+    bench.link.unbind(&bound).await.unwrap();
     assert!(is_unroutable(&bench.publish(message(&exchange, "a", "after")).await));
     bench.publish(message(&exchange, "b", "other")).await.unwrap();
     assert_eq!(bodies(&bench.drain(&queue).await), ["before", "other"]);
 
-    bench.link.unbind_queue(&bound).await.unwrap();
+    bench.link.unbind(&bound).await.unwrap();
     let missing = binding(&queue, &testkit::unique("missing"), "a");
-    bench.link.unbind_queue(&missing).await.unwrap();
+    bench.link.unbind(&missing).await.unwrap();
 }
 
 async fn blind_copies_are_routed_and_not_shown(bench: Arc<Bench>) {

@@ -35,14 +35,11 @@ pub(in super::super) fn check_binding(
     spec: &BindingSpec,
     limits: Limits,
 ) -> Result<()> {
-    let BindingSpec { queue, exchange, routing_key, arguments } = spec;
-    let names = [("queue", &**queue), ("exchange", exchange), ("routing key", routing_key)];
-    let action = || {
-        let [queue, exchange] = [queue, exchange].map(|name| shown(name));
-        format!("{doing} queue {queue:?} and exchange {exchange:?}")
-    };
-    check(action, &names, arguments, limits)
-        .map_err(|error| error.with_queue(queue).with_exchange(exchange))
+    let BindingSpec { target, exchange, routing_key, arguments } = spec;
+    let (kind, name) = (target.kind(), target.name());
+    let names = [(kind, name), ("exchange", exchange), ("routing key", routing_key)];
+    let action = || format!("{doing} {kind} {:?} and exchange {:?}", shown(name), shown(exchange));
+    check(action, &names, arguments, limits).map_err(|error| spec.annotate(error))
 }
 
 pub(in super::super) fn check_subscription(

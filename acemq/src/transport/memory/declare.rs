@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{Conflict, Error, ErrorKind, Result},
-    transport::{BindingSpec, ConsumeEnd, ExchangeSpec, QueueInfo, QueueSpec},
+    transport::{BindTarget, BindingSpec, ConsumeEnd, ExchangeSpec, QueueInfo, QueueSpec},
 };
 
 impl State {
@@ -91,38 +91,40 @@ impl State {
     }
 
     pub(super) fn bind(&mut self, link: Id, binding: &BindingSpec) -> Result<()> {
-        let BindingSpec { queue, exchange, routing_key, .. } = binding;
+        let BindingSpec { target, exchange, routing_key, .. } = binding;
         let fail = |kind, why: &str| {
-            Err(Error::new(kind, format!("bind queue {queue:?} to exchange {exchange:?}: {why}"))
-                .with_queue(queue)
-                .with_exchange(exchange)
-                .with_routing_key(routing_key))
+            let error = Error::new(kind, format!("bind {target} to exchange {exchange:?}: {why}"));
+            Err(binding.annotate(error).with_routing_key(routing_key))
         };
-        if exchange.is_empty() {
-            return fail(
-                ErrorKind::Refused,
-                "every queue is bound to the default exchange already",
-            );
+        if exchange.is_empty() || target.is_exchange("") {
+            return fail(ErrorKind::Refused, "the default exchange cannot have bindings");
         }
-        let name = self.queue_for(link, queue, "bind")?.name.clone();
-        match self.exchanges.get_mut(exchange) {
-            None => {
-                Err(exchange_error(ErrorKind::NotFound, "bind a queue to", exchange, NOT_FOUND))
+        match target {
+            BindTarget::Queue(queue) => _ = self.queue_for(link, queue, "bind")?,
+            BindTarget::Exchange(name) if !self.exchanges.contains_key(name) => {
+                return Err(exchange_error(ErrorKind::NotFound, "bind", name, NOT_FOUND));
             }
-            Some(exchange) => exchange.bind(name, binding).or_else(|(kind, why)| fail(kind, &why)),
+            BindTarget::Exchange(_) => {}
         }
+        let Some(source) = self.exchanges.get_mut(exchange) else {
+            let doing = format!("bind {target} to");
+            return Err(exchange_error(ErrorKind::NotFound, &doing, exchange, NOT_FOUND));
+        };
+        source.bind(binding).or_else(|(kind, why)| fail(kind, &why))
     }
 
     /// As in RabbitMQ, unbinding what is not there is no error.
     pub(super) fn unbind(&mut self, link: Id, binding: &BindingSpec) -> Result<()> {
-        let BindingSpec { queue, exchange, .. } = binding;
-        if self.queues.contains_key(queue.as_str()) {
+        let BindingSpec { target, exchange, .. } = binding;
+        if let BindTarget::Queue(queue) = target
+            && self.queues.contains_key(queue.as_str())
+        {
             self.queue_for(link, queue, "unbind")?;
         }
         if let Some(found) = self.exchanges.get_mut(exchange)
-            && found.unbind(queue, Some(binding))
+            && found.unbind(target, Some(binding))
         {
-            self.exchanges.remove(exchange);
+            self.remove_exchange(exchange);
         }
         Ok(())
     }
@@ -154,8 +156,23 @@ impl State {
             let why = "it is reserved for the broker";
             return Err(exchange_error(ErrorKind::Refused, "delete", name, why));
         }
-        self.exchanges.remove(name);
+        self.remove_exchange(name);
         Ok(())
+    }
+
+    pub(super) fn remove_exchange(&mut self, name: &str) {
+        if self.exchanges.remove(name).is_some() {
+            self.remove_bindings_to(BindTarget::Exchange(name.to_owned()));
+        }
+    }
+
+    /// Auto-deleting an exchange removes the bindings to it, which may auto-delete further ones.
+    fn remove_bindings_to(&mut self, target: BindTarget) {
+        let mut removed = vec![target];
+        while let Some(target) = removed.pop() {
+            let unused = self.exchanges.extract_if(|_, exchange| exchange.unbind(&target, None));
+            removed.extend(unused.map(|(name, _)| BindTarget::Exchange(name)));
+        }
     }
 
     /// Removes a queue with its bindings, and cancels its consumers.
@@ -164,7 +181,7 @@ impl State {
         if let Some(deadline) = queue.deadline {
             self.deadlines.remove(&(deadline, queue.name.clone()));
         }
-        self.exchanges.retain(|_, exchange| !exchange.unbind(name, None));
+        self.remove_bindings_to(BindTarget::Queue(name.to_owned()));
         for consumer in queue.consumers {
             self.end_consumer(consumer, ConsumeEnd::CancelledByBroker);
         }

@@ -6,10 +6,10 @@ use super::{arguments, headers::HeaderMatch, state::QueueName};
 use crate::{
     envelope::Headers,
     error::ErrorKind,
-    transport::{BindingSpec, ExchangeKind, ExchangeSpec},
+    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
 };
 
-/// How many routing keys an exchange remembers the queues of.
+/// How many routing keys an exchange remembers the routes of.
 const ROUTES_KEPT: usize = 1_024;
 
 pub(super) struct Exchange {
@@ -20,12 +20,19 @@ pub(super) struct Exchange {
     /// Where what it has no queue for goes.
     pub(super) alternate: Option<String>,
     bindings: Vec<Binding>,
-    /// The queues for a routing key, found once: messages with few keys are the rule.
-    routes: HashMap<String, Arc<[QueueName]>>,
+    /// A cache by routing key, since most applications use few keys.
+    routes: HashMap<String, Routes>,
+}
+
+/// The destinations of the bindings that match a message, each once.
+#[derive(Clone, Default)]
+pub(super) struct Routes {
+    pub(super) queues: Arc<[QueueName]>,
+    pub(super) exchanges: Vec<String>,
 }
 
 struct Binding {
-    queue: QueueName,
+    target: BindTarget,
     key: String,
     /// They tell one binding from another also where they mean nothing.
     arguments: Headers,
@@ -58,39 +65,41 @@ impl Exchange {
         }
     }
 
-    /// The queues bound for a message's routing key or headers, each once.
-    pub(super) fn route(&mut self, key: &str, headers: &Headers) -> Arc<[QueueName]> {
+    /// Matches a message's routing key or headers against the bindings.
+    pub(super) fn route(&mut self, key: &str, headers: &Headers) -> Routes {
         if self.kind == ExchangeKind::Headers {
             return self.matching(|binding| {
                 binding.by_headers.as_ref().is_some_and(|asked| asked.matches(headers))
             });
         }
-        if let Some(queues) = self.routes.get(key) {
-            return queues.clone();
+        if let Some(routes) = self.routes.get(key) {
+            return routes.clone();
         }
-        let queues = self.matching(|binding| binding.matches(self.kind, key));
+        let routes = self.matching(|binding| binding.matches(self.kind, key));
         if self.routes.len() == ROUTES_KEPT {
             self.routes.clear();
         }
-        self.routes.insert(key.to_owned(), queues.clone());
-        queues
+        self.routes.insert(key.to_owned(), routes.clone());
+        routes
     }
 
-    fn matching(&self, matches: impl Fn(&Binding) -> bool) -> Arc<[QueueName]> {
-        let mut queues: Vec<QueueName> = Vec::new();
-        for binding in &self.bindings {
-            if !queues.contains(&binding.queue) && matches(binding) {
-                queues.push(binding.queue.clone());
+    fn matching(&self, matches: impl Fn(&Binding) -> bool) -> Routes {
+        let (mut queues, mut exchanges) = (Vec::<QueueName>::new(), Vec::new());
+        for binding in self.bindings.iter().filter(|binding| matches(binding)) {
+            match &binding.target {
+                BindTarget::Queue(name) if !queues.iter().any(|queue| **queue == **name) => {
+                    queues.push(name.as_str().into());
+                }
+                BindTarget::Exchange(name) if !exchanges.contains(name) => {
+                    exchanges.push(name.clone());
+                }
+                BindTarget::Queue(_) | BindTarget::Exchange(_) => {}
             }
         }
-        queues.into()
+        Routes { queues: queues.into(), exchanges }
     }
 
-    pub(super) fn bind(
-        &mut self,
-        queue: QueueName,
-        binding: &BindingSpec,
-    ) -> Result<(), (ErrorKind, String)> {
+    pub(super) fn bind(&mut self, binding: &BindingSpec) -> Result<(), (ErrorKind, String)> {
         let by_headers = match self.kind {
             ExchangeKind::Headers => Some(HeaderMatch::of(&binding.arguments)?),
             _ => {
@@ -98,21 +107,19 @@ impl Exchange {
                 None
             }
         };
-        if !self.bindings.iter().any(|bound| *bound.queue == *queue && bound.is(binding)) {
-            let BindingSpec { routing_key, arguments, .. } = binding;
-            let (key, arguments) = (routing_key.clone(), arguments.clone());
-            self.bindings.push(Binding { queue, key, arguments, by_headers });
+        if !self.bindings.iter().any(|bound| bound.target == binding.target && bound.is(binding)) {
+            let BindingSpec { target, routing_key: key, arguments, .. } = binding.clone();
+            self.bindings.push(Binding { target, key, arguments, by_headers });
             self.routes.clear();
         }
         Ok(())
     }
 
-    /// Removes a binding of a queue, or all of them. Says whether the exchange goes with its last
-    /// binding.
-    pub(super) fn unbind(&mut self, queue: &str, binding: Option<&BindingSpec>) -> bool {
+    /// Removes one or all bindings of `target`. Returns whether the exchange is now auto-deleted.
+    pub(super) fn unbind(&mut self, target: &BindTarget, binding: Option<&BindingSpec>) -> bool {
         let before = self.bindings.len();
         self.bindings.retain(|bound| {
-            *bound.queue != *queue || binding.is_some_and(|binding| !bound.is(binding))
+            bound.target != *target || binding.is_some_and(|binding| !bound.is(binding))
         });
         let removed = self.bindings.len() < before;
         if removed {
@@ -123,7 +130,7 @@ impl Exchange {
 }
 
 impl Binding {
-    /// Whether it is this one, of the same queue.
+    /// Compares all but the target.
     fn is(&self, binding: &BindingSpec) -> bool {
         self.key == binding.routing_key && self.arguments == binding.arguments
     }

@@ -128,7 +128,10 @@ impl State {
         for queue in transient.map(|queue| queue.name.clone()).collect::<Vec<_>>() {
             self.remove_queue(&queue);
         }
-        self.exchanges.retain(|_, exchange| exchange.durable);
+        let transient = self.exchanges.iter().filter(|(_, exchange)| !exchange.durable);
+        for exchange in transient.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.remove_exchange(&exchange);
+        }
         self.queues.values_mut().for_each(super::queue::Queue::restart);
     }
 }
@@ -279,26 +282,22 @@ impl Link for MemoryLink {
         })
     }
 
-    fn bind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
+    fn bind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_binding("bind", binding, self.limits)?;
             self.ask(
-                move || {
-                    format!("bind queue {:?} to exchange {:?}", binding.queue, binding.exchange)
-                },
+                move || format!("bind {} to exchange {:?}", binding.target, binding.exchange),
                 move |state, link| state.bind(link, binding),
             )
             .await
         })
     }
 
-    fn unbind_queue<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
+    fn unbind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_binding("unbind", binding, self.limits)?;
             self.ask(
-                move || {
-                    format!("unbind queue {:?} from exchange {:?}", binding.queue, binding.exchange)
-                },
+                move || format!("unbind {} from exchange {:?}", binding.target, binding.exchange),
                 move |state, link| state.unbind(link, binding),
             )
             .await

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{
     death,
+    exchange::Routes,
     message::MemoryMessage,
     state::{QueueName, State},
 };
@@ -94,74 +95,46 @@ impl State {
         Ok(())
     }
 
-    /// The queues for a message: those its exchange has for it, or else those that an alternate
-    /// exchange has.
+    /// The queues that a message reaches through exchange bindings and alternate exchanges. Each
+    /// exchange is visited once, so cycles end.
     pub(super) fn route(&mut self, message: &Outgoing, copies: &[&str]) -> Arc<[QueueName]> {
-        let queues = self.route_by(&message.exchange, message, copies);
-        if queues.is_empty()
-            && let Some(alternate) = self.alternate_of(&message.exchange)
-        {
-            return self.route_by_alternates(alternate, message, copies);
+        let Routes { mut queues, exchanges: mut pending } =
+            self.route_by(&message.exchange, message, copies);
+        let mut visited = Vec::new();
+        while let Some(exchange) = pending.pop() {
+            if message.exchange != exchange && !visited.contains(&exchange) {
+                let routes = self.route_by(&exchange, message, copies);
+                queues = union(&queues, &routes.queues);
+                pending.extend(routes.exchanges);
+                visited.push(exchange);
+            }
         }
         queues
     }
 
-    /// The queues of the first alternate exchange that has any, down the chain.
-    fn route_by_alternates(
-        &mut self,
-        first: String,
-        message: &Outgoing,
-        copies: &[&str],
-    ) -> Arc<[QueueName]> {
-        let mut seen = vec![message.exchange.to_string()];
-        let mut next = Some(first);
-        while let Some(exchange) = next.take()
-            && !seen.contains(&exchange)
-        {
-            let queues = self.route_by(&exchange, message, copies);
-            if !queues.is_empty() {
-                return queues;
-            }
-            next = self.alternate_of(&exchange);
-            seen.push(exchange);
-        }
-        Arc::default()
-    }
-
-    /// Where an exchange sends what it has no queue for. The default exchange takes nothing in another
-    /// one's stead.
-    fn alternate_of(&self, exchange: &str) -> Option<String> {
-        let alternate = self.exchanges.get(exchange)?.alternate.as_ref()?;
-        (!alternate.is_empty()).then(|| alternate.clone())
-    }
-
-    /// The queues that one exchange has: by the message's routing key and by those in the headers
-    /// named.
-    fn route_by(
-        &mut self,
-        exchange: &str,
-        message: &Outgoing,
-        copies: &[&str],
-    ) -> Arc<[QueueName]> {
+    /// One exchange's destinations for the routing key and the keys in the `copies` headers. The
+    /// alternate exchange applies only if no binding matches, even one that leads to no queue.
+    fn route_by(&mut self, exchange: &str, message: &Outgoing, copies: &[&str]) -> Routes {
         let headers = &message.properties.headers;
-        let mut queues = self.route_key(exchange, &message.routing_key, headers);
+        let mut routes = self.route_key(exchange, &message.routing_key, headers);
         for key in copies.iter().flat_map(|name| death::copy_keys(headers, name)) {
             let more = self.route_key(exchange, key, headers);
-            let new = more.iter().filter(|queue| !queues.contains(queue));
-            queues = queues.iter().chain(new).cloned().collect();
+            routes.queues = union(&routes.queues, &more.queues);
+            routes.exchanges.extend(more.exchanges);
         }
-        queues
+        if routes.queues.is_empty() && routes.exchanges.is_empty() {
+            let alternate = self.exchanges.get(exchange).and_then(|it| it.alternate.clone());
+            // The default exchange cannot be an alternate.
+            routes.exchanges.extend(alternate.filter(|name| !name.is_empty()));
+        }
+        routes
     }
 
-    fn route_key(&mut self, exchange: &str, key: &str, headers: &Headers) -> Arc<[QueueName]> {
+    fn route_key(&mut self, exchange: &str, key: &str, headers: &Headers) -> Routes {
         if exchange.is_empty() {
             // The default exchange: every queue is bound to it by its name.
-            return self
-                .queues
-                .get_key_value(key)
-                .map(|(name, _)| name.clone())
-                .into_iter()
-                .collect();
+            let queue = self.queues.get_key_value(key).map(|(name, _)| name.clone());
+            return Routes { queues: queue.into_iter().collect(), exchanges: Vec::new() };
         }
         let exchange = self.exchanges.get_mut(exchange);
         exchange.map(|exchange| exchange.route(key, headers)).unwrap_or_default()
@@ -173,6 +146,10 @@ impl State {
         message.properties.priority.is_some()
             && self.queues.get(queue).is_some_and(|queue| queue.rules.quorum)
     }
+}
+
+fn union(queues: &[QueueName], more: &[QueueName]) -> Arc<[QueueName]> {
+    queues.iter().chain(more.iter().filter(|queue| !queues.contains(queue))).cloned().collect()
 }
 
 fn refused(message: &Outgoing, kind: ErrorKind, why: &str) -> PublishFailure {

@@ -44,6 +44,16 @@ on_every_own_broker! {
         // What is only shown is not touched.
         mq.apply(&more).await.unwrap();
         assert_eq!(management.bindings_of("orders.new").await.unwrap().len(), 3);
+
+        mq.declare(&Topology::new().bind_exchange("orders", "amq.fanout", "")).await.unwrap();
+        let linked = more.bind_exchange("orders", "amq.topic", "order.#");
+        let plan = mq.plan_with(&management, &linked).await.unwrap();
+        let changes: Vec<String> = plan.changes().map(|it| it.object.to_string()).collect();
+        assert_eq!(changes, ["binding exchange orders <- amq.topic [order.#]"]);
+        assert!(plan.to_string().contains("\n  other    binding exchange orders <- amq.fanout []"), "{plan}");
+        mq.apply(&linked).await.unwrap();
+        assert_eq!(mq.plan_with(&management, &linked).await.unwrap().changes().count(), 0);
+        assert!(management.exchange_bindings_of("missing").await.unwrap().is_empty());
         mq.close().await.unwrap();
     }
 

@@ -1,8 +1,8 @@
-//! Headers exchanges and alternate exchanges, declared by name.
+//! Headers exchanges, alternate exchanges and exchange-to-exchange bindings.
 
 use std::time::Duration;
 
-use acemq::{Client, ErrorKind, Exchange, HeaderMatch, Queue, Topology};
+use acemq::{Client, ErrorKind, Exchange, HeaderMatch, Queue, Topology, testing::MemoryBroker};
 
 use crate::on_every_broker;
 
@@ -54,6 +54,49 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
+    async fn exchange_bindings_are_planned_applied_and_removed(broker: Broker) {
+        let mq = broker.client().await;
+        let [events, documents, billing] = ["events", "documents", "billing"].map(|it| broker.exchange(it));
+        let queue = broker.name("invoices");
+        let pdf = HeaderMatch::all().header("format", "pdf");
+        let bindings = Topology::new()
+            .bind_exchange(&*billing, &*events, "order.*")
+            .bind_exchange_headers(&*billing, &*documents, pdf.clone())
+            .exchange(Exchange::topic(&*events))
+            .exchange(Exchange::headers(&*documents));
+        let error = mq.plan(&bindings).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::NotFound);
+        assert!(error.to_string().contains(&format!("exchange \"{billing}\" is neither")), "{error}");
+
+        let topology = bindings
+            .exchange(Exchange::fanout(&*billing).internal())
+            .queue(Queue::new(&*queue))
+            .bind(&*queue, &*billing, "");
+        let plan = mq.apply(&topology).await.unwrap();
+        let line = format!("create   binding exchange {billing} <- {events} [order.*]");
+        assert!(plan.to_string().contains(&line), "{plan}");
+        let json: serde_json::Value = serde_json::from_str(&plan.to_json()).unwrap();
+        let by_headers = serde_json::json!({
+            "status": "create", "object": "exchange_binding", "destination": billing,
+            "source": documents, "routing_key": "", "headers": "all format=pdf",
+        });
+        assert_eq!(json["objects"][5], by_headers);
+        mq.validate(&topology).await.unwrap();
+
+        let send = async |exchange: &str| {
+            let publisher = mq.publisher::<u8>(exchange, "order.placed");
+            publisher.send(&1).header("format", "pdf").await.map_err(|error| error.kind())
+        };
+        send(&events).await.unwrap();
+        send(&documents).await.unwrap();
+        until_ready(&mq, &queue, 2).await;
+        mq.unbind_exchange(&billing, &events, "order.*").await.unwrap();
+        mq.unbind_exchange_headers(&billing, &documents, &pdf).await.unwrap();
+        assert_eq!(send(&events).await, Err(ErrorKind::Unroutable));
+        assert_eq!(send(&documents).await, Err(ErrorKind::Unroutable));
+        mq.close().await.unwrap();
+    }
+
     async fn what_nobody_is_bound_for_goes_to_the_alternate_exchange(broker: Broker) {
         let mq = broker.client().await;
         let (orders, rest, queue) =
@@ -76,4 +119,25 @@ on_every_broker! {
         }
         mq.close().await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reconnect_restores_the_exchange_bindings_that_feed_an_exclusive_queue() {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    let topology = Topology::new()
+        .exchange(Exchange::topic("events"))
+        .exchange(Exchange::fanout("region").auto_delete())
+        .exchange(Exchange::fanout("instance").auto_delete())
+        .queue(Queue::new("mine").exclusive())
+        .bind_exchange("region", "events", "#")
+        .bind_exchange("instance", "region", "")
+        .bind("mine", "instance", "");
+    mq.declare(&topology).await.unwrap();
+    broker.drop_connections();
+    assert!(broker.queue("mine").is_none());
+    let events = mq.publisher::<u8>("events", "order.placed");
+    testkit::eventually("it is routed again", DEADLINE, async || events.send(&1).await.is_ok())
+        .await;
+    until_ready(&mq, "mine", 1).await;
 }

@@ -92,6 +92,21 @@ fn a_file_says_all_that_code_can_say() {
 }
 
 #[test]
+fn a_binding_may_lead_to_an_exchange() {
+    let read = yaml(
+        "bindings:\n\
+         - {destination-exchange: audit, exchange: orders, routing-key: '#'}\n\
+         - {destination-exchange: audit, exchange: documents, match: any, present: [draft]}\n",
+    );
+    let expected = Topology::new().bind_exchange("audit", "orders", "#").bind_exchange_headers(
+        "audit",
+        "documents",
+        HeaderMatch::any().present("draft"),
+    );
+    assert_eq!(read, Ok(expected));
+}
+
+#[test]
 fn what_a_file_may_not_say_is_named_with_its_place() {
     for (text, parts) in [
         ("[[queues]]\nname = 'q'\nmax-lenght = 3", &["line 3", "max-lenght"][..]),
@@ -100,6 +115,11 @@ fn what_a_file_may_not_say_is_named_with_its_place() {
         ("[[exchanges]]\nname = 'x'\nkind = 'delayed'", &["line 3", "delayed"]),
         ("[[queues]]\nname = 'q'\nmax-age = '1d'", &["\"q\"", "max-age", "streams"]),
         ("[[queues]]\nname = 'q'\nretries = { attempts = 3 }", &["\"q\"", "delay"]),
+        ("[[bindings]]\nexchange = 'x'", &["\"x\"", "queue or destination-exchange"]),
+        (
+            "[[bindings]]\nqueue = 'q'\ndestination-exchange = 'y'\nexchange = 'x'",
+            &["\"x\"", "queue or destination-exchange"],
+        ),
         ("[[bindings]]\nqueue = 'q'\nexchange = 'x'\npresent = ['a']", &["\"q\"", "match"]),
         (
             "[[bindings]]\nqueue = 'q'\nexchange = 'x'\nmatch = 'any'\nrouting-key = 'k'",

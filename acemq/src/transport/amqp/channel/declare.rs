@@ -51,14 +51,12 @@ pub(crate) async fn unbind(connection: &Arc<Connection>, spec: &BindingSpec) -> 
 }
 
 fn of_binding(verb: &str, preposition: &str, spec: &BindingSpec) -> String {
-    let BindingSpec { queue, exchange, routing_key, .. } = spec;
-    format!(
-        "{verb} queue {queue:?} {preposition} exchange {exchange:?} with routing key {routing_key:?}"
-    )
+    let BindingSpec { target, exchange, routing_key, .. } = spec;
+    format!("{verb} {target} {preposition} exchange {exchange:?} with routing key {routing_key:?}")
 }
 
 fn done_to_binding(spec: &BindingSpec, reply: Result<Reply>) -> Result<()> {
-    reply.map(drop).map_err(|error| error.with_queue(&spec.queue).with_exchange(&spec.exchange))
+    reply.map(drop).map_err(|error| spec.annotate(error))
 }
 
 pub(crate) async fn inspect(connection: &Arc<Connection>, name: &str) -> Result<Option<QueueInfo>> {

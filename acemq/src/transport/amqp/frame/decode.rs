@@ -104,8 +104,8 @@ impl<'a> Reader<'a> {
         Some(match (self.u16()?, self.u16()?) {
             (20, 40) => Method::Close { code: self.u16()?, text: self.short()? },
             (20, 41) => Method::CloseOk,
-            // Exchanges declared and deleted, queues bound, deleted and unbound.
-            (40, 11 | 21) | (50, 21 | 41 | 51) => Method::Done,
+            // Exchanges declared, deleted, bound and unbound; queues bound, deleted and unbound.
+            (40, 11 | 21 | 31 | 51) | (50, 21 | 41 | 51) => Method::Done,
             (50, 11) => {
                 Method::Queue { name: self.short()?, messages: self.u32()?, consumers: self.u32()? }
             }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     envelope::Headers,
-    transport::{BindingSpec, ExchangeSpec, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec},
 };
 
 const EXCHANGE: u16 = 40;
@@ -70,16 +70,28 @@ impl Request {
     }
 
     pub(crate) fn bind(spec: &BindingSpec) -> Self {
-        let BindingSpec { queue, exchange, routing_key, arguments } = spec;
-        Self::of((QUEUE, 20), [queue, exchange, routing_key], |out| {
+        let BindingSpec { target, exchange, routing_key, arguments } = spec;
+        let method = match target {
+            BindTarget::Queue(_) => (QUEUE, 20),
+            BindTarget::Exchange(_) => (EXCHANGE, 30),
+        };
+        Self::of(method, [target.name(), exchange, routing_key], |out| {
             out.put_u8(0);
             table(out, arguments);
         })
     }
 
     pub(crate) fn unbind(spec: &BindingSpec) -> Self {
-        let BindingSpec { queue, exchange, routing_key, arguments } = spec;
-        Self::of((QUEUE, 50), [queue, exchange, routing_key], |out| table(out, arguments))
+        let BindingSpec { target, exchange, routing_key, arguments } = spec;
+        let names = [target.name(), exchange, routing_key];
+        match target {
+            // `queue.unbind` has no no-wait flag.
+            BindTarget::Queue(_) => Self::of((QUEUE, 50), names, |out| table(out, arguments)),
+            BindTarget::Exchange(_) => Self::of((EXCHANGE, 40), names, |out| {
+                out.put_u8(0);
+                table(out, arguments);
+            }),
+        }
     }
 
     pub(crate) fn purge(queue: &str) -> Self {

@@ -18,8 +18,8 @@ use super::{
 use crate::{
     envelope::{HeaderValue, Headers},
     transport::{
-        BindingSpec, DIRECT_REPLY_TO, ExchangeKind, ExchangeSpec, Outgoing, Properties, QueueSpec,
-        Subscription,
+        BindTarget, BindingSpec, DIRECT_REPLY_TO, ExchangeKind, ExchangeSpec, Outgoing, Properties,
+        QueueSpec, Subscription,
     },
 };
 
@@ -331,12 +331,31 @@ fn topology_methods(arguments: &Arguments) {
         arguments: headers.clone(),
     };
     let binding = BindingSpec {
-        queue: a.into(),
+        target: BindTarget::Queue(a.into()),
         exchange: b.into(),
         routing_key: c.into(),
         arguments: headers.clone(),
     };
+    let of_exchange = BindingSpec { target: BindTarget::Exchange(a.into()), ..binding.clone() };
     for (request, method) in [
+        (
+            Request::bind(&of_exchange),
+            method!(exchange::Bind {
+                destination: a.into(),
+                source: b.into(),
+                routing_key: c.into(),
+                arguments: table(headers)
+            }),
+        ),
+        (
+            Request::unbind(&of_exchange),
+            method!(exchange::Unbind {
+                destination: a.into(),
+                source: b.into(),
+                routing_key: c.into(),
+                arguments: table(headers)
+            }),
+        ),
         (
             Request::declare_exchange(&exchange),
             method!(exchange::Declare {

@@ -2,7 +2,7 @@ use super::*;
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind},
-    transport::{BindingSpec, ExchangeKind, ExchangeSpec, LinkState},
+    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, LinkState},
 };
 
 fn spec(name: &str) -> QueueSpec {
@@ -102,17 +102,17 @@ async fn what_is_missing_is_not_found_and_needs_no_deleting() {
         assert_eq!(error.kind(), ErrorKind::NotFound);
         let queue = declare(&link, Headers::new()).await;
         let mut binding = BindingSpec {
-            queue: queue.clone(),
+            target: BindTarget::Queue(queue.clone()),
             exchange: missing.clone(),
             routing_key: "key".to_owned(),
             arguments: Headers::new(),
         };
-        let error = link.bind_queue(&binding).await.unwrap_err();
+        let error = link.bind(&binding).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
         assert!(error.to_string().contains(&missing), "{error}");
         binding.exchange = "amq.direct".to_owned();
-        link.bind_queue(&binding).await.unwrap();
-        link.unbind_queue(&binding).await.unwrap();
+        link.bind(&binding).await.unwrap();
+        link.unbind(&binding).await.unwrap();
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
     }

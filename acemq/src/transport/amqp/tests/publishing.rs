@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind},
-    transport::{BindingSpec, ExchangeKind, ExchangeSpec},
+    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,8 +170,8 @@ async fn fanout(link: &Arc<dyn Link>, queue: &str) -> String {
     })
     .await
     .unwrap();
-    link.bind_queue(&BindingSpec {
-        queue: queue.to_owned(),
+    link.bind(&BindingSpec {
+        target: BindTarget::Queue(queue.to_owned()),
         exchange: name.clone(),
         routing_key: String::new(),
         arguments: Headers::new(),

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::{ErrorKind, Result},
-    transport::{BindingSpec, ConsumeEnd, LinkState},
+    transport::{BindTarget, BindingSpec, ConsumeEnd, LinkState},
 };
 
 /// Long enough for the steps that are answered, also on a busy machine.
@@ -71,7 +71,7 @@ async fn each_step_of_declaring_and_asking_is_bounded() {
             arguments: Headers::new(),
         };
         let binding = BindingSpec {
-            queue: "orders".to_owned(),
+            target: BindTarget::Queue("orders".to_owned()),
             exchange: "events".to_owned(),
             routing_key: "key".to_owned(),
             arguments: Headers::new(),
@@ -79,7 +79,7 @@ async fn each_step_of_declaring_and_asking_is_bounded() {
         let ask = async {
             match step {
                 0 => times_out(link.declare_queue(&queue)).await,
-                1 => times_out(link.bind_queue(&binding)).await,
+                1 => times_out(link.bind(&binding)).await,
                 2 => times_out(link.inspect_queue("orders")).await,
                 3 => times_out(link.exchange_exists("events")).await,
                 _ => times_out(link.purge_queue("orders")).await,

@@ -5,7 +5,8 @@ use crate::{
     envelope::Headers,
     error::ErrorKind,
     transport::{
-        BindingSpec, ExchangeKind, ExchangeSpec, PublishFailure, Subscription, memory::MemoryBroker,
+        BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, PublishFailure, Subscription,
+        memory::MemoryBroker,
     },
 };
 
@@ -56,12 +57,12 @@ async fn what_the_memory_broker_does_not_do_is_refused_by_name() {
 
     link.declare_queue(&queue("q")).await.unwrap();
     let bound = BindingSpec {
-        queue: "q".to_owned(),
+        target: BindTarget::Queue("q".to_owned()),
         exchange: "orders".to_owned(),
         routing_key: "#".to_owned(),
         arguments: Headers::from([("x-match".to_owned(), "all".into())]),
     };
-    assert_eq!(link.bind_queue(&bound).await.unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!(link.bind(&bound).await.unwrap_err().kind(), ErrorKind::Unsupported);
     for name in ["x-priority", "x-stream-offset", "x-cancel-on-ha-failover"] {
         let subscription = Subscription {
             queue: "q".to_owned(),
