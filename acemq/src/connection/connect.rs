@@ -205,7 +205,9 @@ impl Connect {
         self
     }
 
-    /// Sets how long a publish waits while the connection is blocked. Default 30 seconds.
+    /// Sets how long sends wait for a blocked connection, counted from the start of the block.
+    /// After that they fail immediately until it ends. Default 30 seconds. Retries, dead letters,
+    /// replies and outbox records each wait this long.
     pub fn blocked_timeout(mut self, timeout: Duration) -> Self {
         self.options.blocked_timeout = timeout.min(LONGEST);
         self

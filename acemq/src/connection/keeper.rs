@@ -264,7 +264,7 @@ impl Shared {
                 LinkState::Open => {
                     self.set_state(ConnectionState::Connected, Some(link.address()));
                 }
-                LinkState::Blocked(reason) => {
+                LinkState::Blocked { reason, .. } => {
                     tracing::warn!(
                         connection = %self.options.connection_name, %reason,
                         "the broker has blocked this connection; publishing is paused"

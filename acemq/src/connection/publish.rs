@@ -23,6 +23,11 @@ impl Client {
         self.hand_over(message, &mut Patience::default()).await?.confirmed().await
     }
 
+    /// Like [`publish`](Self::publish), for a message that the application sends.
+    pub(crate) async fn publish_for_user(&self, message: Arc<Outgoing>) -> Result<()> {
+        self.hand_over(message, &mut Patience::user()).await?.confirmed().await
+    }
+
     /// Hands a message over to a connection. Messages handed over one after the other go out in
     /// that order; who wants many in flight awaits this in order, and the verdicts together.
     pub(crate) async fn hand_over(
@@ -33,7 +38,7 @@ impl Client {
         let options = self.options();
         let confirm_timeout = patience.of(options.confirm_timeout);
         let handed_over = async {
-            let mut pause = Pause::new(patience.of(options.blocked_timeout));
+            let mut pause = patience.pause(options.blocked_timeout);
             let permit = self.permit(&message, confirm_timeout, &mut pause).await?;
             self.write(message, permit, Instant::now() + confirm_timeout, pause).await
         }
@@ -131,9 +136,9 @@ impl Client {
         message: &Outgoing,
     ) -> Result<()> {
         let mut states = link.state();
-        let LinkState::Blocked(reason) = states.borrow().clone() else { return Ok(()) };
-        let over = states.wait_for(|state| !matches!(state, LinkState::Blocked(_)));
-        if timeout_at(pause.until(), over).await.is_err() {
+        let LinkState::Blocked { reason, since } = states.borrow().clone() else { return Ok(()) };
+        let over = states.wait_for(|state| !matches!(state, LinkState::Blocked { .. }));
+        if timeout_at(pause.until(since), over).await.is_err() {
             return Err(blocked(&reason, self.options().blocked_timeout, false, message));
         }
         Ok(())
@@ -186,13 +191,9 @@ impl InFlight {
         let mut states = link.state();
         let mut restarted = false;
         loop {
-            let paused = match &*states.borrow_and_update() {
-                LinkState::Blocked(reason) => Some(reason.clone()),
-                LinkState::Open | LinkState::Ended(_) => None,
-            };
-            let bound = match paused {
-                Some(_) => pause.until(),
-                None => Instant::now() + confirm_timeout,
+            let (paused, bound) = match &*states.borrow_and_update() {
+                LinkState::Blocked { reason, since } => (Some(reason.clone()), pause.until(*since)),
+                LinkState::Open | LinkState::Ended(_) => (None, Instant::now() + confirm_timeout),
             };
             tokio::select! {
                 biased;
@@ -226,28 +227,38 @@ impl InFlight {
 #[derive(Default)]
 pub(crate) struct Patience {
     spent: bool,
+    is_user: bool,
 }
 
 impl Patience {
+    /// For the application's sends. They share one `blocked_timeout` per block, so that callers do
+    /// not pile up during a long alarm. The library's own messages each get the full timeout,
+    /// because failing them sooner would use up the delivery limit of their originals.
+    pub(crate) fn user() -> Self {
+        Self { spent: false, is_user: true }
+    }
+
     fn of(&self, timeout: Duration) -> Duration {
         if self.spent { Duration::ZERO } else { timeout }
+    }
+
+    fn pause(&self, blocked_timeout: Duration) -> Pause {
+        Pause { timeout: self.of(blocked_timeout), from_block_start: self.is_user, until: None }
     }
 }
 
 /// How long one message waits, all in all, while the broker has paused publishing.
 struct Pause {
     timeout: Duration,
+    from_block_start: bool,
     until: Option<Instant>,
 }
 
 impl Pause {
-    fn new(timeout: Duration) -> Self {
-        Self { timeout, until: None }
-    }
-
-    /// When the message gives up; counted from its first pause.
-    fn until(&mut self) -> Instant {
-        *self.until.get_or_insert_with(|| Instant::now() + self.timeout)
+    /// When the message gives up. The first block that it meets decides.
+    fn until(&mut self, blocked_since: Instant) -> Instant {
+        let start = if self.from_block_start { blocked_since } else { Instant::now() };
+        *self.until.get_or_insert(start + self.timeout)
     }
 }
 

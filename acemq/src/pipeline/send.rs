@@ -102,7 +102,7 @@ impl<'a> SendRun<'a> {
         let message_id = envelope.id().to_owned();
         let body = encode.await.map_err(|error| error.with_message_id(&*message_id))?;
         let prepared = publisher.prepare(envelope, (content_type, body), |_| ())?;
-        let receipt = prepared.hand_over(&mut Patience::default()).await?.finish().await?;
+        let receipt = prepared.hand_over(&mut Patience::user()).await?.finish().await?;
         entered.fetch_add(1, Ordering::Relaxed);
         Ok(RunReceipt { run_id, message_id: receipt.message_id().to_owned() })
     }

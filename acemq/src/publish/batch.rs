@@ -44,7 +44,7 @@ where
             let mut messages = self.payloads.map(self.send);
             let mut encoding = FuturesOrdered::<Prepare<'a>>::new();
             let mut flight = Flight::new();
-            let mut patience = Patience::default();
+            let mut patience = Patience::user();
             let mut spare = None;
             loop {
                 let mut ready = None;

@@ -133,7 +133,7 @@ impl<'a> SendMessage<'a> {
     }
 
     async fn run(self) -> Result<Receipt> {
-        self.prepare().await?.hand_over(&mut Patience::default()).await?.finish().await
+        self.prepare().await?.hand_over(&mut Patience::user()).await?.finish().await
     }
 
     /// Intercepts, encodes and composes the message.

@@ -178,7 +178,7 @@ async fn ask(
         let why = "the reply address was lost; the request was not sent";
         return Err(Error::new(ErrorKind::Lost, format!("{what}: {why}")));
     }
-    let handed_over = prepared.hand_over(&mut Patience::default()).await?;
+    let handed_over = prepared.hand_over(&mut Patience::user()).await?;
     progress.handed_over = Some(losses);
     let delivery = match handed_over.finish_or(reply(&mut slot, replies, &what)).await? {
         Some(delivery) => delivery,

@@ -90,17 +90,17 @@ impl<'a> ScheduleMessage<'a> {
 impl Inner {
     /// Publishes a message. If its delay queue is missing, declares it or uses the classic one.
     async fn publish(&self, message: Arc<Outgoing>, rung: Option<&Rung>) -> Result<()> {
-        let mut sent = self.client.publish(Arc::clone(&message)).await;
+        let mut sent = self.client.publish_for_user(Arc::clone(&message)).await;
         let Some(rung) = rung else { return sent };
         let missed = |sent: &Result<()>| sent.as_ref().is_err_and(|error| is_missing(error.kind()));
         if missed(&sent) && self.declare_again().await {
-            sent = self.client.publish(Arc::clone(&message)).await;
+            sent = self.client.publish_for_user(Arc::clone(&message)).await;
         }
         if missed(&sent)
             && let Some(classic) = classic_fallback(rung.queue)
         {
             let message = Outgoing { routing_key: classic.into(), ..Arc::unwrap_or_clone(message) };
-            sent = self.client.publish(Arc::new(message)).await;
+            sent = self.client.publish_for_user(Arc::new(message)).await;
         }
         sent
     }

@@ -24,7 +24,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot, watch},
+    time::Instant,
+};
 
 #[cfg(feature = "amqp")]
 pub(crate) use self::amqp::AmqpTransport;
@@ -86,10 +89,31 @@ pub(crate) trait Transport: Send + Sync + fmt::Debug {
 pub(crate) enum LinkState {
     /// Open, and publishing is not paused.
     Open,
-    /// Open, and the broker has paused publishing for this reason.
-    Blocked(String),
+    /// Open, and the broker has paused publishing.
+    Blocked { reason: String, since: Instant },
     /// Ended, for this reason. The last state there is.
     Ended(String),
+}
+
+impl LinkState {
+    fn blocked(reason: String) -> Self {
+        Self::Blocked { reason, since: Instant::now() }
+    }
+
+    /// Changes to `new`, and returns whether that is a change. `Ended` is final, and a further alarm
+    /// does not restart a block.
+    fn update(&mut self, mut new: Self) -> bool {
+        if let (Self::Blocked { since: start, .. }, Self::Blocked { since, .. }) =
+            (&*self, &mut new)
+        {
+            *since = *start;
+        }
+        let changes = !matches!(self, Self::Ended(_)) && *self != new;
+        if changes {
+            *self = new;
+        }
+        changes
+    }
 }
 
 /// What the peer allows.
@@ -121,7 +145,7 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
 
     /// Whether the broker has paused publishing.
     fn is_blocked(&self) -> bool {
-        matches!(*self.state().borrow(), LinkState::Blocked(_))
+        matches!(*self.state().borrow(), LinkState::Blocked { .. })
     }
 
     fn limits(&self) -> Limits;

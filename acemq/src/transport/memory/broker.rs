@@ -146,13 +146,7 @@ impl Effects {
 
 /// Changes a link's state for those who watch it. Its end is the last change.
 fn announce(link: &watch::Sender<LinkState>, now: LinkState) {
-    link.send_if_modified(|state| {
-        let changes = !matches!(state, LinkState::Ended(_)) && *state != now;
-        if changes {
-            *state = now;
-        }
-        changes
-    });
+    link.send_if_modified(|state| state.update(now));
 }
 
 /// A panic of somebody else's inside the lock leaves nothing half done that would not be valid.

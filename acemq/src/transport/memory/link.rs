@@ -63,7 +63,7 @@ impl State {
     pub(super) fn link_state(&self, id: Id) -> Option<(watch::Sender<LinkState>, LinkState)> {
         let link = self.links.get(&id)?;
         let state = match &self.blocked {
-            Some(reason) if link.published => LinkState::Blocked(reason.clone()),
+            Some(reason) if link.published => LinkState::blocked(reason.clone()),
             _ => LinkState::Open,
         };
         Some((link.state.clone(), state))
@@ -173,7 +173,7 @@ impl MemoryLink {
         ask: impl FnOnce(&mut State, Id) -> Result<T>,
     ) -> Result<T> {
         let mut state = self.state.subscribe();
-        let open = state.wait_for(|state| !matches!(state, LinkState::Blocked(_)));
+        let open = state.wait_for(|state| !matches!(state, LinkState::Blocked { .. }));
         let reason = match timeout(self.step_timeout, open).await {
             Err(_elapsed) => {
                 let what = what();
@@ -187,7 +187,7 @@ impl MemoryLink {
             }
             Ok(Ok(state)) => match &*state {
                 LinkState::Ended(reason) => Some(reason.clone()),
-                LinkState::Open | LinkState::Blocked(_) => None,
+                LinkState::Open | LinkState::Blocked { .. } => None,
             },
             // The sender is ours, so it is there.
             Ok(Err(_)) => None,

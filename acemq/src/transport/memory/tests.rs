@@ -209,7 +209,8 @@ async fn a_blocked_broker_answers_when_it_is_unblocked() {
 
     let mut first = hand_over(&link, to("orders", "1"));
     let second = hand_over(&link, to("orders", "2"));
-    assert_eq!(*link.state().borrow(), LinkState::Blocked("low on memory".to_owned()));
+    let state = link.state().borrow().clone();
+    assert!(matches!(state, LinkState::Blocked { reason, .. } if reason == "low on memory"));
     assert!(tokio::time::timeout(Duration::from_secs(3_600), &mut first).await.is_err());
     assert_eq!(bodies(&broker, "orders"), [""; 0]);
     let question = link.inspect_queue("orders").await.unwrap_err();

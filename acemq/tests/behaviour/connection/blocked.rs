@@ -200,3 +200,60 @@ async fn a_send_beyond_the_outstanding_ones_waits_for_a_pause_as_long_as_they_do
         assert_eq!([first, second].map(|sent| sent.map_err(|error| error.kind())), [expected; 2]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sends_count_the_blocked_timeout_from_the_start_of_the_block() {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let (orders, requester) = (mq.publisher::<u8>("", "orders"), mq.requester().await.unwrap());
+    let scheduler = mq.scheduler().await.unwrap();
+    // The second block gets the full timeout again.
+    for _ in 0..2 {
+        broker.block("low on memory");
+        let started = Instant::now();
+        let later = async {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            broker.block("low on memory & disk");
+            orders.send(&2).await
+        };
+        let (first, later) = tokio::join!(orders.send(&1).into_future(), later);
+        assert_eq!(first.unwrap_err().kind(), ErrorKind::Blocked);
+        let batch = orders.send_all([&4]).await.unwrap_err();
+        assert_eq!(batch.results()[0].as_ref().unwrap_err().kind(), ErrorKind::Blocked);
+        for error in [
+            later.unwrap_err(),
+            orders.send(&3).await.unwrap_err(),
+            requester.to::<u8, u8>("", "orders").request(&5).await.unwrap_err(),
+            scheduler.after(Duration::from_secs(5), "", "orders", &6).await.unwrap_err(),
+        ] {
+            assert_eq!(error.kind(), ErrorKind::Blocked, "{error}");
+            assert!(!error.may_have_been_published(), "{error}");
+        }
+        assert_eq!(started.elapsed(), Duration::from_secs(30));
+        broker.unblock();
+        orders.send(&7).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_waits_its_own_timeout_late_in_a_block() {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    mq.send_to_queue("orders", &1).await.unwrap();
+    broker.block("low on memory");
+    mq.send_to_queue("orders.parked", &2).await.unwrap_err();
+
+    let calls = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&calls);
+    let consumer = mq.consumer::<u8>("orders").start(move |_: Message<u8>| {
+        counted.fetch_add(1, Ordering::SeqCst);
+        async { Err::<(), _>(HandlerError::fatal("invalid order")) }
+    });
+    let consumer = consumer.await.unwrap();
+    tokio::time::sleep(Duration::from_secs(29)).await;
+    broker.unblock();
+    eventually("it is dead-lettered", SOON, async || consumer.counters().rejected == 1).await;
+    assert_eq!(calls.load(Ordering::SeqCst), 1);
+}

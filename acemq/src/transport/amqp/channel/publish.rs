@@ -251,7 +251,7 @@ impl Publisher {
     async fn expect_open(self: Arc<Self>, opening: u64) {
         let mut link = self.connection.state.subscribe();
         let in_time = async {
-            let is_read = |state: &LinkState| !matches!(state, LinkState::Blocked(_));
+            let is_read = |state: &LinkState| !matches!(state, LinkState::Blocked { .. });
             while link.wait_for(is_read).await.is_ok()
                 && timeout(self.connection.step_timeout, link.changed()).await.is_ok()
             {}

@@ -200,7 +200,7 @@ fn route(frame: Frame<'_>, connection: &Connection, out: &mut BytesMut) {
 fn on_control(frame: Frame<'_>, connection: &Connection, out: &mut BytesMut) {
     match control::read(frame) {
         Some(Control::Heartbeat | Control::UpdateSecretOk) => {}
-        Some(Control::Blocked(reason)) => connection.set_state(LinkState::Blocked(reason)),
+        Some(Control::Blocked(reason)) => connection.set_state(LinkState::blocked(reason)),
         Some(Control::Unblocked) => connection.set_state(LinkState::Open),
         Some(Control::Close { code, text }) => {
             control::close_ok(out);

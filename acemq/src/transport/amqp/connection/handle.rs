@@ -58,13 +58,7 @@ impl Connection {
 
     /// Changes the state, unless it is `Ended`.
     pub(super) fn set_state(&self, new: LinkState) {
-        self.state.send_if_modified(|state| {
-            let is_live = !matches!(state, LinkState::Ended(_));
-            if is_live {
-                *state = new;
-            }
-            is_live
-        });
+        self.state.send_if_modified(|state| state.update(new));
     }
 
     /// Fails all channels and stops the driver. The first reason is kept. The caller must not

@@ -291,7 +291,7 @@ async fn an_alarm_is_seen_and_a_paused_link_closes_in_time() {
     let mut state = link.state();
     broker.ctl(&["set_vm_memory_high_watermark", "0.000001"]).await;
     let pending = send(&link, message("", &queue, "m-1"));
-    let blocked = state.wait_for(|state| matches!(state, LinkState::Blocked(_)));
+    let blocked = state.wait_for(|state| matches!(state, LinkState::Blocked { .. }));
     timeout(BOUND, blocked).await.unwrap().unwrap();
     broker.ctl(&["set_vm_memory_high_watermark", "0.6"]).await;
     timeout(BOUND, state.wait_for(|state| *state == LinkState::Open)).await.unwrap().unwrap();
@@ -299,7 +299,7 @@ async fn an_alarm_is_seen_and_a_paused_link_closes_in_time() {
 
     broker.ctl(&["set_vm_memory_high_watermark", "0.000001"]).await;
     let pending = send(&link, message("", &queue, "m-2"));
-    let blocked = state.wait_for(|state| matches!(state, LinkState::Blocked(_)));
+    let blocked = state.wait_for(|state| matches!(state, LinkState::Blocked { .. }));
     timeout(BOUND, blocked).await.unwrap().unwrap();
     let start = Instant::now();
     link.close().await;
