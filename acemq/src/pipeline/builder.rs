@@ -132,6 +132,7 @@ pub struct Steps<In> {
     pub(super) name: String,
     pub(super) declares: bool,
     pub(super) like_family: bool,
+    pub(super) derives_hop_ids: bool,
     /// What writes a message that is sent into it.
     pub(super) entry: Option<Arc<dyn Encoder<In>>>,
     pub(super) declared: Vec<(StepOptions, MakeConsumer)>,
@@ -146,6 +147,7 @@ impl Client {
                 name: name.into(),
                 declares: true,
                 like_family: false,
+                derives_hop_ids: false,
                 entry: None,
                 declared: Vec::new(),
             },
@@ -171,8 +173,20 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     /// These queues have no dead-letter target, so set one with a policy. Otherwise RabbitMQ 4.0
     /// and later drop messages that exceed the delivery limit (20 by default). Existing queues
     /// without a target are accepted even without this option.
+    ///
+    /// Implies [`derive_hop_ids`](Self::derive_hop_ids).
     pub fn queues_shared_with_family(mut self) -> Self {
         self.steps.like_family = true;
+        self.derive_hop_ids()
+    }
+
+    /// Gives each forwarded message its own id. By default, a message keeps its id across steps.
+    ///
+    /// Use this if a later step deduplicates by bare id, as the AceMQ libraries for other languages
+    /// do: steps that share a store would otherwise skip the message. The id is derived from the
+    /// handled id and the step, so a hop that is repeated after a crash is still a duplicate.
+    pub fn derive_hop_ids(mut self) -> Self {
+        self.steps.derives_hop_ids = true;
         self
     }
 
@@ -180,7 +194,8 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     /// `pipeline.step` and forwards the handler's output along the routing slip. `None` ends the
     /// run.
     ///
-    /// The exchange and queue must exist. A message without a slip is dead-lettered.
+    /// The exchange and queue must exist. A message without a slip is dead-lettered. If other
+    /// steps run in another language, call [`derive_hop_ids`](Self::derive_hop_ids) first.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -364,8 +379,8 @@ impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
         self.change(|options| options.prefetch = Some(count))
     }
 
-    /// Deduplicates the step's input. Messages keep their id across steps, so this catches output
-    /// that was forwarded twice after a crash. The key is `pipeline.step/id`, so steps can share a
+    /// Deduplicates the step's input. This catches output that the previous step forwarded twice
+    /// after a crash. The key is `pipeline.step/id`, so steps can share a
     /// store. A second visit to the step appends `#2`.
     pub fn idempotent(self, store: impl IdempotencyStore) -> Self {
         let store = SharedIdempotencyStore::new(store);
@@ -373,8 +388,10 @@ impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
     }
 
     /// Uses the bare message id as the idempotency key, to share the step with AceMQ consumers in
-    /// other languages. Each step then needs its own table, because messages keep their id.
-    pub fn key_shared_with_family(self) -> Self {
+    /// other languages. Implies [`derive_hop_ids`](PipelineBuilder::derive_hop_ids) for the whole
+    /// pipeline, so that steps can share a store.
+    pub fn key_shared_with_family(mut self) -> Self {
+        self.steps.derives_hop_ids = true;
         self.change(|options| options.key_shared_with_family = true)
     }
 
@@ -431,13 +448,7 @@ impl<In, N, C> PipelineBuilder<In, N, AfterJoin<N>, C> {
         C: Encode<N>,
     {
         let make = (self.state.make)(self.codec);
-        StartStep::new(
-            self.steps.client,
-            self.steps.name,
-            self.steps.declares,
-            self.state.options,
-            make,
-        )
+        StartStep::new(self.steps, self.state.options, make)
     }
 }
 
@@ -450,8 +461,7 @@ impl<In, C> PipelineBuilder<In, (), AfterJoinLast, C> {
     /// # Cancellation
     /// Dropping the future cancels the start.
     pub fn start(self) -> StartStep {
-        let Steps { client, name, declares, .. } = self.steps;
-        StartStep::new(client, name, declares, self.state.options, self.state.make)
+        StartStep::new(self.steps, self.state.options, self.state.make)
     }
 }
 

@@ -8,7 +8,8 @@ use crate::{connection::Client, envelope::Envelope};
 /// Every hop brings a message one step nearer to the end of its route.
 pub(crate) fn follow(client: &Client, mut envelope: Envelope) {
     const HOPS: usize = 8;
-    let plan = Plan::new(client.clone(), "orders".into(), vec!["a".into(), "b".into()], false);
+    let plan =
+        Plan::new(client.clone(), "orders".into(), vec!["a".into(), "b".into()], false, false);
     let mut before = None;
     for _ in 0..HOPS {
         let Ok(slip) = Slip::of(&envelope, &plan, Some(0)) else { return };

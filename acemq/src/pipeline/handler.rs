@@ -7,6 +7,7 @@ use futures_util::TryFutureExt as _;
 
 use super::{
     encoder::{Encoder, Shared},
+    hop_id,
     slip::Slip,
     step::StepCore,
 };
@@ -116,8 +117,8 @@ impl StepCore {
         Slip::of(&received.envelope, &self.plan, self.position)
     }
 
-    /// What a message is recognised by when it comes again: its id, which it keeps on its way, and
-    /// for a route that leads here more than once which of the times it is.
+    /// What a message is recognised by when it comes again: its id, and the number of the visit if
+    /// the route leads here more than once, because earlier steps may have kept the id.
     fn key_of(&self, received: &Received) -> String {
         let id = received.envelope.id();
         match self.slip_of(received).map_or(0, |slip| slip.earlier_visits()) {
@@ -153,6 +154,10 @@ impl StepCore {
         envelope.attempt = 1;
         // A reason stands on what was set aside only; here one is left from before a replay.
         envelope.error = None;
+        envelope.causation_id = Some(envelope.id.clone());
+        if self.plan.derives_hop_ids {
+            envelope.id = hop_id::derive(&envelope.id, &self.queue, slip.position(), next);
+        }
         slip.advance(&mut envelope, received.clock.now());
         let prepared = match content {
             Content::Made { content_type, body } => {

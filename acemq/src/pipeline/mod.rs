@@ -6,7 +6,7 @@
 //! keys. Steps accept both and preserve the format.
 //!
 //! A step acknowledges its input after the broker confirms its output. A crash in between forwards
-//! the message twice, with the same id.
+//! the message twice, both times with the same id.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -35,6 +35,7 @@ mod encoder;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) mod fuzzing;
 mod handler;
+mod hop_id;
 mod name;
 mod options;
 mod plan;

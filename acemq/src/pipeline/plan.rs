@@ -10,15 +10,30 @@ pub(super) struct Plan {
     pub(super) steps: Vec<String>,
     /// Whether queues are declared.
     pub(super) declares: bool,
+    /// Whether each hop gets its own message id.
+    pub(super) derives_hop_ids: bool,
     /// What sends to each of them.
     publishers: Vec<Publisher<()>>,
 }
 
 impl Plan {
-    pub(super) fn new(client: Client, name: String, steps: Vec<String>, declares: bool) -> Self {
+    pub(super) fn new(
+        client: Client,
+        name: String,
+        steps: Vec<String>,
+        declares: bool,
+        derives_hop_ids: bool,
+    ) -> Self {
         // Their type is the one that messages have which were sent into the pipeline.
         let publisher = |step: &String| client.publisher(&*name, step).message_type(&*name);
-        Self { publishers: steps.iter().map(publisher).collect(), client, name, steps, declares }
+        Self {
+            publishers: steps.iter().map(publisher).collect(),
+            client,
+            name,
+            steps,
+            declares,
+            derives_hop_ids,
+        }
     }
 
     /// What sends to an exchange under a routing key.

@@ -32,7 +32,8 @@ pub struct RunReceipt {
     /// The run id, preserved across steps, dead-lettering and replay. For an itinerary this is the
     /// correlation id.
     pub run_id: String,
-    /// The message id. Rust steps preserve it; steps in other languages may not.
+    /// The message id at the first step. Later steps see the same id unless
+    /// [hop ids are derived](super::PipelineBuilder::derive_hop_ids) or another language forwards it.
     pub message_id: String,
 }
 

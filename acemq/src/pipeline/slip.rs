@@ -24,7 +24,7 @@ pub(super) enum Slip {
 pub(super) struct Next<'a> {
     pub(super) exchange: &'a str,
     pub(super) routing_key: &'a str,
-    name: &'a str,
+    pub(super) name: &'a str,
 }
 
 impl Slip {
@@ -76,6 +76,14 @@ impl Slip {
                 let (exchange, routing_key) = (stop.exchange(), stop.routing_key());
                 Some(Next { exchange, routing_key, name: stop.name() })
             }
+        }
+    }
+
+    /// The number of steps before this one.
+    pub(super) fn position(&self) -> usize {
+        match self {
+            Self::Declared(route) => route.position,
+            Self::Carried(itinerary) => itinerary.done().len(),
         }
     }
 

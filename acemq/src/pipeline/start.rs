@@ -31,10 +31,11 @@ impl<In> StartPipeline<In> {
     }
 
     async fn run(self) -> Result<Pipeline<In>> {
-        let Steps { client, name, declares, like_family, entry, declared } = self.0;
+        let Steps { client, name, declares, like_family, derives_hop_ids, entry, declared } =
+            self.0;
         let names = check(&name, &declared)?;
         let entry = entry.ok_or_else(|| refused(&name, "it has no step"))?;
-        let plan = Arc::new(Plan::new(client, name, names, declares));
+        let plan = Arc::new(Plan::new(client, name, names, declares, derives_hop_ids));
         if declares {
             declare(&plan, like_family).await?;
         }
@@ -64,29 +65,21 @@ impl<In> StartPipeline<In> {
 /// Starts a step when awaited. See [`PipelineBuilder::join`](super::PipelineBuilder::join).
 #[must_use = "nothing starts until this is awaited"]
 pub struct StartStep {
-    client: Client,
-    pipeline: String,
-    declares: bool,
+    plan: Plan,
     options: StepOptions,
     make: MakeConsumer,
 }
 
 impl StartStep {
-    pub(super) fn new(
-        client: Client,
-        pipeline: String,
-        declares: bool,
-        options: StepOptions,
-        make: MakeConsumer,
-    ) -> Self {
-        Self { client, pipeline, declares, options, make }
+    pub(super) fn new<In>(steps: Steps<In>, options: StepOptions, make: MakeConsumer) -> Self {
+        let Steps { client, name, declares, derives_hop_ids, .. } = steps;
+        Self { plan: Plan::new(client, name, Vec::new(), declares, derives_hop_ids), options, make }
     }
 
     async fn run(self) -> Result<PipelineStep> {
-        let Self { client, pipeline, declares, options, make } = self;
-        check_names(&pipeline, [&*options.name])?;
-        let plan = Arc::new(Plan::new(client, pipeline, Vec::new(), declares));
-        start(&plan, options, None, make).await
+        let Self { plan, options, make } = self;
+        check_names(&plan.name, [&*options.name])?;
+        start(&Arc::new(plan), options, None, make).await
     }
 }
 
@@ -195,7 +188,7 @@ impl<In> fmt::Debug for StartPipeline<In> {
 impl fmt::Debug for StartStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StartStep")
-            .field("pipeline", &self.pipeline)
+            .field("pipeline", &self.plan.name)
             .field("step", &self.options.label())
             .finish_non_exhaustive()
     }

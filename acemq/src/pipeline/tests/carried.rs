@@ -66,7 +66,7 @@ on_every_broker! {
             let text = |name: &str| headers[name].as_str().unwrap();
             assert_eq!(text("x-acemq-id"), "m-1");
             assert_eq!(text("x-acemq-correlation"), "corr-1");
-            assert_eq!(text("x-acemq-causation"), "cause-1");
+            assert_eq!(text("x-acemq-causation"), "m-1");
             assert_eq!(text("x-tenant"), "acme");
             // It stays in the form that it came in.
             assert_eq!(headers.get("x-acemq-route"), None);

@@ -61,6 +61,8 @@ on_every_broker! {
         assert_eq!(onward.body, "\"O-1\"");
         let mut expected = arrived.headers;
         expected.insert("x-acemq-route-position".to_owned(), 2.into());
+        let handled = expected["x-acemq-id"].clone();
+        expected.insert("x-acemq-causation".to_owned(), handled);
         assert_eq!(onward.properties.headers, expected);
         step.close().await.unwrap();
         bench.mq.close().await.unwrap();

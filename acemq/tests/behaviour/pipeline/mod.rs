@@ -2,6 +2,7 @@
 
 mod bench;
 mod failing;
+mod hop_ids;
 mod idempotency;
 mod routes;
 mod running;

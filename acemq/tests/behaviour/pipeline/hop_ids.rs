@@ -1,0 +1,137 @@
+//! The ids of forwarded messages.
+
+use std::{
+    collections::HashSet,
+    future::{Ready, ready},
+};
+
+use acemq::{
+    Envelope, HandlerError, Itinerary, MemoryIdempotencyStore, Message, SharedIdempotencyStore,
+};
+use testkit::eventually;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use crate::{
+    consumer::bench::SOON,
+    on_every_broker,
+    pipeline::bench::{Bench, Seen},
+    support::Broker,
+};
+
+/// A handler that reports its message's envelope and returns `output`.
+fn noting<O: Copy>(
+    sender: &UnboundedSender<Envelope>,
+    output: O,
+) -> impl Fn(Message<u8>) -> Ready<Result<O, HandlerError>> + use<O> {
+    let sender = sender.clone();
+    move |message| {
+        sender.send(message.envelope().clone()).unwrap();
+        ready(Ok(output))
+    }
+}
+
+/// The envelopes that the steps see of one message that goes through a, b, a and c, first on a
+/// declared route and then on an itinerary.
+async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
+    let bench = Bench::new(broker, &["a", "b", "c"]).await;
+    let (sender, mut seen) = unbounded_channel();
+    let builder = bench.mq.pipeline::<u8>(&*bench.name);
+    let builder = match mode {
+        "derived" => builder.derive_hop_ids(),
+        "shared" => builder.queues_shared_with_family(),
+        _ => builder,
+    };
+    let line = builder
+        .step("a", noting(&sender, Some(1_u8)))
+        .filter("b", noting(&sender, true))
+        .last("c", noting(&sender, ()))
+        .start()
+        .await
+        .unwrap();
+    let steps = ["a", "b", "a", "c"];
+    let slip =
+        steps.iter().fold(Itinerary::empty(), |slip, step| slip.then(&*bench.name, *step, ""));
+    let mut runs = [Vec::new(), Vec::new()];
+    for (run, send) in
+        runs.iter_mut().zip([line.send(&1).through(steps), line.send(&1).along(slip)])
+    {
+        send.id("m-1").correlation_id("checkout-7").await.unwrap();
+        for _ in steps {
+            run.push(tokio::time::timeout(SOON, seen.recv()).await.unwrap().unwrap());
+        }
+        for hop in run.windows(2) {
+            assert_eq!(hop[1].causation_id(), Some(hop[0].id()));
+            assert_eq!(hop[1].correlation_id(), "checkout-7");
+            assert_eq!(hop[1].first_seen(), hop[0].first_seen());
+        }
+    }
+    bench.mq.close().await.unwrap();
+    runs
+}
+
+on_every_broker! {
+    async fn by_default_a_hop_keeps_the_id_and_names_it_as_its_cause(broker: Broker) {
+        for run in envelopes(&broker, "default").await {
+            assert!(run.iter().all(|envelope| envelope.id() == "m-1"), "{run:?}");
+        }
+    }
+
+    async fn derived_ids_differ_at_every_hop_on_request_and_in_shared_pipelines(broker: Broker) {
+        for mode in ["derived", "shared"] {
+            for run in envelopes(&broker, mode).await {
+                assert_eq!(run.iter().map(Envelope::id).collect::<HashSet<_>>().len(), 4, "{run:?}");
+            }
+        }
+    }
+
+    // promise: PL-15
+    async fn steps_with_bare_keys_share_a_store_and_still_drop_a_repeated_hop(broker: Broker) {
+        let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
+        let seen = Seen::default();
+        let store = SharedIdempotencyStore::new(MemoryIdempotencyStore::new());
+        let line = bench
+            .mq
+            .pipeline(&*bench.name)
+            .step("a", seen.step("a"))
+            .step("b", seen.step("b"))
+            .idempotent(store.clone())
+            .key_shared_with_family()
+            .step("c", seen.step("c"))
+            .idempotent(store.clone())
+            .key_shared_with_family()
+            .last("d", seen.last())
+            .idempotent(store)
+            .key_shared_with_family()
+            .start()
+            .await
+            .unwrap();
+        line.send(&"1".to_owned()).id("m-1").await.unwrap();
+        seen.eventually(&["1a", "1ab", "1abc", "1abc."]).await;
+
+        // The first step runs again, as after a crash, and makes another body.
+        line.send(&"2".to_owned()).id("m-1").await.unwrap();
+        let b = line.step("b").unwrap().consumers();
+        eventually("the hop is a duplicate", SOON, async || b.counters().duplicates == 1).await;
+        assert_eq!(seen.all(), ["1a", "1ab", "1abc", "1abc.", "2a"]);
+        bench.mq.close().await.unwrap();
+    }
+
+    async fn a_joined_step_derives_ids_on_request(broker: Broker) {
+        let bench = Bench::new(&broker, &["a"]).await;
+        let next = broker.name("next");
+        for queue in [&bench.queue("a"), &next] {
+            bench.mq.declare_queue(&acemq::Queue::new(queue)).await.unwrap();
+        }
+        let joined = bench.mq.pipeline(&*bench.name).derive_hop_ids();
+        let _step = joined.join("a", Seen::default().step("a")).start().await.unwrap();
+        let slip = Itinerary::empty().then("", bench.queue("a"), "").then("", &*next, "");
+        let send = bench.mq.send_to_queue(&bench.queue("a"), "1").id("m-1");
+        send.header(Itinerary::HEADER, slip.to_header()).await.unwrap();
+        eventually("it is forwarded", SOON, async || bench.ready(&next).await == 1).await;
+        let hop = crate::support::wire::take_one(&broker, &next).await;
+        let id = &hop.properties["message-id"];
+        assert!(id != "m-1" && hop.headers["x-acemq-id"].contains(id), "{hop:?}");
+        assert!(hop.headers["x-acemq-causation"].contains("m-1"), "{hop:?}");
+        bench.mq.close().await.unwrap();
+    }
+}
