@@ -13,6 +13,7 @@ packages_for() {
         postgres) command -v pg_ctlcluster >/dev/null || echo postgresql ;;
         mariadb) [ -x /usr/sbin/mariadbd ] || echo mariadb-server ;;
         python) has_venv || echo python3-venv ;;
+        node) command -v npm >/dev/null || echo npm ;;
         shellcheck | valgrind) command -v "$name" >/dev/null || echo "$name" ;;
         chaos)
             PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || echo iproute2

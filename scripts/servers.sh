@@ -12,6 +12,8 @@ mariadb_port=3306
 
 # shellcheck source=scripts/debian.sh
 source "$scripts/debian.sh"
+# shellcheck source=scripts/node.sh
+source "$scripts/node.sh"
 # shellcheck source=scripts/python.sh
 source "$scripts/python.sh"
 # shellcheck source=scripts/rabbitmq4.sh
@@ -128,6 +130,7 @@ start_shared_servers() {
 start_servers() {
     start_shared_servers
     prepare_python
+    prepare_node
     require_servers
 }
 
@@ -169,7 +172,7 @@ prepare_chaos() {
 # Lists the servers without which a test fails: all of the shared ones, and for tests
 # that start their own the programs that are installed here.
 require_servers() {
-    local require=rabbitmq,rabbitmq4,postgres,mariadb,python
+    local require=rabbitmq,rabbitmq4,postgres,mariadb,python,node
     if [ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]; then
         require+=,own-rabbitmq
     fi
@@ -204,9 +207,10 @@ print_plan() {
         find_missing
         needs=("${missing[@]}")
         if python_is_missing; then needs+=(python); fi
+        if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi
     fi
-    [ "$tier" = default ] || needs+=(shellcheck python)
+    [ "$tier" = default ] || needs+=(shellcheck python node)
     [ "$tier" != all ] || needs+=(valgrind)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
     if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi
@@ -228,6 +232,7 @@ print_plan() {
     if [ "$tier" != lints ] && python_is_missing; then
         say "will install" "the Python packages of scripts/python.txt into $cache"
     fi
-    [ "$tier" = default ] || say "will install" "ruff into $cache, if missing"
+    if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
+    [ "$tier" = default ] || say "will install" "ruff and eslint into $cache, if missing"
     [ "$tier" != all ] || say "will install" "cargo-deny into $cache, if missing"
 }

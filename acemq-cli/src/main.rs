@@ -19,6 +19,7 @@ mod log;
 mod management;
 mod outgoing;
 mod output;
+mod property;
 #[cfg(test)]
 mod released;
 mod secret;

@@ -2,13 +2,16 @@
 
 use std::{str::FromStr, time::Duration};
 
-use acemq::{HeaderValue, Headers, SendMessage, SendRequest};
+use acemq::{HeaderValue, Headers, SendMessage, SendRequest, codec::Compression};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use crate::failure::{Failure, Result};
+use crate::{
+    failure::{Failure, Result},
+    property::Property,
+};
 
 // Where messages go.
 #[derive(Args, Debug)]
@@ -83,6 +86,33 @@ pub(crate) struct EnvelopeArguments {
     /// Do not persist the message across broker restarts
     #[arg(long)]
     pub(crate) transient: bool,
+    /// AMQP property: app-id, cluster-id, content-encoding, correlation-id, timestamp (seconds), type
+    /// or user-id; may be repeated
+    #[arg(long, short = 'P', value_name = "NAME=VALUE")]
+    property: Vec<Property>,
+    /// Also write the type, correlation id and time as AMQP properties
+    #[arg(long)]
+    standard_properties: bool,
+    /// Compress the body
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) compress: Option<CompressionName>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum CompressionName {
+    Gzip,
+    Deflate,
+    Kombu,
+}
+
+impl From<CompressionName> for Compression {
+    fn from(name: CompressionName) -> Self {
+        match name {
+            CompressionName::Gzip => Self::Gzip,
+            CompressionName::Deflate => Self::Deflate,
+            CompressionName::Kombu => Self::Kombu,
+        }
+    }
 }
 
 /// A header as it is given on the command line.
@@ -135,6 +165,15 @@ impl EnvelopeArguments {
         if let Some(expiration) = self.expiration {
             message = message.expiration(expiration);
         }
+        for property in &self.property {
+            message = property.apply(message);
+        }
+        if self.standard_properties {
+            message = message.standard_properties();
+        }
+        if let Some(name) = self.compress {
+            message = message.compress(name.into());
+        }
         if self.transient { message.transient() } else { message }
     }
 
@@ -142,7 +181,7 @@ impl EnvelopeArguments {
     pub(crate) fn apply_to_request<'a>(
         &self,
         mut request: SendRequest<'a, Bytes>,
-    ) -> SendRequest<'a, Bytes> {
+    ) -> Result<SendRequest<'a, Bytes>> {
         if let Some(id) = &self.id {
             request = request.id(id);
         }
@@ -158,7 +197,16 @@ impl EnvelopeArguments {
         if let Some(expiration) = self.expiration {
             request = request.expiration(expiration);
         }
-        if self.transient { request.transient() } else { request }
+        for property in &self.property {
+            request = property.apply_to_request(request)?;
+        }
+        if self.standard_properties {
+            request = request.standard_properties();
+        }
+        if let Some(name) = self.compress {
+            request = request.compress(name.into());
+        }
+        Ok(if self.transient { request.transient() } else { request })
     }
 }
 

@@ -152,7 +152,7 @@ pub use self::{
     saga::Saga,
     telemetry::describe_metrics,
     topology::{Exchange, Queue, Topology},
-    transport::{ExchangeKind, QueueInfo},
+    transport::{ExchangeKind, Properties, QueueInfo},
 };
 
 // These root paths are stable API too. They are hidden only to keep the front page short.

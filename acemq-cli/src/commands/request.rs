@@ -80,7 +80,7 @@ impl Request {
         if let Some(message_type) = &self.envelope.r#type {
             requests = requests.message_type(message_type);
         }
-        let answered = self.envelope.apply_to_request(requests.request(&body)).message().await;
+        let answered = self.envelope.apply_to_request(requests.request(&body))?.message().await;
         let closed = mq.close().await;
         let reply = answered.map_err(|error| {
             let kind = error.kind();

@@ -1,6 +1,8 @@
 //! A message: its envelope, its headers and its body.
 
-use acemq::{Envelope, HeaderValue, Headers, Message, QueuedMessage};
+use std::time::UNIX_EPOCH;
+
+use acemq::{Envelope, HeaderValue, Headers, Message, Properties, QueuedMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::Serialize;
@@ -16,6 +18,7 @@ const INDENT: usize = 14;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MessageView<'a> {
     envelope: &'a Envelope,
+    properties: &'a Properties,
     queue: &'a str,
     exchange: &'a str,
     routing_key: &'a str,
@@ -33,6 +36,7 @@ impl<'a> From<&'a Message<Bytes>> for MessageView<'a> {
         let content_type = message.content_type();
         Self {
             envelope: message.envelope(),
+            properties: message.properties(),
             queue: message.queue(),
             exchange: message.exchange(),
             routing_key: message.routing_key(),
@@ -51,6 +55,7 @@ impl<'a> From<&'a QueuedMessage> for MessageView<'a> {
         let content_type = message.content_type();
         Self {
             envelope: message.envelope(),
+            properties: message.properties(),
             queue: message.queue(),
             exchange: message.exchange(),
             routing_key: message.routing_key(),
@@ -80,6 +85,7 @@ struct Fields<'a> {
     route: Option<Value>,
     replayed: Option<Value>,
     headers: Map<String, Value>,
+    properties: Map<String, Value>,
     queue: &'a str,
     exchange: &'a str,
     routing_key: &'a str,
@@ -128,6 +134,7 @@ impl MessageView<'_> {
                 })
             }),
             headers: headers(envelope.headers()),
+            properties: properties(self.properties).map(|(name, it)| (name.to_owned(), it)).collect(),
             queue: self.queue,
             exchange: self.exchange,
             routing_key: self.routing_key, original_exchange: self.original_exchange, original_routing_key: self.original_routing_key,
@@ -178,14 +185,18 @@ impl MessageView<'_> {
                 )?;
             }
         }
-        for (name, value) in envelope.headers() {
-            let value = match header_value(value) {
+        let properties =
+            self.other_properties().map(|(name, it)| ("property", name.replace('_', "-"), it));
+        let headers =
+            envelope.headers().iter().map(|(name, it)| ("header", name.clone(), header_value(it)));
+        for (kind, name, value) in properties.chain(headers) {
+            let value = match value {
                 Value::String(text) => text,
                 value => value.to_string(),
             };
             output.line(
                 Line::new()
-                    .faint(format!("  {:<width$}", "header", width = INDENT - 2))
+                    .faint(format!("  {kind:<width$}", width = INDENT - 2))
                     .text(format!("{name}={value}")),
             )?;
         }
@@ -197,6 +208,40 @@ impl MessageView<'_> {
         output.body(&self.body)?;
         output.line("")
     }
+
+    /// The properties that the block does not already show or imply.
+    fn other_properties(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        properties(self.properties).filter(|(name, value)| match *name {
+            "content_type" => false,
+            "delivery_mode" => *value != 2,
+            "message_id" => *value != self.envelope.id(),
+            "correlation_id" => *value != self.envelope.correlation_id(),
+            "reply_to" => value.as_str() != self.envelope.reply_to(),
+            _ => true,
+        })
+    }
+}
+
+/// The AMQP properties that are set. `expiration` is in milliseconds and `timestamp` in seconds.
+fn properties(of: &Properties) -> impl Iterator<Item = (&'static str, Value)> + use<> {
+    let since_epoch = of.timestamp().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    [
+        ("content_type", json!(of.content_type())),
+        ("content_encoding", json!(of.content_encoding())),
+        ("delivery_mode", json!(of.delivery_mode())),
+        ("priority", json!(of.priority())),
+        ("correlation_id", json!(of.correlation_id())),
+        ("reply_to", json!(of.reply_to())),
+        ("expiration", json!(of.expiration().map(|ttl| ttl.as_millis()))),
+        ("message_id", json!(of.message_id())),
+        ("timestamp", json!(since_epoch.map(|since| since.as_secs()))),
+        ("type", json!(of.message_type())),
+        ("user_id", json!(of.user_id())),
+        ("app_id", json!(of.app_id())),
+        ("cluster_id", json!(of.cluster_id())),
+    ]
+    .into_iter()
+    .filter(|(_, value)| !value.is_null())
 }
 
 fn headers(headers: &Headers) -> Map<String, Value> {

@@ -64,6 +64,47 @@ async fn every_field_of_an_envelope_is_sent_and_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn properties_and_compression_are_sent_shown_and_survive_a_pipe() {
+    on_every_broker("properties", async |broker: Arc<Broker>| {
+        let queue = &*broker.queue;
+        broker
+            .acemq(["publish", "--queue", queue, "[1]", "--id", "o-1", "--compress", "gzip"])
+            .args(["-P", "app-id=shop", "-P", "type=OrderPlaced", "-P", "timestamp=99"])
+            .args(["-P", "cluster-id=eu", "--correlation-id", "c-1", "--standard-properties"])
+            .ended()
+            .done();
+        let mut expected = json!({
+            "app_id": "shop", "cluster_id": "eu", "content_encoding": "gzip",
+            "content_type": "application/json", "correlation_id": "c-1", "delivery_mode": 2,
+            "message_id": "o-1", "timestamp": 99, "type": "OrderPlaced",
+        });
+        let consume = || broker.acemq(["consume", queue, "--json", "-n", "1"]).ended().done();
+        let first = consume();
+        assert_eq!(first.objects()[0]["properties"], expected);
+
+        let republish = || broker.acemq(["publish", "--envelopes", "-P", "app-id=archive"]);
+        republish().fed(&first.stdout).done();
+        let second = &consume().objects()[0];
+        expected["app_id"] = json!("archive");
+        assert_eq!(second["properties"], expected);
+        assert!(second["body_base64"].as_str().unwrap().starts_with("H4sI"), "{second}");
+        assert_eq!(second["body_base64"], first.objects()[0]["body_base64"]);
+
+        republish().fed(&first.stdout).done();
+        let text = broker.acemq(["consume", queue, "-n", "1"]).ended().done().text();
+        for line in ["content-encoding=gzip", "timestamp=99", "app-id=archive"] {
+            assert!(text.contains(&format!("  property    {line}\n")), "{text}");
+        }
+        assert_eq!(republish().args(["--compress", "gzip"]).fed(&first.stdout).code, Some(2));
+        for invalid in ["priority=3", "timestamp=soon", "type"] {
+            let ended = broker.acemq(["publish", "--queue", queue, "1", "-P", invalid]).ended();
+            assert_eq!(ended.code, Some(2), "{}", ended.stderr);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn bodies_come_from_files_standard_input_and_lines() {
     on_every_broker("bodies", async |broker: Arc<Broker>| {
         let folder = tempfile::tempdir().unwrap();

@@ -228,6 +228,10 @@ impl<T, C: Decode<T>, S: ClaimCheckStore> Decode<T> for ClaimCheck<C, S> {
         self.codec.native_type()
     }
 
+    fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
+        self.codec.decompression_limit(content_type)
+    }
+
     async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
         let payload = self.payload(body).await?;
         self.codec.decode(payload, content_type).await

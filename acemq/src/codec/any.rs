@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::{Decode, Format, no_codec_reads};
-use crate::error::Result;
+use super::{Decode, Format, json::is_loose_label, no_codec_reads};
+use crate::error::{Error, Result};
 
 /// Decodes a message in the format named by its content type. This is the default consumer codec.
 ///
@@ -17,7 +17,8 @@ use crate::error::Result;
 /// | `text/plain` | a `String`, number, boolean, unit variant, or a newtype of these |
 /// | `application/octet-stream` | a `Vec<u8>` or another type that deserializes from bytes |
 ///
-/// Messages with another content type or an invalid body are parked.
+/// Messages with another content type or an invalid body are parked. For JSON with one of the last
+/// two labels, use [`LenientJson`](super::LenientJson).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AnyFormat;
 
@@ -26,10 +27,28 @@ impl<T: DeserializeOwned + Send> Decode<T> for AnyFormat {
         Format::of(content_type).is_some()
     }
 
+    fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
+        Format::of(content_type)?.limit()
+    }
+
     async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
         match Format::of(content_type) {
-            Some(format) => format.read(&body),
+            Some(format) => {
+                format.read(&body, content_type).map_err(|error| advise(error, &body, content_type))
+            }
             None => Err(no_codec_reads(content_type, "AnyFormat")),
         }
     }
+}
+
+fn advise(error: Error, body: &[u8], content_type: Option<&str>) -> Error {
+    if content_type.is_some_and(is_loose_label)
+        && matches!(body.trim_ascii_start(), [b'{' | b'[', ..])
+    {
+        return Error::new(
+            error.kind(),
+            format!("{error}; if it is JSON, use the codec `LenientJson`"),
+        );
+    }
+    error
 }

@@ -60,12 +60,14 @@ use crate::{
 ///
 /// Publishers set [`message_type`](crate::Publisher::message_type) and
 /// [`version`](crate::Publisher::version). Messages of an unregistered type are parked, unless
-/// [`otherwise`](Self::otherwise) is set.
+/// [`otherwise`](Self::otherwise) is set. A message from a client that sets no AceMQ type is matched
+/// by its routing key if that is registered, and otherwise by its `type` property.
 pub struct ByType<T, C> {
     codec: C,
     types: HashMap<String, Readers<T, C>>,
     otherwise: Option<Box<Otherwise<T>>>,
     native_type: Option<String>,
+    decompression_limit: fn(&C, Option<&str>) -> Option<usize>,
 }
 
 type Reader<T, C> =
@@ -80,7 +82,13 @@ struct Readers<T, C> {
 impl<T, C> ByType<T, C> {
     /// Decodes bodies with `codec`.
     pub fn new(codec: C) -> Self {
-        Self { codec, types: HashMap::new(), otherwise: None, native_type: None }
+        Self {
+            codec,
+            types: HashMap::new(),
+            otherwise: None,
+            native_type: None,
+            decompression_limit: |_, _| None,
+        }
     }
 
     /// Decodes this message type as `P`, in every version that has no
@@ -97,6 +105,7 @@ impl<T, C> ByType<T, C> {
         P: Send + 'static,
     {
         self.native_type = native_type::<P, C>(&self.codec);
+        self.decompression_limit = <C as Decode<P>>::decompression_limit;
         self.readers(message_type.into()).others = Some(reader(into));
         self
     }
@@ -115,12 +124,13 @@ impl<T, C> ByType<T, C> {
         P: Send + 'static,
     {
         self.native_type = native_type::<P, C>(&self.codec);
+        self.decompression_limit = <C as Decode<P>>::decompression_limit;
         self.readers(message_type.into()).versions.insert(version, reader(into));
         self
     }
 
     /// Sets a fallback that builds the payload of an unregistered type or version from its envelope
-    /// and raw body. By default, such messages are parked.
+    /// and undecoded body. By default, such messages are parked.
     #[must_use]
     pub fn otherwise(
         mut self,
@@ -137,16 +147,18 @@ impl<T, C> ByType<T, C> {
     }
 
     fn reader(&self, envelope: &Envelope) -> Option<&Reader<T, C>> {
-        let readers = self.types.get(envelope.message_type())?;
+        let readers = envelope.type_candidates().into_iter().find_map(|it| self.types.get(it))?;
         readers.versions.get(&envelope.version()).or(readers.others.as_ref()).map(|it| &**it)
     }
 
     fn unknown(&self, envelope: &Envelope) -> Error {
         let mut known: Vec<_> = self.types.keys().map(String::as_str).collect();
         known.sort_unstable();
+        let mut names = envelope.type_candidates().map(|it| it.escape_debug().to_string()).to_vec();
+        names.dedup();
         let text = format!(
             "no decoder for message type '{}' in version {}; registered: {}",
-            envelope.message_type().escape_debug(),
+            names.join("' or '"),
             envelope.version(),
             known.join(", ")
         );
@@ -184,6 +196,10 @@ impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
 
     fn native_type(&self) -> Option<&str> {
         self.native_type.as_deref()
+    }
+
+    fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
+        (self.decompression_limit)(&self.codec, content_type)
     }
 
     async fn decode(&self, _body: Bytes, _content_type: Option<&str>) -> Result<T> {

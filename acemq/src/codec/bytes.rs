@@ -8,7 +8,8 @@ use super::{Decode, Encode, is_type};
 use crate::error::Result;
 
 /// Passes bytes through unchanged, as `application/octet-stream` or the type set with
-/// [`RawBytes::of_type`]. A `Bytes` payload is the [body](crate::Message::body) itself.
+/// [`RawBytes::of_type`]. A `Bytes` payload is the [body](crate::Message::body) itself, so it stays
+/// compressed unless the codec is wrapped in [`Decompress`](super::Decompress).
 #[derive(Clone, Debug)]
 pub struct RawBytes {
     content_type: String,

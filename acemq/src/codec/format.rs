@@ -6,7 +6,8 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Decode, Encode, Json, RawBytes, Text, json, leaf, not_utf8, raw, unreadable, unwritable,
+    DECOMPRESSION_LIMIT, Decode, Encode, Json, RawBytes, Text, charset, json, leaf, not_utf8, raw,
+    unreadable, unwritable,
 };
 #[cfg(feature = "toml")]
 use super::{Toml, toml};
@@ -86,22 +87,33 @@ impl Format {
         }
     }
 
-    pub(super) fn read<T: DeserializeOwned>(self, body: &[u8]) -> Result<T> {
+    pub(super) fn read<T: DeserializeOwned>(
+        self,
+        body: &[u8],
+        content_type: Option<&str>,
+    ) -> Result<T> {
         match self {
             Self::Bytes => raw::value(body).map_err(|cause| unreadable("bytes", body, cause)),
-            Self::Json => json::from_slice(body),
+            Self::Json => json::from_slice(body, content_type),
             Self::Text => {
-                let text = std::str::from_utf8(body)
+                let text = charset::text(body, content_type)
+                    .map_err(|why| unreadable("text", body, why))?;
+                let text = std::str::from_utf8(&text)
                     .map_err(|cause| unreadable("text", body, not_utf8(cause)))?;
                 leaf::value(text).map_err(|cause| unreadable("text", body, cause))
             }
             #[cfg(feature = "toml")]
-            Self::Toml => toml::from_slice(body),
+            Self::Toml => toml::from_slice(body, content_type),
             #[cfg(feature = "xml")]
-            Self::Xml => xml::from_slice(body),
+            Self::Xml => xml::from_slice(body, content_type),
             #[cfg(feature = "yaml")]
-            Self::Yaml => yaml::from_slice(body),
+            Self::Yaml => yaml::from_slice(body, content_type),
         }
+    }
+
+    /// See [`Decode::decompression_limit`].
+    pub(super) fn limit(self) -> Option<usize> {
+        (self != Self::Bytes).then_some(DECOMPRESSION_LIMIT)
     }
 
     const fn name(self) -> &'static str {
@@ -166,8 +178,12 @@ impl<T: DeserializeOwned + Send> Decode<T> for Format {
         format!("Format::{self:?}").into()
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        self.read(&body)
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        self.limit()
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        self.read(&body, content_type)
     }
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Decode, Encode, USUAL_LENGTH,
+    DECOMPRESSION_LIMIT, Decode, Encode, USUAL_LENGTH, charset,
     guard::{Guarded, Limits},
     has_suffix, is_type, unreadable, unwritable,
 };
@@ -64,9 +64,50 @@ impl<T: DeserializeOwned + Send> Decode<T> for Json {
         Some("application/json")
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        from_slice(&body)
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
     }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        from_slice(&body, content_type)
+    }
+}
+
+/// Like [`Json`], but also decodes JSON that is labelled `text/plain` or
+/// `application/octet-stream`, as some clients do by default.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LenientJson;
+
+impl<T: Serialize + Sync + ?Sized> Encode<T> for LenientJson {
+    fn content_type(&self) -> &str {
+        "application/json"
+    }
+
+    fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
+        Json.encode(payload)
+    }
+}
+
+impl<T: DeserializeOwned + Send> Decode<T> for LenientJson {
+    fn accepts(&self, content_type: Option<&str>) -> bool {
+        Decode::<T>::accepts(&Json, content_type) || content_type.is_some_and(is_loose_label)
+    }
+
+    fn native_type(&self) -> Option<&str> {
+        Some("application/json")
+    }
+
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        from_slice(&body, content_type)
+    }
+}
+
+pub(super) fn is_loose_label(content_type: &str) -> bool {
+    is_type(content_type, "text/plain") || is_type(content_type, "application/octet-stream")
 }
 
 /// The text of a value, with what has no form in JSON refused as the codec does.
@@ -77,9 +118,14 @@ pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T) -> Result<String> {
 
 /// A value from its text.
 pub(crate) fn from_json<T: DeserializeOwned>(text: &str) -> Result<T> {
-    from_slice(text.as_bytes())
+    from_slice(text.as_bytes(), None)
 }
 
-pub(super) fn from_slice<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+pub(super) fn from_slice<T: DeserializeOwned>(
+    body: &[u8],
+    content_type: Option<&str>,
+) -> Result<T> {
+    let body =
+        &*charset::document(body, content_type).map_err(|why| unreadable("JSON", body, why))?;
     serde_json::from_slice(body).map_err(|cause| unreadable("JSON", body, cause))
 }

@@ -4,6 +4,9 @@
 //! content type. Call `.codec(…)` on either to change that. Avro, Protobuf, XML, YAML and TOML each
 //! require the feature of that name.
 //!
+//! Consumers decompress gzip and deflate bodies (see [`Decompress`]). The text formats skip byte
+//! order marks and convert declared charsets.
+//!
 //! For a custom format, implement [`Encode`] and [`Decode`]. The traits are separate, so publishers
 //! do not need `Deserialize` and consumers do not need `Serialize`.
 //!
@@ -24,6 +27,10 @@ mod any;
 mod avro;
 mod by_type;
 mod bytes;
+mod charset;
+mod compression;
+mod content_encoding;
+mod decompress;
 mod format;
 pub(crate) mod framed;
 mod guard;
@@ -60,9 +67,17 @@ pub use self::xml::Xml;
 #[cfg(feature = "yaml")]
 pub use self::yaml::Yaml;
 pub use self::{
-    any::AnyFormat, by_type::ByType, bytes::RawBytes, format::Format, json::Json, text::Text,
+    any::AnyFormat,
+    by_type::ByType,
+    bytes::RawBytes,
+    compression::Compression,
+    decompress::Decompress,
+    format::Format,
+    json::{Json, LenientJson},
+    text::Text,
 };
 pub(crate) use self::{
+    content_encoding::{decode_encoded, has_encoding, remove_compression_header},
     json::{from_json, to_json},
     unaccepted::no_codec_reads,
 };
@@ -74,6 +89,9 @@ use crate::{
 
 /// Room for many a body, in bytes: one that grows into its length is copied each time it doubles.
 pub(crate) const USUAL_LENGTH: usize = 512;
+
+/// The default limit of a decompressed body in bytes.
+pub(crate) const DECOMPRESSION_LIMIT: usize = 64 << 20;
 
 /// Encodes payloads of type `T`.
 ///
@@ -147,6 +165,13 @@ pub trait Decode<T>: Send + Sync + 'static {
     /// Returns the name used in errors. Defaults to the type name.
     fn codec_name(&self) -> Cow<'_, str> {
         unaccepted::short_name::<Self>().into()
+    }
+
+    /// Returns the size in bytes up to which consumers decompress a gzip or deflate body before
+    /// decoding it. With `None`, the default, the codec gets the body as it arrived. The built-in
+    /// formats return 64 MiB, except those for raw bytes. Wrapping codecs should forward it.
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        None
     }
 
     /// Decodes a body.

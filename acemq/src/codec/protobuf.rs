@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Decode, Encode, framed, has_suffix, is_type};
+use super::{DECOMPRESSION_LIMIT, Decode, Encode, framed, has_suffix, is_type};
 use crate::error::{Error, ErrorKind, Result};
 
 /// A Protobuf codec for `prost` 0.14 messages. Requires the `protobuf` feature.
@@ -75,6 +75,10 @@ impl<T: Message + Default> Decode<T> for Protobuf {
 
     fn native_type(&self) -> Option<&str> {
         Some(WRITTEN)
+    }
+
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
     }
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {

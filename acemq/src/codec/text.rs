@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{Decode, Encode, is_type, not_utf8, unreadable};
+use super::{DECOMPRESSION_LIMIT, Decode, Encode, charset, is_type, not_utf8, unreadable};
 use crate::error::Result;
 
-/// A codec for UTF-8 `text/plain`. Messages with invalid UTF-8 are parked.
+/// A codec for `text/plain`. Encodes UTF-8. Decodes UTF-8 unless a byte order mark, which is removed,
+/// or a declared charset says otherwise. Messages with invalid text are parked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Text;
 
@@ -28,8 +29,14 @@ impl Decode<String> for Text {
         Some("text/plain")
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<String> {
-        String::from_utf8(body.into())
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<String> {
+        let text =
+            charset::text(&body, content_type).map_err(|why| unreadable("text", &body, why))?;
+        String::from_utf8(text.into_owned())
             .map_err(|cause| unreadable("text", cause.as_bytes(), not_utf8(cause.utf8_error())))
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Decode, Encode,
+    DECOMPRESSION_LIMIT, Decode, Encode, charset,
     guard::{Guarded, Limits},
     has_suffix, is_type, unreadable, unwritable,
 };
@@ -55,12 +55,21 @@ impl<T: DeserializeOwned + Send> Decode<T> for Toml {
         Some("application/toml")
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        from_slice(&body)
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        from_slice(&body, content_type)
     }
 }
 
-pub(super) fn from_slice<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+pub(super) fn from_slice<T: DeserializeOwned>(
+    body: &[u8],
+    content_type: Option<&str>,
+) -> Result<T> {
+    let body =
+        &*charset::document(body, content_type).map_err(|why| unreadable("TOML", body, why))?;
     toml::from_slice(body).map_err(|mut cause| {
         // It would show the line that it means, which is the payload.
         cause.set_input(None);

@@ -44,6 +44,20 @@ macro_rules! tuple {
             }
 
             #[expect(non_snake_case, reason = "named after their types")]
+            fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
+                let ($first, $($other),+) = self;
+                let limit = |accepts: bool, limit| accepts.then_some(limit);
+                // `None` wins: that codec may be there to decompress the body itself.
+                [
+                    limit($first.accepts(content_type), $first.decompression_limit(content_type)),
+                    $(limit($other.accepts(content_type), $other.decompression_limit(content_type))),+
+                ]
+                .into_iter()
+                .flatten()
+                .min()?
+            }
+
+            #[expect(non_snake_case, reason = "named after their types")]
             async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
                 let ($first, $($other),+) = self;
                 tuple!(

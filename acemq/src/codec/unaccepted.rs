@@ -35,8 +35,8 @@ pub(crate) fn no_codec_reads(content_type: Option<&str>, codec: &str) -> Error {
 /// enabled or not.
 const READERS: &[(&str, &[&str], Option<&str>)] = &[
     ("`Json`", &["application/json", "text/json"], Some("+json")),
-    ("`Text`", &["text/plain"], None),
-    ("`RawBytes::default()`", &["application/octet-stream"], None),
+    ("`Text` (or `LenientJson` for JSON)", &["text/plain"], None),
+    ("`RawBytes::default()` (or `LenientJson` for JSON)", &["application/octet-stream"], None),
     ("`Xml` (feature `xml`)", &["application/xml", "text/xml"], Some("+xml")),
     (
         "`Yaml` (feature `yaml`)",

@@ -8,7 +8,7 @@ use serde_saphyr::{
 };
 
 use super::{
-    Decode, Encode,
+    DECOMPRESSION_LIMIT, Decode, Encode, charset,
     guard::{Guarded, Limits},
     has_suffix, is_type, unreadable, unwritable,
 };
@@ -76,12 +76,21 @@ impl<T: DeserializeOwned + Send> Decode<T> for Yaml {
         Some("application/yaml")
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        from_slice(&body)
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        from_slice(&body, content_type)
     }
 }
 
-pub(super) fn from_slice<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+pub(super) fn from_slice<T: DeserializeOwned>(
+    body: &[u8],
+    content_type: Option<&str>,
+) -> Result<T> {
+    let body =
+        &*charset::document(body, content_type).map_err(|why| unreadable("YAML", body, why))?;
     serde_saphyr::from_slice_with_options(body, options())
         .map_err(|cause| unreadable("YAML", body, fault(&cause)))
 }

@@ -120,6 +120,13 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
         Some(CONTENT_TYPE)
     }
 
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        // A compressed frame is of no use to any inner codec.
+        self.inner
+            .decompression_limit(self.inner.native_type())
+            .or(Some(crate::codec::DECOMPRESSION_LIMIT))
+    }
+
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
         let plain = self.open(&body)?;
         self.inner.decode(plain, self.inner.native_type()).await.map_err(concealed)

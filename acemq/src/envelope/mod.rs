@@ -51,6 +51,7 @@ pub(crate) use write::{check_application_header, into_headers, strip_reserved, w
 pub struct Envelope {
     pub(crate) id: SmallString,
     pub(crate) message_type: SmallString,
+    pub(crate) implied_types: Option<Box<ImpliedTypes>>,
     pub(crate) version: u32,
     pub(crate) correlation_id: SmallString,
     pub(crate) causation_id: Option<SmallString>,
@@ -66,6 +67,13 @@ pub struct Envelope {
     pub(crate) headers: Headers,
     /// Reserved headers that this version does not know, passed on by copies.
     pub(crate) unknown: Headers,
+}
+
+/// The candidates for the type of a message that has a `type` property and no type header.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ImpliedTypes {
+    routing_key: SmallString,
+    property: SmallString,
 }
 
 /// A pipeline message's declared route and its position on it.
@@ -106,6 +114,7 @@ impl Envelope {
             correlation_id: id.clone(),
             id,
             message_type,
+            implied_types: None,
             version: 1,
             causation_id: None,
             origin: None,
@@ -145,10 +154,28 @@ impl Envelope {
         &self.id
     }
 
-    /// The message type; the routing key by default.
+    /// The message type; the routing key by default. If the key is empty or just the queue's name,
+    /// the `type` property takes precedence over it.
     #[must_use]
     pub fn message_type(&self) -> &str {
         &self.message_type
+    }
+
+    /// The names to dispatch on, best first.
+    pub(crate) fn type_candidates(&self) -> [&str; 2] {
+        match &self.implied_types {
+            Some(implied) => [&implied.routing_key, &implied.property],
+            None => [&self.message_type; 2],
+        }
+    }
+
+    /// Keeps a copy's type implied, so that it is dispatched like the original.
+    pub(crate) fn keep_type_implied(&self, copy: &mut HeaderTable) {
+        if let Some(implied) = &self.implied_types
+            && copy.get_str(Usual::Type) == Some(&implied.property)
+        {
+            copy.put(Usual::Type, Scalar::Text(implied.routing_key.clone()));
+        }
     }
 
     /// The schema version of the message type, from 1.
@@ -157,7 +184,7 @@ impl Envelope {
         self.version
     }
 
-    /// The correlation id; the message id by default.
+    /// The correlation id; by default the `correlation-id` property, or else the message id.
     #[must_use]
     pub fn correlation_id(&self) -> &str {
         &self.correlation_id
@@ -181,7 +208,8 @@ impl Envelope {
         self.attempt
     }
 
-    /// When the message was first published; `None` if unknown.
+    /// When the message was first published, by its header or else its `timestamp` property; `None`
+    /// if unknown.
     #[must_use]
     pub fn first_seen(&self) -> Option<SystemTime> {
         self.first_seen

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
-    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ORIGINAL_EXCHANGE,
+    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, ORIGINAL_EXCHANGE,
     ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX,
     ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, Usual, escaped,
 };
@@ -15,7 +15,11 @@ use crate::{clock::from_epoch_millis, small_string::SmallString};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadContext<'a> {
     pub(crate) message_id: Option<&'a str>,
+    pub(crate) correlation_id: Option<&'a str>,
+    pub(crate) message_type: Option<&'a str>,
+    pub(crate) timestamp: Option<u64>,
     pub(crate) reply_to: Option<&'a str>,
+    pub(crate) exchange: &'a str,
     pub(crate) routing_key: &'a str,
 }
 
@@ -26,21 +30,25 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
         .text(Usual::Id)
         .or_else(|| context.message_id.filter(|id| !id.is_empty()).map(Into::into))
         .unwrap_or_else(SmallString::random_id);
-    let message_type = table.text(Usual::Type).unwrap_or_else(|| match context.routing_key {
-        "" => "message".into(),
-        routing_key => routing_key.into(),
-    });
+    let (message_type, implied_types) = message_type(table.text(Usual::Type), &context);
     let headers = table.others();
     let route = route(headers);
     Envelope {
-        correlation_id: table.text(Usual::Correlation).unwrap_or_else(|| id.clone()),
+        correlation_id: table
+            .text(Usual::Correlation)
+            .or_else(|| context.correlation_id.filter(|id| !id.is_empty()).map(Into::into))
+            .unwrap_or_else(|| id.clone()),
         id,
         message_type,
+        implied_types,
         version: counter(table.integer(Usual::Version)),
         causation_id: table.text(Usual::Causation),
         origin: table.text(Usual::Origin),
         attempt: counter(table.integer(Usual::Attempt)),
-        first_seen: table.integer(Usual::FirstSeen).and_then(from_epoch_millis),
+        first_seen: table
+            .integer(Usual::FirstSeen)
+            .or_else(|| timestamp_millis(context.timestamp?))
+            .and_then(from_epoch_millis),
         error: text(headers, ERROR),
         claim: text(headers, CLAIM),
         reply_to: text(headers, REPLY_TO)
@@ -65,6 +73,36 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect(),
         route,
+    }
+}
+
+/// The `type` property replaces the routing key only where that is empty or just a queue name,
+/// because handlers may dispatch on a routing key.
+fn message_type(
+    header: Option<SmallString>,
+    context: &ReadContext<'_>,
+) -> (SmallString, Option<Box<ImpliedTypes>>) {
+    let key = if context.routing_key.is_empty() { "message" } else { context.routing_key };
+    match context.message_type.filter(|property| !property.is_empty()) {
+        // A header that repeats the routing key is the default, which copies write too.
+        Some(property) if header.as_ref().is_none_or(|header| header == key) => {
+            let is_meaningful = !context.exchange.is_empty() && !context.routing_key.is_empty();
+            let implied = ImpliedTypes { routing_key: key.into(), property: property.into() };
+            (if is_meaningful { key } else { property }.into(), Some(Box::new(implied)))
+        }
+        _ => (header.unwrap_or_else(|| key.into()), None),
+    }
+}
+
+/// AMQP's timestamp is in seconds, but JavaScript clients often send `Date.now()`. Zero means unset
+/// in several clients.
+fn timestamp_millis(timestamp: u64) -> Option<i64> {
+    let timestamp = i64::try_from(timestamp).ok()?;
+    match timestamp {
+        // Up to the year 5138 in either unit.
+        1..100_000_000_000 => Some(timestamp * 1_000),
+        100_000_000_000..100_000_000_000_000 => Some(timestamp),
+        _ => None,
     }
 }
 

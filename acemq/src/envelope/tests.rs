@@ -10,8 +10,15 @@ use serde_json::Value;
 use super::*;
 use crate::clock::from_epoch_millis;
 
-const KEY: ReadContext<'static> =
-    ReadContext { message_id: None, reply_to: None, routing_key: "order.placed" };
+const KEY: ReadContext<'static> = ReadContext {
+    message_id: None,
+    correlation_id: None,
+    message_type: None,
+    timestamp: None,
+    reply_to: None,
+    exchange: "",
+    routing_key: "order.placed",
+};
 
 fn headers<const N: usize>(entries: [(&str, HeaderValue); N]) -> Headers {
     entries.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
@@ -121,8 +128,12 @@ fn a_message_of_any_publisher_has_every_field() {
     assert_eq!((nothing.origin(), nothing.first_seen()), (None, None));
     assert_eq!(nothing.age(SystemTime::now()), Duration::ZERO);
 
-    let context =
-        ReadContext { message_id: Some("m-1"), reply_to: Some("answers"), routing_key: "k" };
+    let context = ReadContext {
+        message_id: Some("m-1"),
+        reply_to: Some("answers"),
+        routing_key: "k",
+        ..ReadContext::default()
+    };
     let foreign = read(&Headers::new().into(), context);
     assert_eq!((foreign.id(), foreign.message_type()), ("m-1", "k"));
     assert_eq!(foreign.reply_to(), Some("answers"));
@@ -335,7 +346,7 @@ proptest! {
         arrived in arriving(),
         routing_key in "\\PC{0,8}",
     ) {
-        let context = ReadContext { message_id: None, reply_to: None, routing_key: &routing_key };
+        let context = ReadContext { routing_key: &routing_key, ..ReadContext::default() };
         let envelope = read(&arrived.clone().into(), context);
         let applications: BTreeMap<_, _> = arrived
             .iter()

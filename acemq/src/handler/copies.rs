@@ -101,7 +101,8 @@ pub(crate) fn oversized(
     copy
 }
 
-fn copy(received: &Received, queue: &str, headers: HeaderTable) -> Outgoing {
+fn copy(received: &Received, queue: &str, mut headers: HeaderTable) -> Outgoing {
+    received.envelope.keep_type_implied(&mut headers);
     to_queue(queue, inherited(received, headers), received.body.clone())
 }
 
@@ -132,6 +133,7 @@ fn inherited(received: &Received, mut headers: HeaderTable) -> Properties {
         delivery_mode: arrived.delivery_mode,
         priority: arrived.priority,
         correlation_id: arrived.correlation_id.clone(),
+        binary_correlation_id: arrived.binary_correlation_id.clone(),
         reply_to: arrived.reply_to.clone(),
         expiration: None,
         message_id: arrived.message_id.clone(),

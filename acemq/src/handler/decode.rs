@@ -2,7 +2,7 @@
 
 use super::{ack::chain, message::Received, verdict::Verdict};
 use crate::{
-    codec::{Decode, no_codec_reads},
+    codec::{Decode, decode_encoded, has_encoding, no_codec_reads},
     error::Error,
 };
 
@@ -13,11 +13,15 @@ pub(crate) async fn payload_of<T, C: Decode<T>>(
     // Some clients write an empty content type for none.
     let content_type =
         received.properties.content_type.as_deref().filter(|content_type| !content_type.is_empty());
-    if codec.accepts(content_type) {
-        codec.decode_message(received.body.clone(), content_type, &received.envelope).await
-    } else {
-        Err(no_codec_reads(content_type, &codec.codec_name()))
+    if !codec.accepts(content_type) {
+        return Err(no_codec_reads(content_type, &codec.codec_name()));
     }
+    let Received { body, properties, envelope, .. } = received;
+    if has_encoding(properties) {
+        // Boxed, so that plain messages do not carry room for it.
+        return Box::pin(decode_encoded(codec, body.clone(), properties, envelope)).await;
+    }
+    codec.decode_message(body.clone(), content_type, envelope).await
 }
 
 /// Decodes the payload. A transient error, such as a claim-check outage, fails the attempt.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::destination::Destination;
 use crate::{
     clock::Clock,
-    envelope::{self, Envelope, HeaderTable, HeaderValue, Headers, ReadContext},
+    envelope::{Envelope, HeaderTable, HeaderValue, Headers},
     small_string::SmallString,
     transport::{Delivery, Properties, STREAM_OFFSET},
 };
@@ -55,14 +55,7 @@ impl Received {
         if let Some(Destination { exchange, routing_key }) = Destination::of_copy(&delivery) {
             (delivery.exchange, delivery.routing_key) = (exchange.into(), routing_key.into());
         }
-        let mut envelope = envelope::read(
-            &delivery.properties.headers,
-            ReadContext {
-                message_id: delivery.properties.message_id.as_deref(),
-                reply_to: delivery.properties.reply_to.as_deref(),
-                routing_key: &delivery.routing_key,
-            },
-        );
+        let mut envelope = delivery.properties.envelope(&delivery.exchange, &delivery.routing_key);
         // Copies carry this time, so a message of unknown age ages from now.
         envelope.first_seen.get_or_insert_with(|| clock.now());
         Self::new(delivery, envelope, queue, clock)
@@ -203,11 +196,17 @@ impl<T> Message<T> {
         stream_offset(&self.received.properties.headers)
     }
 
-    /// The raw body. A body of up to 1 KiB keeps a shared 4 KiB buffer alive, so copy it for
-    /// long-term storage.
+    /// The raw body, before any decompression. A body of up to 1 KiB keeps a shared 4 KiB buffer
+    /// alive, so copy it for long-term storage.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.received.body
+    }
+
+    /// The AMQP basic properties, such as `app-id`, `priority` and `timestamp`.
+    #[must_use]
+    pub fn properties(&self) -> &Properties {
+        &self.received.properties
     }
 
     /// The content type set by the publisher.

@@ -44,6 +44,10 @@ impl<T, C: Decode<T>> Decode<T> for Shared<C> {
         self.0.codec_name()
     }
 
+    fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
+        self.0.decompression_limit(content_type)
+    }
+
     fn decode(
         &self,
         body: Bytes,

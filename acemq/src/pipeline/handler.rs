@@ -12,7 +12,7 @@ use super::{
     step::StepCore,
 };
 use crate::{
-    codec::Decode,
+    codec::{Decode, remove_compression_header},
     consume::StartConsumer,
     error::Result,
     handler::{Ack, HandlerError, Message, Received},
@@ -161,6 +161,7 @@ impl StepCore {
         slip.advance(&mut envelope, received.clock.now());
         let prepared = match content {
             Content::Made { content_type, body } => {
+                remove_compression_header(&mut envelope.headers);
                 publisher.prepare(envelope, (content_type, body), |message| {
                     received.carry_over(message);
                 })

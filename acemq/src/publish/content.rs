@@ -3,7 +3,11 @@
 use bytes::Bytes;
 use stackfuture::StackFuture;
 
-use crate::{codec::Encode, error::Result, small_string::SmallString};
+use crate::{
+    codec::{Compression, Encode},
+    error::Result,
+    small_string::SmallString,
+};
 
 /// Room in bytes for the future of a codec that waits for nothing; a larger one is boxed.
 const ROOM: usize = 48;
@@ -23,5 +27,11 @@ impl<'a> Content<'a> {
             content_type: codec.content_type().into(),
             body: StackFuture::from_or_box(codec.encode(payload)),
         }
+    }
+
+    pub(super) fn compressed(self, compression: Compression) -> Self {
+        let Self { content_type, body } = self;
+        let body = async move { compression.compress(body.await?).await };
+        Self { content_type, body: StackFuture::from_or_box(body) }
     }
 }

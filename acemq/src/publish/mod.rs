@@ -20,6 +20,7 @@
 mod batch;
 mod content;
 mod draft;
+mod extras;
 mod follow_up;
 mod interceptor;
 mod publisher;
@@ -37,5 +38,6 @@ pub use self::{
 };
 pub(crate) use self::{
     draft::{Draft, draft_options},
+    extras::{Extras, property_options},
     send::Prepared,
 };

@@ -8,6 +8,7 @@ use super::{
     batch::SendBatch,
     content::Content,
     draft::{Draft, expiration},
+    extras::{Extras, property_options},
     interceptor::Addressed,
     record::MakeRecord,
     send::{Prepared, SendMessage, SendOptions},
@@ -158,6 +159,8 @@ impl<T, C> Publisher<T, C> {
         })
     }
 
+    property_options!();
+
     /// Lets the broker drop unroutable messages without an error.
     pub fn allow_unroutable(self) -> Self {
         self.change(|target| target.options.mandatory = false)
@@ -266,6 +269,10 @@ impl<T, C> Publisher<T, C> {
         complete: impl FnOnce(&mut Outgoing),
     ) -> Result<Prepared> {
         Prepared::ready(&self.client, &self.target, envelope, content, complete)
+    }
+
+    fn extras(self, change: impl FnOnce(&mut Extras)) -> Self {
+        self.change(|target| change(target.options.extras.get_or_insert_default()))
     }
 
     fn change(mut self, change: impl FnOnce(&mut Target)) -> Self {

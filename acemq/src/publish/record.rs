@@ -40,6 +40,13 @@ impl<'a> MakeRecord<'a> {
                  delivery mode; use a publisher without them",
             ));
         }
+        if options.extras.is_some() {
+            return Err(Error::new(
+                ErrorKind::Unsupported,
+                "create an outbox record: the outbox does not store compression or further AMQP \
+                 properties; use a publisher without them",
+            ));
+        }
         let envelope = self.draft.finish()?;
         let body = self.content.body.await?;
         OutboxRecord::new(

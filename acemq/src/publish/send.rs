@@ -1,6 +1,11 @@
 //! One message on its way out.
 
-use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::IntoFuture,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use tracing::Instrument as _;
@@ -9,6 +14,7 @@ use super::{
     PublishContext, after_confirm, before_publish,
     content::{Content, Encoding},
     draft::{Draft, draft_options, expiration},
+    extras::{Extras, property_options},
     interceptor::Addressed,
     on_error,
     publisher::Target,
@@ -17,7 +23,7 @@ use super::{
 use crate::{
     connection::{Client, InFlight, Patience},
     envelope::{self, Envelope},
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     small_string::SmallString,
     telemetry::{MessageSpan, Operation},
     transport::{BoxFuture, Outgoing, Properties},
@@ -52,11 +58,19 @@ pub(super) struct SendOptions {
     pub(super) confirmed: bool,
     pub(super) priority: Option<u8>,
     pub(super) expiration: Option<String>,
+    pub(super) extras: Option<Box<Extras>>,
 }
 
 impl SendOptions {
     pub(super) fn new(confirmed: bool) -> Self {
-        Self { persistent: true, mandatory: true, confirmed, priority: None, expiration: None }
+        Self {
+            persistent: true,
+            mandatory: true,
+            confirmed,
+            priority: None,
+            expiration: None,
+            extras: None,
+        }
     }
 }
 
@@ -108,6 +122,28 @@ impl<'a> SendMessage<'a> {
         self
     }
 
+    property_options!();
+
+    /// Sets the `correlation-id` property, independently of the envelope's correlation id.
+    pub fn correlation_id_property(self, id: impl Into<String>) -> Self {
+        self.extras(|extras| extras.correlation_id = Some(id.into()))
+    }
+
+    /// Sets the `timestamp` property, rounded down to seconds. The send fails for a time before 1970.
+    pub fn timestamp(mut self, at: SystemTime) -> Self {
+        let Ok(since) = at.duration_since(UNIX_EPOCH) else {
+            self.draft
+                .refuse(Error::new(ErrorKind::Encode, "set the timestamp: it is before 1970"));
+            return self;
+        };
+        self.extras(|extras| extras.timestamp = Some(since.as_secs()))
+    }
+
+    pub(crate) fn extras(mut self, change: impl FnOnce(&mut Extras)) -> Self {
+        change(self.options.extras.get_or_insert_default());
+        self
+    }
+
     /// Lets the broker drop the message without an error if it is unroutable.
     pub fn allow_unroutable(mut self) -> Self {
         self.options.mandatory = false;
@@ -156,7 +192,10 @@ impl<'a> SendMessage<'a> {
 
     /// Intercepts and composes the message, of which only the body is missing then.
     fn address(self) -> Result<(Sending, Arc<Outgoing>, Encoding<'a>)> {
-        let Self { client, target, content, draft, options } = self;
+        let Self { client, target, mut content, draft, options } = self;
+        if let Some(compression) = options.extras.as_ref().and_then(|extras| extras.compression) {
+            content = content.compressed(compression);
+        }
         let (sending, addressed) =
             Sending::begin(client, &target, draft.finish(), options.confirmed)?;
         Ok((sending, Arc::new(compose(addressed, content.content_type, options)), content.body))
@@ -342,6 +381,10 @@ fn compose(addressed: Addressed, content_type: SmallString, options: SendOptions
     let Addressed { exchange, routing_key, envelope } = addressed;
     let message_id = envelope.id.clone();
     let reply_to = envelope.reply_to().map(str::to_owned);
+    let extras = options.extras.map(|mut extras| {
+        extras.complete(&envelope);
+        extras
+    });
     let headers = envelope::into_headers(envelope);
     let mut message =
         Outgoing::new((exchange, routing_key), message_id, content_type, headers, Bytes::new());
@@ -352,6 +395,9 @@ fn compose(addressed: Addressed, content_type: SmallString, options: SendOptions
     message.properties.priority = options.priority;
     message.properties.expiration = options.expiration;
     message.properties.reply_to = reply_to;
+    if let Some(extras) = extras {
+        extras.write(&mut message.properties);
+    }
     message
 }
 

@@ -11,9 +11,9 @@ use serde::de::IgnoredAny;
 
 use crate::{
     codec::{Decode, Json, is_textual},
-    envelope::{self, Envelope, HeaderValue, Headers, ReadContext},
+    envelope::{self, Envelope, HeaderValue, Headers},
     handler::Destination,
-    transport::Delivery,
+    transport::{Delivery, Properties},
 };
 
 /// A message returned by a [`Peek`](super::Peek) or passed to a replay
@@ -42,13 +42,9 @@ pub enum BodyView<'a> {
 
 impl QueuedMessage {
     pub(super) fn new(queue: Arc<str>, position: u64, delivery: Delivery) -> Self {
-        let context = ReadContext {
-            message_id: delivery.properties.message_id.as_deref(),
-            reply_to: delivery.properties.reply_to.as_deref(),
-            routing_key: Destination::of_queued(&delivery, &queue)
-                .map_or(&delivery.routing_key, |original| original.routing_key),
-        };
-        let envelope = envelope::read(&delivery.properties.headers, context);
+        let last = Destination { exchange: &delivery.exchange, routing_key: &delivery.routing_key };
+        let original = Destination::of_queued(&delivery, &queue).unwrap_or(last);
+        let envelope = delivery.properties.envelope(original.exchange, original.routing_key);
         Self { queue, position, envelope, delivery }
     }
 
@@ -158,6 +154,12 @@ impl QueuedMessage {
             .filter(|content_type| !content_type.is_empty())
     }
 
+    /// The AMQP basic properties.
+    #[must_use]
+    pub fn properties(&self) -> &Properties {
+        &self.delivery.properties
+    }
+
     /// The raw body.
     #[must_use]
     pub fn body(&self) -> &Bytes {
@@ -219,7 +221,6 @@ fn last_death(headers: &Headers) -> Option<&Headers> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::Properties;
 
     fn message(content_type: Option<&str>, body: &'static [u8]) -> QueuedMessage {
         let delivery = Delivery {

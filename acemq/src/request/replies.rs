@@ -283,8 +283,10 @@ impl Replies {
     }
 
     fn give(&self, reply: Delivery) {
-        let correlation_id = reply.properties.headers.text(Usual::Correlation);
-        let correlation_id = correlation_id.unwrap_or_default();
+        let header = reply.properties.headers.text(Usual::Correlation);
+        // Plain responders set only the property, and the other AceMQ libraries only the header.
+        let property = reply.properties.correlation_id().filter(|id| self.waiting.contains(id));
+        let correlation_id = property.map(Into::into).or(header).unwrap_or_default();
         if !self.waiting.answer(&correlation_id, reply) {
             self.counters.unmatched.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(

@@ -223,7 +223,8 @@ fn reply(client: &Client, received: &Received, content_type: &str, body: Bytes) 
     // The broker returns every mandatory message to such an address, also one that it delivers.
     let mandatory = !address.starts_with(DIRECT_REPLY_TO);
     let target = ("".into(), address.into());
-    let reply = Outgoing::new(target, id, content_type.into(), headers, body);
+    let mut reply = Outgoing::new(target, id, content_type.into(), headers, body);
+    reply.properties.correlate_with(&received.properties);
     Outgoing { mandatory, ..reply }
 }
 

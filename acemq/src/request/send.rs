@@ -1,6 +1,12 @@
 //! One request on its way, and the wait for its reply.
 
-use std::{fmt, future::IntoFuture, sync::Arc, sync::atomic::Ordering, time::Duration};
+use std::{
+    fmt,
+    future::IntoFuture,
+    sync::Arc,
+    sync::atomic::Ordering,
+    time::{Duration, SystemTime},
+};
 
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument as _;
@@ -12,10 +18,10 @@ use super::{
 };
 use crate::{
     connection::Patience,
-    envelope::{self, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, ReadContext, Usual},
+    envelope::{self, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, Usual},
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
-    publish::SendMessage,
+    publish::{Extras, SendMessage, property_options},
     telemetry::{Cause, RequestMeter, RequestOutcome},
     transport::{BoxFuture, Delivery, Outgoing},
 };
@@ -98,6 +104,13 @@ impl<'a, A> SendRequest<'a, A> {
         self.change(|message| message.expiration(after))
     }
 
+    property_options!();
+
+    /// Sets the `timestamp` property: see [`SendMessage::timestamp`].
+    pub fn timestamp(self, at: SystemTime) -> Self {
+        self.change(|message| message.timestamp(at))
+    }
+
     /// Sends the request and returns the full reply, including its envelope and headers.
     ///
     /// # Errors
@@ -130,6 +143,10 @@ impl<'a, A> SendRequest<'a, A> {
         };
         span.end(report.outcome, result.as_ref().err().map(Cause::Error));
         result
+    }
+
+    fn extras(self, change: impl FnOnce(&mut Extras)) -> Self {
+        self.change(|message| message.extras(change))
     }
 
     fn change(mut self, change: impl FnOnce(SendMessage<'a>) -> SendMessage<'a>) -> Self {
@@ -165,7 +182,13 @@ async fn ask(
     progress.what = Some(what.clone());
     // As it stands on the wire, whatever an interceptor has made of it.
     let correlation_id = prepared.message().properties.headers.text(Usual::Correlation);
-    let mut slot = match replies.waiting.add(&correlation_id.unwrap_or_default()) {
+    let correlation_id = correlation_id.unwrap_or_default();
+    let prepared = prepared.change(|request| {
+        // Plain AMQP responders return only the property.
+        request.properties.correlation_id = Some(correlation_id.to_string());
+        Ok(())
+    })?;
+    let mut slot = match replies.waiting.add(&correlation_id) {
         Ok(slot) => slot,
         Err(Refused::Closed) => return Err(replies.closed(&what)),
         Err(Refused::Taken) => {
@@ -213,14 +236,7 @@ async fn read<A>(
     (what, reply): (String, Delivery),
     decode: Decoder<A>,
 ) -> Result<Message<A>> {
-    let envelope = envelope::read(
-        &reply.properties.headers,
-        ReadContext {
-            message_id: reply.properties.message_id.as_deref(),
-            reply_to: reply.properties.reply_to.as_deref(),
-            routing_key: &reply.routing_key,
-        },
-    );
+    let envelope = reply.properties.envelope(&reply.exchange, &reply.routing_key);
     if let Some(reason) = envelope::text(reply.properties.headers.others(), REPLY_ERROR) {
         let text = format!("{what}: the responder failed: {reason}");
         return Err(Error::new(ErrorKind::Responder, text).with_quoted_source(reason));

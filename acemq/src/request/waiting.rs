@@ -63,6 +63,10 @@ impl Waiting {
         Ok(Slot { waiting: Arc::clone(self), correlation_id, number, answer })
     }
 
+    pub(super) fn contains(&self, correlation_id: &str) -> bool {
+        self.lock().requests.contains_key(correlation_id)
+    }
+
     /// Gives a reply to the request that waits for it; `false` if there is none.
     pub(super) fn answer(&self, correlation_id: &str, reply: Delivery) -> bool {
         let entry = self.lock().requests.remove(correlation_id);

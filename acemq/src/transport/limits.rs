@@ -147,7 +147,6 @@ fn encoded_header_length(properties: &Properties) -> usize {
     let texts = [
         properties.content_type.as_deref(),
         properties.content_encoding.as_deref(),
-        properties.correlation_id.as_deref(),
         properties.reply_to.as_deref(),
         properties.expiration.as_deref(),
         properties.message_id.as_deref(),
@@ -156,7 +155,10 @@ fn encoded_header_length(properties: &Properties) -> usize {
         properties.app_id.as_deref(),
         properties.cluster_id.as_deref(),
     ];
-    let texts: usize = texts.into_iter().flatten().map(|text| 1 + text.len()).sum();
+    let correlation_id = properties.correlation_id.as_deref().map(str::as_bytes);
+    let correlation_id = properties.binary_correlation_id.as_deref().or(correlation_id);
+    let texts = texts.into_iter().flatten().map(str::as_bytes).chain(correlation_id);
+    let texts: usize = texts.map(|text| 1 + text.len()).sum();
     let numbers = properties.delivery_mode.map_or(0, |_| 1)
         + properties.priority.map_or(0, |_| 1)
         + properties.timestamp.map_or(0, |_| 8);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::Properties;
 use crate::{envelope::HeaderTable, small_string::SmallString};
 
 /// A message on its way to an exchange.
@@ -51,32 +52,4 @@ pub(crate) struct Delivery {
     pub(crate) routing_key: SmallString,
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
-}
-
-/// The basic properties of AMQP 0-9-1, all of them.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Properties {
-    pub(crate) content_type: Option<SmallString>,
-    pub(crate) content_encoding: Option<String>,
-    pub(crate) headers: HeaderTable,
-    pub(crate) delivery_mode: Option<u8>,
-    pub(crate) priority: Option<u8>,
-    pub(crate) correlation_id: Option<String>,
-    pub(crate) reply_to: Option<String>,
-    /// Milliseconds, as text.
-    pub(crate) expiration: Option<String>,
-    pub(crate) message_id: Option<SmallString>,
-    /// Seconds since the epoch.
-    pub(crate) timestamp: Option<u64>,
-    pub(crate) message_type: Option<String>,
-    pub(crate) user_id: Option<String>,
-    pub(crate) app_id: Option<String>,
-    pub(crate) cluster_id: Option<String>,
-}
-
-impl Properties {
-    /// AMQP's delivery mode for a message that survives a restart of the broker.
-    pub(crate) const PERSISTENT: u8 = 2;
-    /// AMQP's delivery mode for one that does not.
-    pub(crate) const TRANSIENT: u8 = 1;
 }

@@ -13,6 +13,7 @@ mod conformance;
 mod limits;
 mod memory;
 mod message;
+mod properties;
 pub(crate) mod stall;
 mod topology;
 
@@ -38,11 +39,12 @@ pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
     memory::MemoryTransport,
-    message::{Delivery, Outgoing, Properties},
+    message::{Delivery, Outgoing},
     topology::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec, QueueType},
 };
 pub use self::{
     memory::{MemoryBroker, MemoryMessage},
+    properties::Properties,
     topology::{ExchangeKind, QueueInfo},
 };
 use crate::{

@@ -17,6 +17,7 @@ mod connection;
 mod consumer;
 mod errors;
 mod health;
+mod interop;
 mod lifecycle;
 mod maintenance;
 #[cfg(feature = "management")]

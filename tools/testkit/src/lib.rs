@@ -48,7 +48,7 @@ pub use proxy::{Direction, Proxy};
 pub use rustix::process::Signal;
 #[cfg(feature = "s3")]
 pub use s3::S3Server;
-pub use shared::{amqp_url, amqp4_url, brokers, mariadb_url, postgres_url, python};
+pub use shared::{amqp_url, amqp4_url, brokers, mariadb_url, node_modules, postgres_url, python};
 
 /// The processor time that this thread has taken: what a test bounds that looks for work that
 /// grows too fast, since what else the machine does takes none of it.

@@ -26,6 +26,9 @@ const POSTGRES: Server =
 const MARIADB: Server =
     Server { name: "mariadb", title: "MariaDB", remedy: "set ACEMQ_TEST_MARIADB_URL" };
 
+const NODE: Server =
+    Server { name: "node", title: "Node.js with amqplib", remedy: "set ACEMQ_TEST_NODE_MODULES" };
+
 const PYTHON: Server =
     Server { name: "python", title: "Python with its libraries", remedy: "set ACEMQ_TEST_PYTHON" };
 
@@ -87,6 +90,15 @@ pub fn mariadb_url() -> Option<String> {
 /// When `ACEMQ_TEST_PYTHON` is not set and `ACEMQ_TEST_REQUIRE` lists `python`.
 pub fn python() -> Option<String> {
     variable("ACEMQ_TEST_PYTHON").or_else(|| missing(&PYTHON))
+}
+
+/// A `node_modules` directory with amqplib, or `None` after saying that the test is left out.
+///
+/// # Panics
+///
+/// When `ACEMQ_TEST_NODE_MODULES` is not set and `ACEMQ_TEST_REQUIRE` lists `node`.
+pub fn node_modules() -> Option<String> {
+    variable("ACEMQ_TEST_NODE_MODULES").or_else(|| missing(&NODE))
 }
 
 /// Whether tests may start servers. `./test --quick` forbids it.

@@ -11,6 +11,7 @@ use crate::{
     failure::{Failure, Result},
     input,
     outgoing::{Target, headers},
+    property::Property,
 };
 
 /// A message, and where in the input it stood.
@@ -36,6 +37,7 @@ pub(super) struct Fields {
     claim: Option<String>,
     reply_to: Option<String>,
     headers: Headers,
+    properties: Vec<Property>,
 }
 
 impl From<&TraceArguments> for Fields {
@@ -70,6 +72,11 @@ impl Fields {
         }
         message.headers(self.headers.clone())
     }
+
+    /// Separate from `apply`, because `--property` overrides these.
+    pub(super) fn apply_properties<'a>(&self, message: SendMessage<'a>) -> SendMessage<'a> {
+        self.properties.iter().fold(message, |message, property| property.apply(message))
+    }
 }
 
 /// A message as `consume --json` prints it. What else it prints is its past, and no part of a new
@@ -85,6 +92,8 @@ struct Given {
     reply_to: Option<String>,
     #[serde(default)]
     headers: Map<String, Value>,
+    #[serde(default)]
+    properties: GivenProperties,
     exchange: Option<String>,
     routing_key: Option<String>,
     content_type: Option<String>,
@@ -92,6 +101,32 @@ struct Given {
     body: Option<Box<RawValue>>,
     body_text: Option<String>,
     body_base64: Option<String>,
+}
+
+/// The properties that describe the message. Those about its delivery or its sender's login do not
+/// carry over.
+#[derive(Default, Deserialize)]
+struct GivenProperties {
+    app_id: Option<String>,
+    cluster_id: Option<String>,
+    content_encoding: Option<String>,
+    correlation_id: Option<String>,
+    timestamp: Option<u64>,
+    r#type: Option<String>,
+}
+
+impl From<GivenProperties> for Vec<Property> {
+    fn from(given: GivenProperties) -> Self {
+        let properties = [
+            given.app_id.map(Property::AppId),
+            given.cluster_id.map(Property::ClusterId),
+            given.content_encoding.map(Property::ContentEncoding),
+            given.correlation_id.map(Property::CorrelationId),
+            given.timestamp.and_then(Property::timestamp),
+            given.r#type.map(Property::Type),
+        ];
+        properties.into_iter().flatten().collect()
+    }
 }
 
 /// `null` is a body as well.
@@ -130,6 +165,7 @@ impl Draft {
             causation_id: arguments.causation_id.clone().or(given.causation_id),
             claim: arguments.claim.clone().or(given.claim),
             reply_to: arguments.reply_to.clone().or(given.reply_to),
+            properties: given.properties.into(),
             headers: headers(&given.headers)
                 .map_err(|why| refused(format!("invalid headers: {why}")))?,
         };

@@ -97,6 +97,10 @@ struct Outcome {
 
 impl Publish {
     pub(crate) async fn run(self, context: &Context) -> Result {
+        if self.envelopes && self.envelope.compress.is_some() {
+            return Err(Failure::usage("--compress cannot be used with --envelopes")
+                .help("remove --compress; each body keeps its encoding"));
+        }
         let source = Source::new(&self)?;
         let target = match self.envelopes {
             // Each message may say it itself.
@@ -169,7 +173,8 @@ impl Publish {
         message: Result<(Publisher<Bytes, RawBytes>, Draft)>,
     ) -> Result<(Receipt, Target)> {
         let (publisher, draft) = message?;
-        let mut message = draft.fields.apply(self.envelope.apply(publisher.send(&draft.body)));
+        let message = draft.fields.apply_properties(publisher.send(&draft.body));
+        let mut message = draft.fields.apply(self.envelope.apply(message));
         if self.allow_unroutable {
             message = message.allow_unroutable();
         }

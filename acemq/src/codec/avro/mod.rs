@@ -335,6 +335,10 @@ impl<T: DeserializeOwned + Send> Decode<T> for Avro {
         self.reads(content_type)
     }
 
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(crate::codec::DECOMPRESSION_LIMIT)
+    }
+
     async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
         let (source, data) = self.source(body, content_type).await?;
         source.read(&data)

@@ -165,6 +165,10 @@ impl<T: DeserializeOwned + Send> Decode<T> for AvroReader {
         Some(frame::REGISTERED)
     }
 
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(crate::codec::DECOMPRESSION_LIMIT)
+    }
+
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
         let (source, data) = self.source(&body).await?;
         source.read(&data)

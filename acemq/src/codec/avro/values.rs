@@ -63,6 +63,10 @@ impl Decode<Value> for AvroValues<Avro> {
         self.0.reads(content_type)
     }
 
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(crate::codec::DECOMPRESSION_LIMIT)
+    }
+
     async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<Value> {
         let (source, data) = self.0.source(body, content_type).await?;
         source.read_value(&data)
@@ -76,6 +80,10 @@ impl Decode<Value> for AvroValues<AvroReader> {
 
     fn accepts(&self, content_type: Option<&str>) -> bool {
         content_type.is_some_and(frame::is_registered)
+    }
+
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(crate::codec::DECOMPRESSION_LIMIT)
     }
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<Value> {

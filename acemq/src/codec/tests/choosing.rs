@@ -111,8 +111,8 @@ fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
     let ours = refusal::<String>(&Named("a", None), plain);
     assert_eq!(
         ours,
-        "no codec here reads 'text/plain; charset=utf-8': the codec is `Named`, but this needs `Text`; \
-         set it with `.codec(…)`, or several as a tuple"
+        "no codec here reads 'text/plain; charset=utf-8': the codec is `Named`, but this needs `Text` \
+         (or `LenientJson` for JSON); set it with `.codec(…)`, or several as a tuple"
     );
     assert!(refusal::<String>(&(Json, Text), plain).contains(&there("(Json, Text)")));
     assert!(refusal::<String>(&Format::Json, plain).contains(&there("Format::Json")));

@@ -6,7 +6,9 @@
     reason = "a failure of a helper is one of its test"
 )]
 
+mod charsets;
 mod choosing;
+mod compression;
 mod family;
 mod faults;
 mod hostile;

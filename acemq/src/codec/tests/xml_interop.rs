@@ -30,7 +30,7 @@ fn line(sku: &str) -> Line {
 }
 
 fn field<T: DeserializeOwned>(xml: &str) -> Result<T> {
-    from_slice(format!("<r xmlns:xsi='{XSI}'>{xml}</r>").as_bytes()).map(|Root { f }| f)
+    from_slice(format!("<r xmlns:xsi='{XSI}'>{xml}</r>").as_bytes(), None).map(|Root { f }| f)
 }
 
 #[track_caller]
@@ -94,7 +94,7 @@ fn a_single_item_is_not_a_wrapper() {
     fn round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug + Sync>(item: T) {
         let root = Root { f: vec![item] };
         let body = Xml::new().encode(&root).now_or_never().unwrap().unwrap();
-        assert_eq!(from_slice::<Root<Vec<T>>>(&body).unwrap().f, root.f);
+        assert_eq!(from_slice::<Root<Vec<T>>>(&body, None).unwrap().f, root.f);
     }
     round_trips(String::new());
     round_trips(None::<String>);
@@ -117,7 +117,7 @@ fn enum_elements_may_have_attributes() {
 fn utf16_and_latin1_are_decoded() {
     let document =
         |name, text| format!("<?xml version='1.0' encoding='{name}'?><r><f>{text}</f></r>");
-    let text = |body: &[u8]| from_slice::<Root<String>>(body).map(|root| root.f);
+    let text = |body: &[u8]| from_slice::<Root<String>>(body, None).map(|root| root.f);
     let utf16 = document("utf-16", "ö🦀");
     assert_eq!(text(utf16.as_bytes()).unwrap(), "ö🦀");
     for mark in ["", "\u{feff}"] {
@@ -131,5 +131,7 @@ fn utf16_and_latin1_are_decoded() {
     let latin1: Vec<_> = document("ISO-8859-1", "ö").chars().map(|c| c as u8).collect();
     assert_eq!(text(&latin1).unwrap(), "ö");
     assert_eq!(text(document("windows-1252", "o").as_bytes()).unwrap(), "o");
-    assert!(text(document("windows-1252", "ö").as_bytes()).is_err());
+    let euro: Vec<_> = document("windows-1252", "\u{80}").chars().map(|c| c as u8).collect();
+    assert_eq!(text(&euro).unwrap(), "€");
+    assert!(text(document("ebcdic", "o").as_bytes()).is_err());
 }

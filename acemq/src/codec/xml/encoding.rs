@@ -5,21 +5,42 @@ use std::borrow::Cow;
 use quick_xml::{events::Event, reader::Reader};
 
 use super::Fault;
-use crate::codec::not_utf8;
+use crate::codec::{
+    charset::{self, Charset},
+    not_utf8,
+};
 
-/// Decodes a body by its byte order mark, its first character or its XML declaration.
-pub(super) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Fault> {
-    match body {
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        [0xff, 0xfe, rest @ ..] | rest @ [b'<', 0, ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] | rest @ [0, b'<', ..] => utf16(rest, u16::from_be_bytes),
-        _ => match declared(body)?.as_deref() {
+/// Decodes a body by its byte order mark, its first character, the charset of its content type or
+/// its XML declaration, in that order.
+pub(super) fn decode<'a>(
+    body: &'a [u8],
+    content_type: Option<&str>,
+) -> Result<Cow<'a, str>, Fault> {
+    let label = match body {
+        [b'<', 0, ..] | [0, b'<', ..] => Some("utf-16".to_owned()),
+        _ => {
             // .NET's StringWriter declares utf-16 even if the string is then sent as UTF-8.
-            None | Some("utf-8" | "utf8" | "us-ascii" | "utf-16") => utf8(body),
-            Some("iso-8859-1" | "latin1") => Ok(body.iter().copied().map(char::from).collect()),
-            Some(name) if extends_ascii(name) && body.is_ascii() => utf8(body),
-            Some(_) => Err(Fault::new("unsupported encoding; use UTF-8, UTF-16 or ISO-8859-1")),
-        },
+            let is_useful = |label: &String| match &**label {
+                "utf-8" => false,
+                label => !label.starts_with("utf-16") || body.contains(&0),
+            };
+            let of_type = content_type.and_then(charset::declared).map(str::to_ascii_lowercase);
+            match of_type.filter(is_useful) {
+                Some(label) => Some(label),
+                None => match declared(body)?.filter(is_useful) {
+                    Some(label) if Charset::named(&label).is_none() => {
+                        return Err(Fault::new("unsupported encoding; use UTF-8"));
+                    }
+                    label => label,
+                },
+            }
+        }
+    };
+    match charset::convert(body, label.as_deref()).map_err(Fault::new)? {
+        Cow::Borrowed(bytes) => utf8(bytes),
+        Cow::Owned(bytes) => String::from_utf8(bytes)
+            .map(Cow::Owned)
+            .map_err(|cause| Fault::new(not_utf8(cause.utf8_error()))),
     }
 }
 
@@ -35,18 +56,6 @@ fn declared(body: &[u8]) -> Result<Option<String>, Fault> {
     Ok(encoding.map(|name| name.to_ascii_lowercase()))
 }
 
-fn extends_ascii(encoding: &str) -> bool {
-    encoding.starts_with("iso-8859-") || encoding.starts_with("windows-125")
-}
-
 fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|cause| Fault::new(not_utf8(cause)))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, Fault> {
-    let (pairs, odd) = bytes.as_chunks();
-    match char::decode_utf16(pairs.iter().copied().map(unit)).collect() {
-        Ok(text) if odd.is_empty() => Ok(Cow::Owned(text)),
-        _ => Err(Fault::new("invalid UTF-16")),
-    }
 }

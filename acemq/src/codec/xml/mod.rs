@@ -18,7 +18,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use self::document::Document;
 use super::{
-    Decode, Encode,
+    DECOMPRESSION_LIMIT, Decode, Encode,
     guard::{Guarded, Limits},
     has_suffix, is_type, unreadable, unwritable,
 };
@@ -141,13 +141,20 @@ impl<T: DeserializeOwned + Send> Decode<T> for Xml {
         Some("application/xml")
     }
 
-    async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        from_slice(&body)
+    fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
+        Some(DECOMPRESSION_LIMIT)
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<T> {
+        from_slice(&body, content_type)
     }
 }
 
-pub(super) fn from_slice<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    encoding::decode(body)
+pub(super) fn from_slice<T: DeserializeOwned>(
+    body: &[u8],
+    content_type: Option<&str>,
+) -> Result<T> {
+    encoding::decode(body, content_type)
         .and_then(|text| read::value(&Document::parse(&text)?))
         .map_err(|cause| unreadable("XML", body, cause))
 }

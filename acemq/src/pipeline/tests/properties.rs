@@ -46,7 +46,7 @@ fn expected(arrived: &Properties) -> Properties {
     }
     headers.insert("x-acemq-attempt".to_owned(), 1.into());
     headers.insert("x-acemq-route-position".to_owned(), 1.into());
-    headers.insert("x-acemq-correlation".to_owned(), "m-1".into());
+    headers.insert("x-acemq-correlation".to_owned(), "corr-property".into());
     headers.insert("x-acemq-causation".to_owned(), "m-1".into());
     headers.insert("x-acemq-type".to_owned(), "a".into());
     Properties {

@@ -79,6 +79,7 @@ async fn every_property_arrives_as_it_was_sent(bench: Arc<Bench>) {
         delivery_mode: Some(Properties::TRANSIENT),
         priority: Some(7),
         correlation_id: text("c-1"),
+        binary_correlation_id: None,
         reply_to: text("answers"),
         expiration: text("600000"),
         message_id: text("m-1").map(Into::into),

@@ -57,6 +57,12 @@ impl MemoryMessage {
         &self.message.properties.headers
     }
 
+    /// All AMQP basic properties.
+    #[must_use]
+    pub fn properties(&self) -> &Properties {
+        &self.message.properties
+    }
+
     /// The `content-type` property.
     #[must_use]
     pub fn content_type(&self) -> Option<&str> {

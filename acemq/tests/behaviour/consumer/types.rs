@@ -99,7 +99,7 @@ on_every_broker! {
         text.message_type("order.cancelled").send(&"o-1".to_owned()).await.unwrap();
         let parked = bench.take(&bench.parked()).await;
         let reason = parked.envelope().error().unwrap();
-        let refusal = "no codec here reads 'text/plain': the codec is `Json`, but this needs `Text`;";
+        let refusal = "no codec here reads 'text/plain': the codec is `Json`, but this needs `Text` (or `LenientJson` for JSON);";
         assert!(reason.contains(refusal), "{reason}");
         bench.mq.close().await.unwrap();
     }

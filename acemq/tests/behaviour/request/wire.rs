@@ -28,7 +28,7 @@ on_every_broker! {
         assert_eq!(request.headers["x-acemq-id"], request.headers["x-acemq-correlation"]);
         assert!(request.headers["x-acemq-id"].contains(&request.properties["message-id"]));
         assert!(request.headers["x-tenant"].contains("acme"));
-        assert!(!request.properties.contains_key("correlation-id"));
+        assert_eq!(request.properties["correlation-id"], request.properties["message-id"]);
         assert_eq!(request.properties["delivery-mode"], "2");
         bench.mq.close().await.unwrap();
     }

@@ -153,10 +153,14 @@ impl<'a> Reader<'a> {
         if has(13) {
             self.header_table(&mut properties.headers)?;
         }
+        read!(12 delivery_mode u8 11 priority u8);
+        if has(10) {
+            let bytes = Self(self.0).short_bytes()?;
+            properties.binary_correlation_id = str::from_utf8(bytes).is_err().then(|| bytes.into());
+        }
         read!(
-            12 delivery_mode u8 11 priority u8 10 correlation_id text 9 reply_to text
-            8 expiration text 7 message_id text 6 timestamp u64 5 message_type text
-            4 user_id text 3 app_id text 2 cluster_id text
+            10 correlation_id text 9 reply_to text 8 expiration text 7 message_id text
+            6 timestamp u64 5 message_type text 4 user_id text 3 app_id text 2 cluster_id text
         );
         Some(properties)
     }

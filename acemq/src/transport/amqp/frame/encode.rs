@@ -22,8 +22,8 @@ pub(crate) fn publish(out: &mut BytesMut, channel: u16, message: &Outgoing, fram
     out.reserve(BEFORE_BODY + message.body.len() + parts.len() * OVERHEAD);
     method(out, channel, (BASIC, 40), |out| {
         out.put_u16(0);
-        short(out, &message.exchange);
-        short(out, &message.routing_key);
+        short(out, &*message.exchange);
+        short(out, &*message.routing_key);
         out.put_u8(message.mandatory.into());
     });
     frame(out, HEADER, channel, |out| {
@@ -181,7 +181,13 @@ fn properties(out: &mut BytesMut, properties: &Properties) {
         flags |= 1 << 11;
         out.put_u8(priority);
     }
-    text(out, &mut flags, 10, properties.correlation_id.as_deref());
+    match &properties.binary_correlation_id {
+        Some(id) => {
+            flags |= 1 << 10;
+            short(out, id);
+        }
+        None => text(out, &mut flags, 10, properties.correlation_id.as_deref()),
+    }
     text(out, &mut flags, 9, properties.reply_to.as_deref());
     text(out, &mut flags, 8, properties.expiration.as_deref());
     text(out, &mut flags, 7, properties.message_id.as_deref());
@@ -204,10 +210,11 @@ fn text(out: &mut BytesMut, flags: &mut u16, bit: u16, text: Option<&str>) {
 }
 
 /// A short string, whose length fits a byte.
-pub(super) fn short(out: &mut BytesMut, text: &str) {
+pub(super) fn short(out: &mut BytesMut, text: impl AsRef<[u8]>) {
+    let text = text.as_ref();
     let length = u8::try_from(text.len()).unwrap_or(u8::MAX);
     out.put_u8(length);
-    out.put_slice(&text.as_bytes()[..length.into()]);
+    out.put_slice(&text[..length.into()]);
 }
 
 pub(super) fn long(out: &mut BytesMut, bytes: &[u8]) {

@@ -66,6 +66,7 @@ prop_compose! {
             message_id: message_id.map(Into::into),
             content_encoding, delivery_mode, priority, correlation_id, reply_to, expiration,
             timestamp, message_type, user_id, app_id, cluster_id,
+            binary_correlation_id: None,
         }
     }
 }

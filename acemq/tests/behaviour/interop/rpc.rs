@@ -1,0 +1,61 @@
+//! Request/reply by `reply-to` and `correlation-id` alone.
+
+use std::time::Duration;
+
+use acemq::{HandlerError, Message, RetryPolicy};
+use serde_json::{Value, json};
+
+use super::peer::Peer;
+use crate::{consumer::bench::Bench, on_every_rabbitmq};
+
+/// Fails once, so that every reply is made from a retry's copy.
+async fn shout(request: Message<String>) -> Result<String, HandlerError> {
+    match (&**request.payload(), request.attempt()) {
+        (_, 1) | ("fails", _) => Err(HandlerError::transient("not now")),
+        (text, _) => Ok(text.to_uppercase()),
+    }
+}
+
+on_every_rabbitmq! {
+    // promise: IO-1
+    async fn plain_clients_call_a_responder(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let responder = bench.mq.consumer::<String>(&*bench.queue);
+        let policy = RetryPolicy::fixed(2, Duration::from_millis(1));
+        let _responder = responder.retry(policy).respond(shout).await.unwrap();
+        for mut peer in Peer::all(&broker) {
+            // Only pika can send an id that is not UTF-8.
+            let odd: &[u8] = if peer.name == "pika" { &[0xff; 200] } else { "ö".as_bytes() };
+            for (text, id, direct, reply) in [
+                ("book", &b"call-1"[..], false, json!("BOOK")),
+                ("book", odd, true, json!("BOOK")),
+                ("fails", b"call-2", false, Value::Null),
+            ] {
+                let text = json!(text).to_string();
+                let call = json!({ "queue": bench.queue, "text": text, "correlation_id": id, "direct": direct });
+                let answer = peer.ask("call", call).await;
+                assert_eq!(answer, json!({ "value": reply, "matches": true }), "{}", peer.name);
+            }
+        }
+        bench.mq.close().await.unwrap();
+    }
+
+    // promise: IO-1
+    async fn a_requester_calls_plain_responders(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let requesters = [bench.mq.requester(), bench.mq.requester().direct_reply_to()];
+        let mut peers = Peer::all(&broker);
+        for requester in requesters {
+            let requests = requester.await.unwrap().to::<String, String>("", &*bench.queue);
+            for peer in &mut peers {
+                let name = peer.name.to_owned();
+                let serving = peer.ask("serve", json!({ "queue": bench.queue }));
+                let (reply, _) = tokio::join!(requests.request(&name).id("call-1").message(), serving);
+                let reply = reply.unwrap();
+                assert_eq!(*reply.payload(), name.to_uppercase());
+                assert_eq!(reply.envelope().correlation_id(), "call-1");
+            }
+        }
+        bench.mq.close().await.unwrap();
+    }
+}

@@ -1,0 +1,2 @@
+// The ESLint configuration of scripts/check-scripts.
+module.exports = [require("@eslint/js").configs.recommended];
