@@ -223,7 +223,7 @@ impl<S: SagaStore> Engine<S> {
             ),
             _ => tracing::info!(saga, id, "saga compensated"),
         }
-        self.signal.wake();
+        self.signal.instance_changed(held.claim.key());
         Driven::Over(write.status, Box::new(held.journal))
     }
 

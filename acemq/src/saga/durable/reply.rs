@@ -77,7 +77,7 @@ impl<S: SagaStore> Engine<S> {
                 let write = self.with_reply(journal, place, &reply, &stored);
                 if answer("resume a saga", self.store.change(&stored, &write)).await? {
                     tracing::debug!(saga = %self.saga, id, step, "saga reply accepted");
-                    self.signal.wake();
+                    self.signal.instance_changed(&key);
                     return Ok(outcome);
                 }
             }

@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -165,7 +165,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         let engine = &*self.engine;
         let patience = Patience::For(engine.settings.lease);
         let never = CancellationToken::new();
-        let mut changes = engine.signal.listen();
+        let mut changes = engine.signal.watch(key);
         let mut pause = FIRST_LOOK;
         loop {
             if let Some((claimed, read)) = claimed.take() {
@@ -175,7 +175,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
                     Err(error) => return Err(self.interrupted(key, error)),
                 }
             }
-            let _ = timeout(pause, changes.changed()).await;
+            changes.wait(pause).await;
             pause = (pause * 2).min(LONGEST_LOOK);
             let found = patience.asks("load a saga", || engine.store.find(key)).await;
             let Some(stored) = found.map_err(|error| self.interrupted(key, error))? else {

@@ -207,3 +207,26 @@ async fn the_deadline_of_a_saga_ends_its_wait_for_a_reply() {
     assert!(room.attempts.failure.as_deref().unwrap().contains("deadline"), "{room:?}");
     assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Late);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_wakes_only_the_run_of_its_own_instance() {
+    const RUNS: usize = 100;
+    let store = Spy::sending(&MemoryOutboxStore::new());
+    let saga = with_a_room(store.clone(), &Trace::default(), RetryPolicy::none());
+    let run = |n| {
+        let saga = saga.clone();
+        tokio::spawn(async move { saga.run(&format!("t-{n}"), &1).await.unwrap() })
+    };
+    let runs: Vec<_> = (0..RUNS).map(run).collect();
+    tokio::time::sleep(5 * SECOND).await;
+
+    let (before, start) = (store.calls().len(), tokio::time::Instant::now());
+    for (n, run) in runs.into_iter().enumerate() {
+        let outcome = saga.reply(&format!("t-{n}"), "room", &41).await.unwrap();
+        assert_eq!(outcome, ReplyOutcome::Continued);
+        assert!(run.await.unwrap().is_complete());
+    }
+    assert_eq!(start.elapsed(), Duration::ZERO, "no run waited for its next poll");
+    let reads = store.calls()[before..].iter().filter(|call| **call == "find").count();
+    assert_eq!(reads, 2 * RUNS, "one for the reply, and one for the run");
+}
