@@ -25,12 +25,19 @@ impl StuckCheck {
         Self { due: Instant::now() + INTERVAL, has_run: false }
     }
 
-    pub(super) async fn run_if_due(&mut self, core: &Core, is_idle: bool) {
-        let is_due = Instant::now() >= self.due || (is_idle && !self.has_run);
-        if !is_due || core.lifecycle.is_closing() {
+    pub(super) fn is_due(&self, is_idle: bool) -> bool {
+        Instant::now() >= self.due || (is_idle && !self.has_run)
+    }
+
+    pub(super) async fn run(&mut self, core: &Core) {
+        if core.lifecycle.is_closing() {
             return;
         }
-        let asking = async { in_time(core.settings.lease, core.store.stuck(MOST + 1)).await };
+        let asking = async {
+            // The answer may take longer than the leases of unmarked records last.
+            core.notes.write(&*core.store).await?;
+            in_time(core.settings.lease, core.store.stuck(MOST + 1)).await
+        };
         match AssertUnwindSafe(asking).catch_unwind().await {
             Ok(Ok(records)) => drop(core.stuck.send_replace(describe(&records))),
             // A store need not be able to list them, and one that is down fails the next pass.

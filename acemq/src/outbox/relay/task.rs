@@ -36,6 +36,9 @@ const STAND_BY: Duration = Duration::from_secs(10);
 /// How often the relay looks for other relays on its table.
 const LOOK_FOR_OTHERS: Duration = Duration::from_secs(60);
 
+/// The longest pause after a store error, which bounds the recovery from a database failover.
+const LONGEST_STORE_PAUSE: Duration = Duration::from_secs(5);
+
 pub(super) struct Core {
     pub(super) client: Client,
     pub(super) store: Arc<dyn ErasedOutboxStore>,
@@ -108,13 +111,16 @@ impl Core {
                     let pause = troubles.meet(&error, !self.notes.is_empty());
                     self.report(&error);
                     self.turn_to(RelayState::Failing { reason: error.to_string() });
-                    self.recover(pause).await;
+                    let is_the_store = error.kind() == ErrorKind::Store;
+                    self.recover(if is_the_store { pause.min(LONGEST_STORE_PAUSE) } else { pause })
+                        .await;
                     continue;
                 }
             };
-            // Nothing may be claimed meanwhile, since nobody would renew its lease.
-            if hand.next.is_none() && self.notes.is_empty() && !hand.stands_by {
-                stuck.run_if_due(self, !went_on).await;
+            if !hand.stands_by && stuck.is_due(!went_on) {
+                // Nobody would renew its lease meanwhile.
+                self.put_down(hand.next.take());
+                stuck.run(self).await;
             }
             look = match went_on {
                 true => FIRST_LOOK,

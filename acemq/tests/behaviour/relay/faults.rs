@@ -10,7 +10,7 @@ use std::{
 
 use acemq::{
     ClaimedRecord, Envelope, ErrorKind, FailedRecord, MemoryOutboxStore, OutboxRecord, OutboxRelay,
-    OutboxSignal, OutboxStore, RecordClaim, RelayState, testing::MemoryBroker,
+    OutboxSignal, OutboxStore, RecordClaim, RelayState, StuckRecord, testing::MemoryBroker,
 };
 use tokio::time::{Instant, sleep};
 
@@ -345,4 +345,80 @@ async fn a_store_that_never_answers_does_not_stop_the_relay_for_good() {
     sleep(Duration::from_secs(120)).await;
     assert_eq!(in_queue(&broker), 1);
     relay.close().await.unwrap();
+}
+
+/// A store with a record for every claim, and one that is stuck.
+#[derive(Clone)]
+struct Endless(MemoryOutboxStore);
+
+impl OutboxStore for Endless {
+    async fn claim_batch(&self, size: usize, lease: Duration) -> acemq::Result<Vec<ClaimedRecord>> {
+        sleep(Duration::from_secs(1)).await;
+        self.0.add(&record("orders"));
+        self.0.claim_batch(size, lease).await
+    }
+
+    async fn mark_published(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
+        self.0.mark_published(claims).await
+    }
+
+    async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
+        self.0.mark_failed(failures).await
+    }
+
+    async fn give_back(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
+        self.0.give_back(claims).await
+    }
+
+    async fn stuck(&self, _: usize) -> acemq::Result<Vec<StuckRecord>> {
+        Ok(vec![StuckRecord::new("o-1".to_owned(), String::new(), "orders".to_owned(), 10)])
+    }
+}
+
+// promise: HE-5
+#[tokio::test(start_paused = true)]
+async fn a_relay_that_is_always_busy_reports_stuck_records() {
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    let relay = OutboxRelay::builder(&mq, Endless(MemoryOutboxStore::new())).batch(1).start();
+    sleep(Duration::from_secs(65)).await;
+    let health = format!("{:?}", mq.health().await);
+    assert!(health.contains("is stuck"), "{health}");
+    assert_eq!(relay.published(), in_queue(&broker) as u64);
+    assert!(relay.published() > 60, "{}", relay.published());
+}
+
+/// A store that is unavailable until a time.
+#[derive(Clone)]
+struct FailingOver(MemoryOutboxStore, Instant);
+
+impl OutboxStore for FailingOver {
+    async fn claim_batch(&self, size: usize, lease: Duration) -> acemq::Result<Vec<ClaimedRecord>> {
+        if Instant::now() < self.1 {
+            return Err(acemq::Error::new(ErrorKind::Store, "claim records: read-only"));
+        }
+        self.0.claim_batch(size, lease).await
+    }
+
+    async fn mark_published(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
+        self.0.mark_published(claims).await
+    }
+
+    async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
+        self.0.mark_failed(failures).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_resumes_within_five_seconds_of_a_long_store_outage() {
+    for minutes in 1..=10 {
+        let broker = MemoryBroker::new();
+        let mq = connected(&broker).await;
+        let outage = Duration::from_secs(minutes * 60);
+        let store = FailingOver(MemoryOutboxStore::new(), Instant::now() + outage);
+        store.0.add(&record("orders"));
+        let _relay = OutboxRelay::builder(&mq, store).start();
+        sleep(outage + Duration::from_millis(5_100)).await;
+        assert_eq!(in_queue(&broker), 1);
+    }
 }
