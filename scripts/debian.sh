@@ -12,6 +12,7 @@ packages_for() {
         rabbitmq4) rabbitmq4_is_installed || has_venv || echo python3-venv ;;
         postgres) command -v pg_ctlcluster >/dev/null || echo postgresql ;;
         mariadb) [ -x /usr/sbin/mariadbd ] || echo mariadb-server ;;
+        pgbouncer) [ -x /usr/sbin/pgbouncer ] || echo pgbouncer ;;
         python) has_venv || echo python3-venv ;;
         node) command -v npm >/dev/null || echo npm ;;
         shellcheck | valgrind) command -v "$name" >/dev/null || echo "$name" ;;

@@ -12,6 +12,8 @@ mariadb_port=3306
 
 # shellcheck source=scripts/debian.sh
 source "$scripts/debian.sh"
+# shellcheck source=scripts/mysql.sh
+source "$scripts/mysql.sh"
 # shellcheck source=scripts/node.sh
 source "$scripts/node.sh"
 # shellcheck source=scripts/python.sh
@@ -131,6 +133,8 @@ start_servers() {
     start_shared_servers
     prepare_python
     prepare_node
+    prepare_mysql
+    if can_install; then install_packages_for pgbouncer; fi
     require_servers
 }
 
@@ -172,13 +176,15 @@ prepare_chaos() {
 # Lists the servers without which a test fails: all of the shared ones, and for tests
 # that start their own the programs that are installed here.
 require_servers() {
-    local require=rabbitmq,rabbitmq4,postgres,mariadb,python,node
+    local require=rabbitmq,rabbitmq4,postgres,mariadb,mysql,python,node
     if [ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]; then
         require+=,own-rabbitmq
     fi
     if compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; then
         require+=,own-postgres
     fi
+    [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
+    [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
     if prepare_chaos; then require+=,namespaces; fi
     if rabbitmq4_is_installed; then
         export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root
@@ -205,8 +211,8 @@ print_plan() {
     [ "$tier" != quick ] || return 0
     if [ "$tier" != lints ]; then
         find_missing
-        needs=("${missing[@]}")
-        if python_is_missing; then needs+=(python); fi
+        needs=("${missing[@]}" pgbouncer)
+        if python_is_missing || mysql_is_missing; then needs+=(python); fi
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi
     fi
@@ -231,6 +237,9 @@ print_plan() {
     done
     if [ "$tier" != lints ] && python_is_missing; then
         say "will install" "the Python packages of scripts/python.txt into $cache"
+    fi
+    if [ "$tier" != lints ] && mysql_is_missing; then
+        say "will install" "MySQL $mysql_version from conda-forge into $cache (250 MB)"
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
     [ "$tier" = default ] || say "will install" "ruff and eslint into $cache, if missing"

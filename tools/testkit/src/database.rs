@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection};
 use tokio::runtime;
 use url::Url;
 
-use crate::{mariadb_url, postgres_url, unique};
+use crate::{mariadb_url, mysql_url, postgres_url, unique};
 
 /// An empty database on the shared PostgreSQL, dropped with this value.
 #[derive(Debug)]
@@ -15,6 +15,10 @@ pub struct PostgresDatabase(Database);
 /// An empty database on the shared MariaDB, dropped with this value.
 #[derive(Debug)]
 pub struct MariaDbDatabase(Database);
+
+/// An empty database on the shared MySQL, dropped with this value.
+#[derive(Debug)]
+pub struct MySqlDatabase(MariaDbDatabase);
 
 #[derive(Debug)]
 struct Database {
@@ -59,15 +63,35 @@ impl MariaDbDatabase {
     /// When the server does not create it, or is missing and `ACEMQ_TEST_REQUIRE` lists
     /// `mariadb`.
     pub async fn create() -> Option<Self> {
-        let database = Database::on(mariadb_url()?);
+        Some(Self::on(mariadb_url()?).await)
+    }
+
+    async fn on(server: String) -> Self {
+        let database = Database::on(server);
         let create = format!("CREATE DATABASE {}", database.name);
         on_mariadb(database.server.clone(), create).await.expect("create a database");
-        Some(Self(database))
+        Self(database)
     }
 
     /// Where it is, with credentials.
     pub fn url(&self) -> &str {
         &self.0.url
+    }
+}
+
+impl MySqlDatabase {
+    /// Creates a database, or says that the test is left out.
+    ///
+    /// # Panics
+    ///
+    /// When the server does not create it, or is missing and `ACEMQ_TEST_REQUIRE` lists `mysql`.
+    pub async fn create() -> Option<Self> {
+        Some(Self(MariaDbDatabase::on(mysql_url()?).await))
+    }
+
+    /// Where it is, with credentials.
+    pub fn url(&self) -> &str {
+        self.0.url()
     }
 }
 

@@ -24,6 +24,8 @@ mod database;
 mod eventually;
 mod http;
 pub mod logs;
+mod mysql;
+mod pgbouncer;
 mod ports;
 mod postgres;
 mod process;
@@ -39,9 +41,11 @@ pub use broker::{
     namespaces_and_faketime,
 };
 pub use causes::said_once;
-pub use database::{MariaDbDatabase, PostgresDatabase};
+pub use database::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 pub use eventually::eventually;
 pub use http::{HttpResponse, http};
+pub use mysql::{OwnMySql, mysql_url};
+pub use pgbouncer::PgBouncer;
 pub use postgres::OwnPostgres;
 pub use process::signal;
 pub use proxy::{Direction, Proxy};

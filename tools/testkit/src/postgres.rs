@@ -31,14 +31,6 @@ pub struct OwnPostgres {
     programs: PathBuf,
     process: Process,
     port: Port,
-    user: Option<User>,
-}
-
-/// Whom the server runs as when we are root, which it refuses to be.
-#[derive(Clone, Copy, Debug)]
-struct User {
-    id: u32,
-    group: u32,
 }
 
 impl OwnPostgres {
@@ -52,15 +44,23 @@ impl OwnPostgres {
         let Some(programs) = programs().filter(|_| may_start_servers()) else {
             return missing(&INSTALLED);
         };
-        let process = Process::new();
-        let user = rustix::process::geteuid().is_root().then(User::postgres);
-        if let Some(user) = user {
-            chown(process.home(), Some(user.id), Some(user.group)).expect("give a folder away");
-        }
-        let mut server = Self { programs, process, port: Port::lease(), user };
-        server.initialise().await;
-        server.run().await;
+        let mut server = Self { programs, process: Process::new(), port: Port::lease() };
+        let initdb = ["--auth=trust", "--encoding=UTF8", "--locale=C", "--username=acemq_test"];
+        server.initialise("initdb", &initdb).await;
         Some(server)
+    }
+
+    /// Starts a streaming standby of this server. `SELECT pg_promote()` promotes it.
+    ///
+    /// # Panics
+    ///
+    /// When it does not start.
+    pub async fn standby(&self) -> Self {
+        let programs = self.programs.clone();
+        let mut standby = Self { programs, process: Process::new(), port: Port::lease() };
+        let backup = ["--write-recovery-conf", "--checkpoint=fast", "--dbname", &self.url()];
+        standby.initialise("pg_basebackup", &backup).await;
+        standby
     }
 
     /// Where it listens. The user may do everything.
@@ -106,12 +106,13 @@ impl OwnPostgres {
         self.process.resume();
     }
 
-    async fn initialise(&mut self) {
-        let mut command = self.command("initdb");
-        command.args(["--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"]);
-        command.args(["--username=acemq_test", "--pgdata"]).arg(self.data());
-        let output = tokio::process::Command::from(command).output().await.expect("run initdb");
-        assert!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
+    /// Creates the data directory with a program, and starts the server.
+    async fn initialise(&mut self, program: &str, arguments: &[&str]) {
+        let mut command = self.command(program);
+        command.args(arguments).args(["--no-sync", "--pgdata"]).arg(self.data());
+        let output = tokio::process::Command::from(command).output().await.expect("run a program");
+        assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+        self.run().await;
     }
 
     async fn run(&mut self) {
@@ -150,10 +151,7 @@ impl OwnPostgres {
 
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.programs.join(program));
-        command.current_dir(self.process.home());
-        if let Some(user) = self.user {
-            command.uid(user.id).gid(user.group);
-        }
+        run_unprivileged(&mut command, self.process.home());
         command
     }
 }
@@ -173,17 +171,19 @@ impl Drop for OwnPostgres {
     }
 }
 
-impl User {
-    fn postgres() -> Self {
-        let number = |option: &str| {
-            let output = Command::new("id").args([option, "postgres"]).output().expect("run id");
-            String::from_utf8_lossy(&output.stdout)
-                .trim()
-                .parse()
-                .expect("the user postgres exists")
-        };
-        Self { id: number("-u"), group: number("-g") }
+/// Runs a command in `home`, and as the user `postgres` if we are root, which it refuses to be.
+pub(crate) fn run_unprivileged(command: &mut Command, home: &Path) {
+    command.current_dir(home);
+    if !rustix::process::geteuid().is_root() {
+        return;
     }
+    let number = |option: &str| {
+        let output = Command::new("id").args([option, "postgres"]).output().expect("run id");
+        String::from_utf8_lossy(&output.stdout).trim().parse().expect("the user postgres exists")
+    };
+    let (user, group) = (number("-u"), number("-g"));
+    chown(home, Some(user), Some(group)).expect("give a folder away");
+    command.uid(user).gid(group);
 }
 
 /// The folder of `initdb` and `postgres`: Debian's with the highest version, else one

@@ -30,7 +30,7 @@ pub enum Direction {
 #[derive(Debug)]
 pub struct Proxy {
     port: Port,
-    target: String,
+    target: watch::Sender<String>,
     faults: Arc<watch::Sender<Faults>>,
     under_way: Arc<AtomicUsize>,
     listening: Option<Listening>,
@@ -48,7 +48,7 @@ impl Proxy {
     pub async fn start(target: &str) -> Self {
         let mut proxy = Self {
             port: Port::lease(),
-            target: target.to_owned(),
+            target: watch::Sender::new(target.to_owned()),
             faults: Arc::new(watch::Sender::new(Faults::default())),
             under_way: Arc::default(),
             listening: None,
@@ -63,10 +63,12 @@ impl Proxy {
     ///
     /// When `url` names no host and port.
     pub async fn in_front_of(url: &str) -> Self {
-        let url = Url::parse(url).expect("a URL");
-        let host = url.host_str().expect("a URL with a host");
-        let port = url.port().expect("a URL with a port");
-        Self::start(&format!("{host}:{port}")).await
+        Self::start(&address_of(url)).await
+    }
+
+    /// Relays new connections to the server of `url`, as after a DNS change. Open ones stay.
+    pub fn redirect(&self, url: &str) {
+        self.target.send_replace(address_of(url));
     }
 
     /// Where it listens.
@@ -157,14 +159,20 @@ impl Proxy {
         let (stop, stopped) = oneshot::channel();
         let network =
             Network { faults: Arc::clone(&self.faults), under_way: Arc::clone(&self.under_way) };
-        let task = tokio::spawn(accept(listener, self.target.clone(), network, stopped));
+        let task = tokio::spawn(accept(listener, self.target.subscribe(), network, stopped));
         self.listening = Some(Listening { _stop: stop, task });
     }
 }
 
+fn address_of(url: &str) -> String {
+    let url = Url::parse(url).expect("a URL");
+    let host = url.host_str().expect("a URL with a host");
+    format!("{host}:{}", url.port().expect("a URL with a port"))
+}
+
 async fn accept(
     listener: TcpListener,
-    target: String,
+    target: watch::Receiver<String>,
     network: Network,
     mut stopped: oneshot::Receiver<()>,
 ) {
@@ -174,7 +182,7 @@ async fn accept(
             _ = &mut stopped => break,
             accepted = listener.accept() => {
                 let Ok((client, _)) = accepted else { continue };
-                let (target, network) = (target.clone(), network.clone());
+                let (target, network) = (target.borrow().clone(), network.clone());
                 relays.spawn(async move {
                     // A server that is down closes the client's connection as well.
                     if let Ok(server) = TcpStream::connect(target).await {

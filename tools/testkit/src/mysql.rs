@@ -1,0 +1,147 @@
+//! A MySQL server of the test's own, and the one that the tests of a process share.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use crate::ports::Port;
+use crate::process::Process;
+use crate::shared::{Server, may_start_servers, missing, variable};
+
+const SHARED: Server = Server {
+    name: "mysql",
+    title: "MySQL",
+    remedy: "set ACEMQ_TEST_MYSQL_URL or ACEMQ_TEST_MYSQL_ROOT",
+};
+const INSTALLED: Server =
+    Server { name: "own-mysql", title: "an installed MySQL", remedy: "set ACEMQ_TEST_MYSQL_ROOT" };
+
+/// Generous, for a machine whose cores are all compiling.
+const START: Duration = Duration::from_secs(120);
+
+/// The same user and database as on the shared MariaDB.
+const SETUP: &str = "CREATE DATABASE acemq_test;
+CREATE USER acemq_test IDENTIFIED BY 'acemq_test';
+GRANT ALL ON `acemq\\_test%`.* TO acemq_test;
+";
+
+/// `ACEMQ_TEST_MYSQL_URL`, or else a MySQL that runs until this process exits, or `None` after
+/// saying that the test is left out. Its user may create databases named `acemq_test…`.
+///
+/// # Panics
+///
+/// When it does not start, or is missing and `ACEMQ_TEST_REQUIRE` lists `mysql`.
+pub fn mysql_url() -> Option<String> {
+    static SERVER: OnceLock<OwnMySql> = OnceLock::new();
+    let start = |root: PathBuf| SERVER.get_or_init(|| OwnMySql::run(&root, false)).url();
+    variable("ACEMQ_TEST_MYSQL_URL").or_else(|| root().map(start)).or_else(|| missing(&SHARED))
+}
+
+/// A MySQL server with a private port and data. Dropping it removes it all.
+#[derive(Debug)]
+pub struct OwnMySql {
+    _process: Process,
+    port: Port,
+}
+
+impl OwnMySql {
+    /// Starts a server, or says that the test is left out. Blocks for a few seconds.
+    ///
+    /// # Panics
+    ///
+    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists `own-mysql`.
+    pub fn start() -> Option<Self> {
+        root().map(|root| Self::run(&root, false)).or_else(|| missing(&INSTALLED))
+    }
+
+    /// Starts a server that syncs every commit, as MySQL does by default, if one is installed.
+    ///
+    /// # Panics
+    ///
+    /// When it does not start.
+    pub fn start_durable() -> Option<Self> {
+        root().map(|root| Self::run(&root, true))
+    }
+
+    /// The database `acemq_test`, as the user of that name.
+    pub fn url(&self) -> String {
+        format!("mysql://acemq_test:acemq_test@127.0.0.1:{}/acemq_test", self.port.number())
+    }
+
+    /// The same database as a user who may do everything.
+    pub fn root_url(&self) -> String {
+        format!("mysql://root@127.0.0.1:{}/acemq_test", self.port.number())
+    }
+
+    fn run(root: &Path, is_durable: bool) -> Self {
+        let (mut process, port) = (Process::new(), Port::lease());
+        let home = process.home().to_owned();
+        succeed(Command::new("cp").arg("-R").arg(initial_data(root)).arg(home.join("data")));
+        fs::write(home.join("setup.sql"), SETUP).expect("write the setup of MySQL");
+        let mut command = mysqld(root, &home.join("data"));
+        // Oracle's default, which conda-forge's build changes.
+        command.args(["--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci"]);
+        command.args(["--bind-address=127.0.0.1", "--mysqlx=OFF"]);
+        command.arg(format!("--port={}", port.number()));
+        command.arg(format!("--socket={}/socket", home.display()));
+        command.arg(format!("--init-file={}/setup.sql", home.display()));
+        if !is_durable {
+            // The data need not survive the machine.
+            command.args(["--sync-binlog=0", "--innodb-flush-method=nosync"]);
+            command.arg("--innodb-redo-log-capacity=32M");
+            // As on MariaDB: a test fills a packet.
+            command.arg("--max-allowed-packet=16M");
+        }
+        process.start(&mut command);
+        let end = Instant::now() + START;
+        // It listens early, but greets only after the setup.
+        let greeting = || {
+            let mut stream = TcpStream::connect(("127.0.0.1", port.number()))?;
+            stream.set_read_timeout(Some(START))?;
+            stream.read_exact(&mut [0])
+        };
+        while greeting().is_err() {
+            let is_starting = process.is_running() && Instant::now() < end;
+            assert!(is_starting, "MySQL did not start:\n{}", process.output());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Self { _process: process, port }
+    }
+}
+
+fn root() -> Option<PathBuf> {
+    variable("ACEMQ_TEST_MYSQL_ROOT").filter(|_| may_start_servers()).map(PathBuf::from)
+}
+
+/// An initialized data directory. It is kept with the installation, because it is slow to make.
+fn initial_data(root: &Path) -> PathBuf {
+    let data = root.join("acemq-test-data");
+    let lock = File::create(data.with_extension("lock")).expect("create a lock file");
+    lock.lock().expect("lock the initial data of MySQL");
+    if !data.exists() {
+        let partial = data.with_extension("partial");
+        fs::remove_dir_all(&partial).ok();
+        let initialize = ["--initialize-insecure", "--innodb-redo-log-capacity=32M"];
+        succeed(mysqld(root, &partial).args(initialize));
+        fs::rename(partial, &data).expect("keep the initial data of MySQL");
+    }
+    data
+}
+
+fn mysqld(root: &Path, data: &Path) -> Command {
+    let mut command = Command::new(root.join("bin/mysqld"));
+    command.arg("--no-defaults").arg(format!("--datadir={}", data.display()));
+    if rustix::process::geteuid().is_root() {
+        command.arg("--user=root");
+    }
+    command
+}
+
+fn succeed(command: &mut Command) {
+    let output = command.output().unwrap_or_else(|error| panic!("run {command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
