@@ -34,7 +34,7 @@ const CONNECTIONS: u32 = 4;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArguments {
-    /// Database URL: postgres://…, mysql://… (MariaDB) or sqlite:FILE [env: ACEMQ_DATABASE_URL,
+    /// Database URL: postgres://…, mysql://… or sqlite:FILE [env: ACEMQ_DATABASE_URL,
     /// then DATABASE_URL]. Keep passwords in the environment or a file
     #[arg(long, value_name = "URL")]
     database: Option<Secret>,
@@ -50,7 +50,7 @@ pub(crate) struct TableArguments {
     /// Override the default table name
     #[arg(long, value_name = "NAME")]
     pub(crate) table: Option<String>,
-    /// Schema (PostgreSQL) or database (MariaDB) of the table
+    /// Schema (PostgreSQL) or database (MySQL, MariaDB) of the table
     #[arg(long, value_name = "NAME")]
     pub(crate) schema: Option<String>,
 }
@@ -169,25 +169,44 @@ impl FromStr for Options {
 
     fn from_str(url: &str) -> Result<Self> {
         let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
+        let rest = &url[scheme.len()..];
         match scheme.as_str() {
-            "mariadb" | "mysql" => {
-                let url = format!("mysql{}", &url[scheme.len()..]);
+            // Rails' adapters spell the TLS mode differently, and sqlx would ignore it.
+            "mariadb" | "mysql" | "mysql2" | "trilogy" => {
+                let url = with_query("mysql", rest, |pair| match pair.strip_prefix("ssl_mode=") {
+                    Some(mode) => Some(format!("ssl-mode={mode}")),
+                    None => Some(pair.to_owned()),
+                });
                 url.parse().map(Self::MySql).map_err(unreadable)
             }
-            "postgres" | "postgresql" => url.parse().map(Self::Postgres).map_err(unreadable),
-            "sqlite" => url
+            "postgres" | "postgresql" | "postgis" => format!("postgres{rest}")
                 .parse()
-                .map(|options: SqliteConnectOptions| {
-                    // A mistyped name must not become an empty database.
-                    Self::Sqlite(options.create_if_missing(false))
-                })
+                // PgBouncer rejects this startup parameter by default.
+                .map(|options: PgConnectOptions| Self::Postgres(options.extra_float_digits(None)))
                 .map_err(unreadable),
+            "sqlite" | "sqlite3" => with_query("sqlite", rest, |pair| {
+                let is_for_rails = ["pool=", "timeout="].iter().any(|name| pair.starts_with(name));
+                (!is_for_rails).then(|| pair.to_owned())
+            })
+            .parse()
+            .map(|options: SqliteConnectOptions| {
+                // A mistyped name must not become an empty database.
+                Self::Sqlite(options.create_if_missing(false))
+            })
+            .map_err(unreadable),
             _ => Err(Failure::usage(
                 "open the database: the URL must start with postgres:, mysql:, mariadb: or \
                  sqlite:",
             )),
         }
     }
+}
+
+/// A URL with this scheme, and with its query parameters changed or dropped.
+fn with_query(scheme: &str, rest: &str, change: impl FnMut(&str) -> Option<String>) -> String {
+    let Some((place, query)) = rest.split_once('?') else { return format!("{scheme}{rest}") };
+    let query: Vec<String> = query.split('&').filter_map(change).collect();
+    format!("{scheme}{place}?{}", query.join("&"))
 }
 
 async fn pool<DB: sqlx::Database>(
@@ -241,6 +260,13 @@ fn is_going_away(refusal: &dyn DatabaseError) -> bool {
     }
 }
 
+fn is_locked_out(refusal: &dyn DatabaseError) -> bool {
+    // ER_HOST_NOT_PRIVILEGED, an expired password (twice), a locked account (MySQL, MariaDB), and a
+    // disabled login plugin, which MySQL 8.4 also reports for some unknown users
+    let number = refusal.try_downcast_ref().map(MySqlDatabaseError::number);
+    matches!(number, Some(1130 | 1820 | 1862 | 3118 | 4151 | 1524))
+}
+
 fn unreadable(error: sqlx::Error) -> Failure {
     Failure::usage(format!("open the database: invalid URL: {error}"))
         .help("percent-encode special characters in the user and password")
@@ -248,6 +274,15 @@ fn unreadable(error: sqlx::Error) -> Failure {
 
 fn unopened(error: sqlx::Error) -> Failure {
     let (exit, help) = match &error {
+        sqlx::Error::Configuration(cause) if cause.to_string().contains("`mysql-rsa`") => {
+            let text = "open the database: MySQL's caching_sha2_password needs TLS";
+            return Failure::new(Exit::Refused, text)
+                .help("remove ssl-mode=disabled from the URL, and enable TLS on the server");
+        }
+        sqlx::Error::Database(refusal) if is_locked_out(&**refusal) => (
+            Exit::Refused,
+            "check that the user exists, is not locked or expired, and may use this host",
+        ),
         sqlx::Error::Database(refusal) if !is_going_away(&**refusal) => {
             match refusal.code().as_deref() {
                 // The classes and codes of SQLSTATE; MariaDB gives its own number in the text.
@@ -258,6 +293,8 @@ fn unopened(error: sqlx::Error) -> Failure {
                 Some("3D000" | "14") => {
                     (Exit::NotFound, "check the name of the database, or create it first")
                 }
+                // SQLITE_NOTADB
+                Some("26") => (Exit::Usage, "check the name of the file"),
                 Some("42000") if refusal.message().starts_with("Unknown database") => {
                     (Exit::NotFound, "check the name of the database, or create it first")
                 }
@@ -317,6 +354,14 @@ mod tests {
         assert_eq!(kind("mysql://ada@host/shop"), Ok("mysql"));
         assert_eq!(kind("MariaDB://ada@host/shop"), Ok("mysql"));
         assert_eq!(kind("sqlite:shop.db"), Ok("sqlite"));
+        assert_eq!(kind("mysql2://ada@host/shop?pool=5&encoding=utf8mb4"), Ok("mysql"));
+        assert_eq!(kind("trilogy://ada@host/shop"), Ok("mysql"));
+        assert_eq!(kind("postgis://ada@host/shop"), Ok("postgres"));
+        assert_eq!(kind("sqlite3:db/shop.sqlite3?pool=5&timeout=5000"), Ok("sqlite"));
+        let Ok(Options::MySql(options)) = "mysql2://host/shop?ssl_mode=verify_ca".parse() else {
+            panic!("a URL of Rails")
+        };
+        assert!(matches!(options.get_ssl_mode(), sqlx::mysql::MySqlSslMode::VerifyCa));
         assert_eq!(kind("oracle://host"), Err(Exit::Usage));
         assert_eq!(kind("shop.db"), Err(Exit::Usage));
     }

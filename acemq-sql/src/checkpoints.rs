@@ -93,8 +93,8 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
         Ok(self)
     }
 
-    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
-    /// to the connection's.
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
@@ -180,9 +180,12 @@ impl<DB: SqlDatabase> StreamCheckpointStore for SqlStreamCheckpoints<DB> {
 impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
     const DEFAULT_TABLE: &'static str = "acemq_stream_checkpoint";
     const CALLED: &'static str = "stream checkpoint table";
-    const SHAPE: Shape = table::CHECKPOINTS;
 
     type Options = ();
+
+    fn shape(_: &mut Layout) -> &'static Shape {
+        &table::CHECKPOINTS
+    }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
         DialectOf::<DB>::checkpoints_schema(table)

@@ -17,13 +17,14 @@ use tokio::sync::Mutex;
 
 use crate::{
     insert::Insert,
+    outbox::sql::OutboxSyntax,
     statement::{Statement, Value},
-    table::{Layout, Look, Table},
+    table::{Layout, Table},
     transaction::dialect::{ClaimSql, TransactionDialect},
 };
 
-/// A supported database: PostgreSQL (feature `postgres`), SQLite (`sqlite`) or MariaDB (`mysql`,
-/// after sqlx's driver).
+/// A supported database: PostgreSQL (feature `postgres`), SQLite (`sqlite`) or MySQL and MariaDB
+/// (`mysql`).
 ///
 /// This trait is sealed.
 #[diagnostic::on_unimplemented(
@@ -49,7 +50,8 @@ pub trait Dialect<DB: sqlx::Database> {
     /// connection, which then must not go back to the caller's pool.
     const SETS_THE_SESSION: bool = false;
 
-    fn outbox_sql(table: &Table, layout: &Layout, options: &OutboxOptions) -> OutboxSql;
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl OutboxSyntax + 't;
+    fn outbox_insert(table: &Table, layout: &Layout, options: &OutboxOptions) -> Insert;
     fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String>;
     fn idempotency_sql(table: &Table, layout: &Layout) -> IdempotencySql;
     fn idempotency_schema(table: &Table) -> Vec<String>;
@@ -70,7 +72,7 @@ pub trait Dialect<DB: sqlx::Database> {
     fn look(
         connection: &mut DB::Connection,
         table: &Table,
-    ) -> impl Future<Output = sqlx::Result<Look>> + Send;
+    ) -> impl Future<Output = sqlx::Result<Layout>> + Send;
 
     /// Asks the database whether a transaction is open.
     fn in_transaction(
@@ -93,6 +95,19 @@ pub trait Dialect<DB: sqlx::Database> {
         _signal: &OutboxSignal,
     ) -> impl Future<Output = ()> + Send {
         async {}
+    }
+
+    /// Fails if [`listen`](Self::listen) cannot work on this pool.
+    fn check_listening(
+        _pool: &Pool<DB>,
+        _table: &Table,
+    ) -> impl Future<Output = acemq::Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Whether DDL failed only because its object exists.
+    fn already_exists(_: &sqlx::Error) -> bool {
+        false
     }
 
     /// A time as a value of the statements.
@@ -150,7 +165,7 @@ pub struct Failure {
 
 /// A change to a batch of rows.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub struct Batch {
     pick: Option<Arc<str>>,
     change: Arc<str>,
 }
@@ -181,10 +196,9 @@ impl Batch {
 
 /// How records are claimed in no kept order.
 #[derive(Debug)]
-pub(crate) enum Claim {
+pub enum Claim {
     #[cfg(feature = "postgres")]
     AtOnce(Arc<str>),
-    #[cfg(any(feature = "mysql", feature = "sqlite"))]
     Picked(Arc<str>),
 }
 
@@ -196,54 +210,6 @@ pub struct OutboxOptions {
     pub(crate) indexed_by_key: bool,
     /// Whether an insert tells the relays of other processes.
     pub(crate) notify: bool,
-}
-
-/// The outbox's statements. Spans are microseconds; a target is how many rows, or their ids.
-#[derive(Debug)]
-pub struct OutboxSql {
-    pub(crate) insert: Insert,
-    /// Claims records in no kept order. In one statement: most rows, token, lease, most bytes. Or
-    /// the ids and sizes of at most so many rows, for [`take`](Self::take).
-    pub(crate) claim: Claim,
-    /// Ids, token, lease. Returns the rows that could be had, in no order.
-    pub(crate) take: Arc<str>,
-    /// Most rows. Returns id, exchange, routing key, whether it is free and its size of all that
-    /// is unpublished, oldest first.
-    pub(crate) by_age: Arc<str>,
-    /// Most rows. Returns the same, those of each key together, oldest first.
-    pub(crate) by_key: Arc<str>,
-    /// Most rows, exchange, routing key. The same, from behind that key on.
-    pub(crate) after_key: Arc<str>,
-    /// Ids.
-    pub(crate) publish: Arc<str>,
-    /// What [`Dialect::failures`] makes.
-    pub(crate) fail: Arc<str>,
-    /// Ids, token.
-    pub(crate) give_back: Arc<str>,
-    /// Ids, token, lease.
-    pub(crate) renew: Arc<str>,
-    pub(crate) pending: Arc<str>,
-    /// Returns how many wait, are claimed and are exhausted, and the age of the oldest.
-    pub(crate) counts: Arc<str>,
-    /// Most rows.
-    pub(crate) stuck: Arc<str>,
-    /// Returns the ids of all exhausted rows.
-    pub(crate) exhausted: Arc<str>,
-    /// Ids.
-    pub(crate) retry: Arc<str>,
-    /// Id. Removes the row where it is not published and nobody holds it.
-    pub(crate) discard: Arc<str>,
-    /// Id. As `discard`, and only where it is exhausted.
-    pub(crate) discard_stuck: Arc<str>,
-    /// Id. Returns 0 where it is published, 1 where it is exhausted, 2 where it is claimed, or 3.
-    pub(crate) state: Arc<str>,
-    /// Returns how long ago the last row was published.
-    pub(crate) last_published: Arc<str>,
-    /// Age. Returns how many rows a purge would remove.
-    pub(crate) purgeable: Arc<str>,
-    /// Target, age.
-    pub(crate) purge: Batch,
-    pub(crate) holders: Arc<str>,
 }
 
 /// The idempotency store's statements. Spans are microseconds.
@@ -267,8 +233,6 @@ pub struct IdempotencySql {
     /// Target.
     pub(crate) purge: Batch,
     pub(crate) size: Arc<str>,
-    /// Returns 1 for confirmed, 1 for expired and how many, for each pair that has rows.
-    pub(crate) counts: Arc<str>,
     /// What the same comes to in a handler's transaction.
     pub(crate) in_transaction: ClaimSql,
 }
@@ -280,6 +244,8 @@ pub struct SagaSql {
     /// Key, saga, steps, state, token, lease, deadline or less than nothing. Returns the instance
     /// that is there then; where it was there before, with another token or not at all.
     pub(crate) insert: Arc<str>,
+    /// The same without a lease, so that a worker may claim the instance at once.
+    pub(crate) insert_unheld: Arc<str>,
     /// The same in a transaction of the caller's.
     pub(crate) insert_in: Arc<str>,
     /// Saga, steps, most rows. In one statement: token, lease, and it returns what it took. Or it

@@ -5,22 +5,48 @@ use sqlx::error::DatabaseError;
 
 /// The file, or the connection to it, may not be written to.
 const SQLITE_READONLY: &str = "8";
+/// The file is not a database.
+const SQLITE_NOTADB: &str = "26";
 
 /// An error that says what was being done, and what the database said.
 pub(crate) fn failed(doing: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
     move |cause| {
+        let doing = doing();
+        if let Some((kind, what)) = explained(&cause) {
+            return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
+        }
         let kind = match &cause {
             sqlx::Error::Database(refusal) => kind(&**refusal),
             _ => ErrorKind::Store,
         };
-        let doing = doing();
-        if matches!(cause, sqlx::Error::PoolTimedOut) {
-            let what = "timed out waiting for a pool connection; check that the database is \
-                        reachable and the pool is large enough";
-            return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
-        }
         Error::new(kind, format!("{doing}: {cause}")).with_quoted_source(cause)
     }
+}
+
+/// The errors whose own text does not name the fix.
+fn explained(error: &sqlx::Error) -> Option<(ErrorKind, &'static str)> {
+    Some(match error {
+        sqlx::Error::PoolTimedOut => (
+            ErrorKind::Store,
+            "timed out waiting for a pool connection; check that the database is reachable and \
+             the pool is large enough",
+        ),
+        sqlx::Error::Configuration(cause) if cause.to_string().contains("`mysql-rsa`") => (
+            ErrorKind::Authentication,
+            "MySQL's caching_sha2_password needs TLS; remove ssl-mode=disabled from the URL and \
+             enable TLS on the server, or enable sqlx's `mysql-rsa` feature",
+        ),
+        sqlx::Error::Database(refusal) if refusal.message().contains("extra_float_digits") => (
+            ErrorKind::Config,
+            "the pooler rejects a startup parameter of sqlx; set `ignore_startup_parameters = \
+             extra_float_digits` in PgBouncer, or PgConnectOptions::extra_float_digits(None)",
+        ),
+        sqlx::Error::Database(refusal) if refusal.message().contains("statement pooling") => (
+            ErrorKind::Config,
+            "the pooler allows no transactions; set its pool_mode to transaction or session",
+        ),
+        _ => return None,
+    })
 }
 
 /// What somebody has to change before the same call can succeed is told from what passes.
@@ -29,8 +55,10 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
     if let Some(error) = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>() {
         // https://mariadb.com/docs/server/reference/error-codes/mariadb-error-code-reference
         return match error.number() {
-            // ER_ACCESS_DENIED_ERROR, ER_ACCESS_DENIED_NO_PASSWORD_ERROR
-            1045 | 1698 => ErrorKind::Authentication,
+            // ER_ACCESS_DENIED_ERROR, ER_ACCESS_DENIED_NO_PASSWORD_ERROR, ER_HOST_NOT_PRIVILEGED,
+            // an expired password (twice), a locked account (MySQL, MariaDB), and a disabled
+            // login plugin, which MySQL 8.4 also reports for some unknown users
+            1045 | 1698 | 1130 | 1820 | 1862 | 3118 | 4151 | 1524 => ErrorKind::Authentication,
             // ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_COLUMNACCESS_DENIED_ERROR
             1044 | 1142 | 1143 => ErrorKind::Refused,
             // ER_BAD_DB_ERROR, ER_NO_SUCH_TABLE
@@ -46,6 +74,8 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
             Some("28000" | "28P01") => ErrorKind::Authentication,
             // insufficient_privilege
             Some("42501") => ErrorKind::Refused,
+            // untranslatable_character: U+0000 in a jsonb column
+            Some("22P05") => ErrorKind::Encode,
             // invalid_catalog_name, invalid_schema_name, undefined_table
             Some("3D000" | "3F000" | "42P01") => ErrorKind::NotFound,
             _ => ErrorKind::Store,
@@ -56,6 +86,8 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
         ErrorKind::NotFound
     } else if error.code().as_deref() == Some(SQLITE_READONLY) {
         ErrorKind::Refused
+    } else if error.code().as_deref() == Some(SQLITE_NOTADB) {
+        ErrorKind::Config
     } else {
         ErrorKind::Store
     }

@@ -3,7 +3,7 @@
 //! A key's state is read from its row, never from a driver error. A claim inserts the row if
 //! absent, otherwise reads it, and takes it over only if it has expired.
 
-mod operations;
+mod counts;
 mod transactional;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -11,7 +11,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use acemq::{Claim, Error, ErrorKind, IdempotencyStore, Lease, Result};
 use sqlx::Pool;
 
-pub use self::operations::IdempotencyCounts;
+pub use self::counts::IdempotencyCounts;
 use crate::{
     database::{Dialect, DialectOf, IdempotencySql, SqlDatabase},
     failure::failed,
@@ -91,8 +91,8 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         Ok(self)
     }
 
-    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
-    /// to the connection's.
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
@@ -131,6 +131,18 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
         self.table.create_if_absent().await
+    }
+
+    /// Like [`purge_expired`](IdempotencyStore::purge_expired), but calls `progress` with the
+    /// running total after each batch of up to 1,000 rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    ///
+    /// # Cancel safety
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
+    pub async fn purge_expired_with(&self, progress: impl FnMut(u64) + Send) -> Result<u64> {
+        self.table.purge("purge expired keys", |sql| Some(&sql.purge), None, progress).await
     }
 
     fn held_for(&self) -> Duration {
@@ -299,9 +311,15 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
 impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
     const DEFAULT_TABLE: &'static str = "acemq_idempotency";
     const CALLED: &'static str = "idempotency table";
-    const SHAPE: Shape = table::IDEMPOTENCY;
 
     type Options = ();
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        if let Some(language) = counts::Variant::of(layout).language {
+            layout.faults.push(format!("acemq can only count the keys of AceMQ for {language}"));
+        }
+        &table::IDEMPOTENCY
+    }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
         DialectOf::<DB>::idempotency_schema(table)

@@ -1,14 +1,15 @@
 //! Builds the `INSERT` statements for outbox records.
 
-use std::sync::Arc;
+use std::{fmt::Write as _, sync::Arc};
 
 use acemq::{Error, ErrorKind, OutboxRecord, Result};
+use uuid::Uuid;
 
 use crate::{
     body,
     database::{Dialect, DialectOf, SqlDatabase},
     statement::Statement,
-    table::{Layout, Times},
+    table::{Kind, Layout},
 };
 
 /// How many rows one insert has: their values stay far below what a statement may have.
@@ -20,11 +21,12 @@ const BESIDE_THE_VALUES: u64 = 4_096;
 
 /// The insert of any number of rows, in parts: up to `VALUES`, one row, and the end.
 #[derive(Debug)]
-pub(crate) struct Insert {
+pub struct Insert {
     head: String,
-    row: Row,
+    /// One row, with `?` for each value.
+    row: String,
     tail: String,
-    times: Times,
+    has_uuids: bool,
     /// The same for one row.
     one: Arc<str>,
     /// The columns that may be too small for what is put in, and how many bytes they hold.
@@ -33,10 +35,13 @@ pub(crate) struct Insert {
     largest: Option<u64>,
     /// Reads the ids that are there of a list, on tables that take different ids for the same.
     pub(crate) present: Option<Arc<str>>,
+    /// The same before the insert, on tables whose key does not reject a duplicate id.
+    pub(crate) existing: Option<Arc<str>>,
 }
 
-/// One row of an insert, from the number of its first placeholder on.
-type Row = fn(first: usize, times: Times) -> String;
+/// The columns that are inserted.
+pub(crate) const COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
+    content_type, headers, created_at, attempts)";
 
 /// A record as the columns hold it: id, exchange, routing key, body, its encoding, content type,
 /// headers, time of making.
@@ -54,7 +59,7 @@ struct SmallColumn {
 }
 
 impl Insert {
-    pub(crate) fn new(head: String, row: Row, tail: &str, layout: &Layout) -> Self {
+    pub(crate) fn new(head: String, row: &str, tail: &str, layout: &Layout) -> Self {
         let small =
             [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
                 let column = layout.column(name)?;
@@ -63,13 +68,14 @@ impl Insert {
             });
         let mut insert = Self {
             head,
-            row,
+            row: row.to_owned(),
             tail: tail.to_owned(),
-            times: layout.times,
+            has_uuids: layout.is("id", Kind::Uuid),
             one: Arc::from(""),
             small: small.collect(),
             largest: layout.largest_statement,
             present: None,
+            existing: None,
         };
         insert.one = insert.rows(1);
         insert
@@ -117,8 +123,15 @@ impl Insert {
     }
 
     fn rows(&self, count: usize) -> Arc<str> {
-        let rows: Vec<String> =
-            (0..count).map(|row| (self.row)(row * VALUES + 1, self.times)).collect();
+        let row = |row: usize| {
+            let (mut parts, mut text) = (self.row.split('?'), String::new());
+            text.extend(parts.next());
+            for (part, number) in parts.zip(row * VALUES + 1..) {
+                _ = write!(text, "${number}{part}");
+            }
+            text
+        };
+        let rows: Vec<String> = (0..count).map(row).collect();
         format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
     }
 
@@ -129,6 +142,15 @@ impl Insert {
             let doing = format!("add record {} to the outbox", record.id());
             Error::new(ErrorKind::TooLarge, format!("{doing}: {fault}"))
         };
+        // The column would reject another id, or change its spelling.
+        let id = record.id();
+        if self.has_uuids && !Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id) {
+            let text = format!(
+                "add record {id} to the outbox: column id holds UUIDs; use a lower-case \
+                 hyphenated UUID as the message id, or leave it unset"
+            );
+            return Err(Error::new(ErrorKind::Encode, text));
+        }
         for SmallColumn { name, value, bytes, declared } in &self.small {
             let length = values[*value].len() as u64;
             if length > *bytes {

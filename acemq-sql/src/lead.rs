@@ -3,7 +3,7 @@
 //! It uses a dedicated connection. A pooled one could exhaust a pool of size 1, or carry the lock
 //! over to its next user.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use acemq::RelayLock;
 use sqlx::{Connection, Pool};
@@ -23,21 +23,29 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// that is cut off, or loses its power, takes no leave. A holder that is cut off knows it before.
 pub(crate) const SILENCE: u64 = 10;
 
-/// Takes the lock by a statement whose answer is 1 when it is taken, in a session that another one
-/// has told to end after [`SILENCE`].
+/// The statements of a lock. `take` and `keep` end with a row of two flags: whether the lock is
+/// held, and whether the server is read-only.
+pub(crate) struct LockSql {
+    pub(crate) take: Statement,
+    /// Cleans up after a `take` that did not get the lock.
+    pub(crate) undo: Option<Statement>,
+    pub(crate) keep: Statement,
+}
+
+/// Takes the lock, or returns `None` if another relay holds it for all of `wait`.
 pub(crate) async fn by_session<DB: SqlDatabase>(
     pool: &Pool<DB>,
-    end_in_silence: Statement,
-    take: Statement,
+    sql: LockSql,
     wait: Duration,
 ) -> sqlx::Result<Option<RelayLock>> {
     let deadline = Instant::now() + wait;
     let mut connection = DB::Connection::connect_with(&pool.connect_options()).await?;
-    DialectOf::<DB>::fetch(&mut connection, end_in_silence).await?;
     loop {
-        let rows = DialectOf::<DB>::fetch(&mut connection, take.clone()).await?;
-        if rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) == Some(1) {
-            return Ok(Some(RelayLock::new(hold::<DB>(connection))));
+        if holds::<DB>(&mut connection, &sql.take).await? {
+            return Ok(Some(RelayLock::new(hold::<DB>(connection, sql.keep))));
+        }
+        if let Some(undo) = &sql.undo {
+            DialectOf::<DB>::run(&mut connection, undo.clone()).await?;
         }
         if Instant::now() >= deadline {
             // The server frees what a session holds when it sees the end of it; waiting for the
@@ -49,13 +57,25 @@ pub(crate) async fn by_session<DB: SqlDatabase>(
 }
 
 /// Keeps the session until it is lost.
-async fn hold<DB: SqlDatabase>(mut connection: DB::Connection) {
-    let ask = Statement::new(&"SELECT 1".into());
+async fn hold<DB: SqlDatabase>(mut connection: DB::Connection, keep: Statement) {
     loop {
         sleep(LOOK).await;
-        let asked = timeout(ANSWER, DialectOf::<DB>::fetch(&mut connection, ask.clone())).await;
-        if !matches!(asked, Ok(Ok(_))) {
+        if !matches!(timeout(ANSWER, holds::<DB>(&mut connection, &keep)).await, Ok(Ok(true))) {
             return;
         }
     }
+}
+
+/// Fails on a read-only server, because a lock on a former primary excludes no other relay.
+async fn holds<DB: SqlDatabase>(
+    connection: &mut DB::Connection,
+    statement: &Statement,
+) -> sqlx::Result<bool> {
+    let rows = DialectOf::<DB>::fetch(connection, statement.clone()).await?;
+    let flag =
+        |column| rows.last().and_then(|row| DialectOf::<DB>::integer(row, column)) == Some(1);
+    if flag(1) {
+        return Err(io::Error::other("the server is read-only; waiting for a primary").into());
+    }
+    Ok(flag(0))
 }

@@ -14,10 +14,10 @@
 //! |---|---|---|
 //! | PostgreSQL | `postgres` | `PostgresOutbox`, `PostgresIdempotency`, `PostgresSchemaRegistry`, `PostgresStreamCheckpoints`, `PostgresSagaStore` |
 //! | SQLite | `sqlite` | `SqliteOutbox`, `SqliteIdempotency`, `SqliteSchemaRegistry`, `SqliteStreamCheckpoints`, `SqliteSagaStore` |
-//! | MariaDB | `mysql` | `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
+//! | MySQL, MariaDB | `mysql` | `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
 //!
-//! Enable at least one feature, or the crate is empty. MariaDB must be 10.6 or later and is tested
-//! on 10.11. MySQL is untested and lacks the collation that the MariaDB tables use.
+//! Enable at least one feature, or the crate is empty. The oldest supported servers are PostgreSQL
+//! 12, MySQL 8.0.23 and MariaDB 10.6.
 //!
 //! Create the tables in your migrations, with the SQL from `schema_statements()`. In development
 //! and tests, call `create_table_if_absent()`.
@@ -33,7 +33,7 @@ mod insert;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod lead;
 #[cfg(feature = "mysql")]
-mod mariadb;
+mod mysql;
 mod name;
 mod outbox;
 #[cfg(feature = "postgres")]
@@ -46,6 +46,7 @@ mod session;
 mod sqlite;
 mod statement;
 mod store_table;
+mod syntax;
 mod table;
 mod time;
 mod transaction;
@@ -56,7 +57,7 @@ pub use crate::{
     checkpoints::SqlStreamCheckpoints,
     database::SqlDatabase,
     idempotency::{IdempotencyCounts, SqlIdempotency},
-    outbox::{RecordState, RecordStatement, SqlOutbox},
+    outbox::{OutboxInspection, RecordState, RecordStatement, SqlOutbox},
     saga::SqlSagaStore,
     schemas::SqlSchemaRegistry,
     transaction::{HandlerTransaction, OpenTransaction, TransactionHold},
@@ -102,22 +103,22 @@ pub type SqliteStreamCheckpoints = SqlStreamCheckpoints<sqlx::Sqlite>;
 #[cfg(feature = "sqlite")]
 pub type SqliteSagaStore = SqlSagaStore<sqlx::Sqlite>;
 
-/// The outbox on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
+/// The outbox on MySQL or MariaDB.
 #[cfg(feature = "mysql")]
 pub type MySqlOutbox = SqlOutbox<sqlx::MySql>;
 
-/// The idempotency store on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
+/// The idempotency store on MySQL or MariaDB.
 #[cfg(feature = "mysql")]
 pub type MySqlIdempotency = SqlIdempotency<sqlx::MySql>;
 
-/// The schema registry on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
+/// The schema registry on MySQL or MariaDB.
 #[cfg(feature = "mysql")]
 pub type MySqlSchemaRegistry = SqlSchemaRegistry<sqlx::MySql>;
 
-/// Stream checkpoints on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
+/// Stream checkpoints on MySQL or MariaDB.
 #[cfg(feature = "mysql")]
 pub type MySqlStreamCheckpoints = SqlStreamCheckpoints<sqlx::MySql>;
 
-/// The saga store on MariaDB, using sqlx's [`MySql`](sqlx::MySql) driver.
+/// The saga store on MySQL or MariaDB.
 #[cfg(feature = "mysql")]
 pub type MySqlSagaStore = SqlSagaStore<sqlx::MySql>;

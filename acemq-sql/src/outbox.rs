@@ -1,25 +1,36 @@
 //! The outbox table and the API for adding records.
 
 mod claim;
+mod inspection;
+mod local_leases;
 mod operations;
+mod row;
+pub(crate) mod sql;
 mod store;
+pub(crate) mod variant;
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
-use acemq::{Error, ErrorKind, OutboxRecord, OutboxSignal, Result};
+use acemq::{Error, ErrorKind, OutboxRecord, OutboxSignal, RelayLock, Result};
 use sqlx::Pool;
 use tokio::sync::Mutex;
 
-use self::claim::LastKey;
-pub use self::operations::RecordState;
+use self::{claim::LastKey, local_leases::LocalLeases, sql::OutboxSql, variant::Variant};
+pub use self::{inspection::OutboxInspection, operations::RecordState};
 use crate::{
-    database::{Dialect, DialectOf, OutboxOptions, OutboxSql, SqlDatabase},
+    database::{Dialect, DialectOf, OutboxOptions, SqlDatabase},
     failure::failed,
     insert::Insert,
     name::HolderName,
     statement::{Planned, Statement},
     store_table::{StoreSql, StoreTable},
-    table::{self, Layout, Shape, Table},
+    syntax::Syntax,
+    table::{BINARY_COLLATION, Layout, Shape, Table},
     transaction::OpenTransaction,
 };
 
@@ -29,8 +40,12 @@ pub(crate) const ASK: Duration = Duration::from_millis(250);
 /// A transactional outbox in the application's database.
 ///
 /// [`add`](Self::add) inserts a record in your transaction, so both commit or roll back together.
-/// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. Its
-/// columns are validated on first use, and an incompatible table is rejected.
+/// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. It is
+/// validated on first use, for what that operation needs.
+///
+/// The outboxes of AceMQ for Java, Go, Python and .NET can be relayed and administered, but not
+/// added to. Those of Go and Python have no leases: the relay must replace the service's own, and
+/// holds the leader lock until it is dropped.
 ///
 /// Cheap to clone. Clones share the pool and the relay's wake-up signal, but claim under different
 /// names.
@@ -58,9 +73,15 @@ pub(crate) const ASK: Duration = Duration::from_millis(250);
 /// ```
 pub struct SqlOutbox<DB: SqlDatabase> {
     table: StoreTable<DB, OutboxSql>,
+    /// The same table, which has to meet more requirements for inserts.
+    adding: StoreTable<DB, Insert>,
     name: HolderName,
     signal: OutboxSignal,
     last_key: LastKey,
+    local_leases: LocalLeases,
+    /// The leader lock of a relaxed relay on a table without leases.
+    lock: Mutex<Option<RelayLock>>,
+    warned: Once,
     /// Whose guard the one active relay has, on a database that only this process can see.
     alone: Arc<Mutex<()>>,
 }
@@ -69,7 +90,7 @@ pub struct SqlOutbox<DB: SqlDatabase> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordStatement {
-    /// The SQL, with placeholders `$1`, `$2`, … (`?` on MariaDB).
+    /// The SQL, with placeholders `$1`, `$2`, … (`?` on MySQL and MariaDB).
     pub sql: String,
     /// The values in the placeholders' order.
     pub values: Vec<String>,
@@ -81,10 +102,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
-            table: StoreTable::new(pool),
+            table: StoreTable::new(pool.clone()),
+            adding: StoreTable::new(pool),
             name: HolderName::new(),
             signal: OutboxSignal::new(),
             last_key: LastKey::default(),
+            local_leases: LocalLeases::default(),
+            lock: Mutex::default(),
+            warned: Once::new(),
             alone: Arc::default(),
         }
     }
@@ -95,16 +120,18 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn table(mut self, name: &str) -> Result<Self> {
         self.table.set_name(name)?;
+        self.adding = self.table.with_statements();
         Ok(self)
     }
 
-    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
-    /// to the connection's.
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
     pub fn schema(mut self, name: &str) -> Result<Self> {
         self.table.set_schema(name)?;
+        self.adding = self.table.with_statements();
         Ok(self)
     }
 
@@ -129,6 +156,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
     pub(crate) fn with(mut self, choose: impl FnOnce(&mut OutboxOptions)) -> Self {
         self.table.choose(choose);
+        self.adding = self.table.with_statements();
         self
     }
 
@@ -156,10 +184,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// - [`ErrorKind::Store`] if the database fails. Roll back: PostgreSQL has aborted the
-    ///   transaction, and MariaDB may have rolled it back.
+    ///   transaction, and MySQL or MariaDB may have rolled it back.
     /// - [`ErrorKind::NotFound`] if the table is missing.
     /// - [`ErrorKind::Config`] if the table is incompatible, or its collation makes the id collide
     ///   with a different one.
+    /// - [`ErrorKind::Encode`] if the id column holds UUIDs and the id is not one.
     /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
     ///   is unchanged.
     ///
@@ -221,11 +250,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// See [`add`](Self::add).
     pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
-        let sql = match self.table.looked_at() {
+        let sql = match self.adding.looked_at() {
             Some(sql) => sql,
-            None => self.table.prepared("inspect the table").await?.1,
+            None => self.adding.prepared("inspect the table").await?.1,
         };
-        let (sql, values) = sql.insert.one::<DB>(record)?;
+        let (sql, values) = sql.one::<DB>(record)?;
         self.signal.arm(record.id());
         Ok(RecordStatement {
             sql: DialectOf::<DB>::placeholders(&sql).into_owned(),
@@ -253,7 +282,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// - [`ErrorKind::Config`] if an existing table is incompatible.
     /// - [`ErrorKind::Store`] if the database fails.
     pub async fn create_table_if_absent(&self) -> Result<()> {
-        self.table.create_if_absent().await
+        self.adding.create_if_absent().await
     }
 
     pub(crate) async fn insert(
@@ -261,10 +290,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         connection: &mut DB::Connection,
         records: &[OutboxRecord],
     ) -> Result<()> {
-        let sql = self.table.sql_to_write_first(&mut *connection).await?;
-        let inserted = self.insert_with(&sql.insert, &mut *connection, records).await;
+        let sql = self.adding.sql_to_write_first(&mut *connection).await?;
+        let inserted = self.insert_with(&sql, &mut *connection, records).await;
         // What the table's shape says comes before what the insert made of it.
-        self.table.sql(connection).await?;
+        self.adding.sql(connection).await?;
         inserted?;
         for record in records {
             self.signal.arm(record.id());
@@ -278,25 +307,45 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         connection: &mut DB::Connection,
         records: &[OutboxRecord],
     ) -> Result<()> {
+        let new: Vec<OutboxRecord>;
+        let records = match &insert.existing {
+            Some(existing) if !records.is_empty() => {
+                // An id that the column cannot hold must not reach the lookup.
+                insert.batches::<DB>(records)?;
+                let seen = Self::ids_among(&mut *connection, existing, records).await;
+                let mut seen = seen.map_err(failed(|| self.table.doing("look up records")))?;
+                let is_new = |record: &&OutboxRecord| seen.insert(record.id().to_owned());
+                new = records.iter().filter(is_new).cloned().collect();
+                &new
+            }
+            _ => records,
+        };
         for (batch, statement) in insert.batches::<DB>(records)? {
             let doing = || match batch {
                 [record] => self.table.doing(&format!("add record {}", record.id())),
                 _ => self.table.doing(&format!("add {} records", batch.len())),
             };
-            let statement = self.table.kept(statement, Planned::EachTime);
+            let statement = self.adding.kept(statement, Planned::EachTime);
             DialectOf::<DB>::run(&mut *connection, statement).await.map_err(failed(doing))?;
             let Some(present) = &insert.present else { continue };
-            let ids = batch.iter().map(|record| record.id().to_owned()).collect();
-            let present = Statement::new(present).planned_each_time().list(ids);
-            let rows =
-                DialectOf::<DB>::fetch(&mut *connection, present).await.map_err(failed(doing))?;
-            let present: BTreeSet<_> =
-                rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
+            let present = Self::ids_among(&mut *connection, present, batch).await;
+            let present = present.map_err(failed(doing))?;
             if let Some(clash) = batch.iter().find(|record| !present.contains(record.id())) {
                 return Err(self.clash(clash));
             }
         }
         Ok(())
+    }
+
+    async fn ids_among(
+        connection: &mut DB::Connection,
+        sql: &Arc<str>,
+        records: &[OutboxRecord],
+    ) -> sqlx::Result<BTreeSet<String>> {
+        let ids = records.iter().map(|record| record.id().to_owned()).collect();
+        let statement = Statement::new(sql).in_one_piece().list(ids);
+        let rows = DialectOf::<DB>::fetch(connection, statement).await?;
+        Ok(rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect())
     }
 
     fn clash(&self, record: &OutboxRecord) -> Error {
@@ -305,7 +354,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             ErrorKind::Config,
             format!(
                 "{doing}: not added, because its id collides with another under the table's \
-                 collation; give column id a binary collation such as utf8mb4_nopad_bin"
+                 collation; give column id {BINARY_COLLATION}"
             ),
         )
     }
@@ -314,16 +363,60 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
     const DEFAULT_TABLE: &'static str = "acemq_outbox";
     const CALLED: &'static str = "outbox";
-    const SHAPE: Shape = table::OUTBOX;
 
     type Options = OutboxOptions;
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        &Variant::of(layout).shape
+    }
 
     fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
         DialectOf::<DB>::outbox_schema(table, options)
     }
 
     fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
-        DialectOf::<DB>::outbox_sql(table, layout, options)
+        Self::build(&DialectOf::<DB>::syntax(table, layout), layout, options.max_attempts)
+    }
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for Insert {
+    const DEFAULT_TABLE: &'static str = <OutboxSql as StoreSql<DB>>::DEFAULT_TABLE;
+    const CALLED: &'static str = <OutboxSql as StoreSql<DB>>::CALLED;
+
+    type Options = OutboxOptions;
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        if let Some(language) = Variant::of(layout).language {
+            let fault =
+                format!("acemq relays the outbox of AceMQ for {language}, but cannot add to it");
+            layout.faults.push(fault);
+        }
+        &variant::ADDING
+    }
+
+    fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
+        DialectOf::<DB>::outbox_schema(table, options)
+    }
+
+    fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
+        let mut insert = DialectOf::<DB>::outbox_insert(table, layout, options);
+        let syntax = DialectOf::<DB>::syntax(table, layout);
+        let (id, t, in_list) = (syntax.text("id"), syntax.table_by_id(), syntax.id_in_list());
+        let find = format!("SELECT {id} FROM {t} WHERE {in_list}");
+        if let Some(collation) = layout.column("id").and_then(|id| id.loose.as_ref()) {
+            tracing::warn!(
+                %table,
+                collation,
+                "distinct ids can collide under the collation of column id, and adding a \
+                 colliding record fails; use a binary collation"
+            );
+            // Locking, so that it sees rows that committed after the caller's snapshot.
+            insert.present = Some(format!("{find} FOR UPDATE").into());
+        }
+        if layout.is_keyed_by_time() {
+            insert.existing = Some(find.into());
+        }
+        insert
     }
 }
 
@@ -337,10 +430,14 @@ impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
     fn clone(&self) -> Self {
         Self {
             table: self.table.clone(),
+            adding: self.adding.clone(),
             // Two relays on two clones are two relays.
             name: HolderName::new(),
             signal: self.signal.clone(),
             last_key: LastKey::default(),
+            local_leases: LocalLeases::default(),
+            lock: Mutex::default(),
+            warned: Once::new(),
             alone: Arc::clone(&self.alone),
         }
     }

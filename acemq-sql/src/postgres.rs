@@ -9,10 +9,13 @@
 
 mod checkpoints;
 mod idempotency;
+mod lock;
+mod look;
 mod notify;
 mod outbox;
 mod saga;
 mod schemas;
+mod syntax;
 mod text;
 mod transaction;
 
@@ -29,18 +32,17 @@ use tokio::sync::Mutex;
 
 use crate::{
     database::{
-        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, OutboxSql, SagaSql, SchemasSql,
-        SqlDatabase, bound,
+        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, SagaSql, SchemasSql, SqlDatabase,
+        bound,
     },
+    insert::Insert,
     lead,
+    outbox::sql::OutboxSyntax,
     statement::{Planned, Statement},
-    table::{Column, Kind, Layout, Look, Table, Times},
+    table::{Layout, Table, Times},
     time,
     unheard::unheard,
 };
-
-/// The space of our advisory locks' keys: `acem` in its upper half.
-const RELAYS: i64 = 0x6163_656d << 32;
 
 impl SqlDatabase for Postgres {
     type Dialect = PostgresDialect;
@@ -52,8 +54,12 @@ pub struct PostgresDialect;
 impl Dialect<Postgres> for PostgresDialect {
     const WRITES_BEFORE_READING: bool = false;
 
-    fn outbox_sql(table: &Table, layout: &Layout, options: &OutboxOptions) -> OutboxSql {
-        outbox::statements(table, layout, options)
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl OutboxSyntax + 't {
+        syntax::PostgresSyntax { table, layout }
+    }
+
+    fn outbox_insert(table: &Table, layout: &Layout, options: &OutboxOptions) -> Insert {
+        outbox::insert(table, layout, options)
     }
 
     fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
@@ -100,37 +106,8 @@ impl Dialect<Postgres> for PostgresDialect {
         !options.query_pairs().any(|(name, size)| name == "statement-cache-capacity" && size == "0")
     }
 
-    async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Look> {
-        // The length of a varchar is its modifier without four bytes of header.
-        let rows = sqlx::raw_sql(AssertSqlSafe(format!(
-            "SELECT attname::text, format_type(atttypid, NULL), format_type(atttypid, atttypmod), \
-             NOT attnotnull, attnotnull AND NOT atthasdef, \
-             (SELECT indnkeyatts::bigint FROM pg_index WHERE indrelid = attrelid AND indisprimary \
-             AND attnum = ANY ((indkey::smallint[])[0:indnkeyatts - 1])), \
-             CASE WHEN atttypid = 'varchar'::regtype AND atttypmod > 4 \
-             THEN (atttypmod - 4)::bigint END \
-             FROM pg_attribute \
-             WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
-            text::literal(&table.quoted('"'))
-        )))
-        .fetch_all(connection)
-        .await?;
-        let column = |row: PgRow| -> sqlx::Result<Column> {
-            let (key_of, chars): (Option<i64>, Option<i64>) = (row.try_get(5)?, row.try_get(6)?);
-            Ok(Column {
-                name: row.try_get(0)?,
-                declared: row.try_get(2)?,
-                kinds: vec![kind(row.try_get(1)?)],
-                nullable: row.try_get(3)?,
-                required: row.try_get(4)?,
-                key_of: key_of.map(i64::unsigned_abs),
-                chars: chars.map(i64::unsigned_abs),
-                bytes: None,
-                loose: None,
-            })
-        };
-        let columns = rows.into_iter().map(column).collect::<sqlx::Result<_>>()?;
-        Ok(Look { columns, ..Look::default() })
+    async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Layout> {
+        look::look(connection, table).await
     }
 
     async fn in_transaction(connection: &mut PgConnection) -> sqlx::Result<bool> {
@@ -152,21 +129,11 @@ impl Dialect<Postgres> for PostgresDialect {
         _: &Arc<Mutex<()>>,
         wait: Duration,
     ) -> sqlx::Result<Option<RelayLock>> {
-        // The table's number is the key, whatever the search path calls it.
-        let take = Statement::new(
-            &"SELECT pg_try_advisory_lock($2 \
-              + COALESCE(to_regclass($1)::oid::bigint, hashtext($1)::bigint))::integer::bigint"
-                .into(),
-        );
-        let take = take.text(table.quoted('"')).integer(RELAYS);
-        // Versions before 14 have no such setting, and wait for what TCP says of the connection.
-        let end_in_silence = format!(
-            "SELECT set_config(name, '{}s', false) FROM pg_settings \
-             WHERE name = 'idle_session_timeout'",
-            lead::SILENCE
-        );
-        let end_in_silence = Statement::new(&end_in_silence.into()).in_one_piece();
-        lead::by_session::<Postgres>(pool, end_in_silence, take.in_one_piece(), wait).await
+        lead::by_session::<Postgres>(pool, lock::statements(table), wait).await
+    }
+
+    async fn check_listening(pool: &PgPool, table: &Table) -> acemq::Result<()> {
+        notify::check(pool, table).await
     }
 
     async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) {
@@ -216,7 +183,7 @@ impl Dialect<Postgres> for PostgresDialect {
 /// A time that is written, in the columns' type.
 fn written(times: Times) -> &'static str {
     match times {
-        Times::Zoned => "clock_timestamp()",
+        Times::Zoned | Times::Session => "clock_timestamp()",
         Times::Zoneless => "(clock_timestamp() AT TIME ZONE 'UTC')",
     }
 }
@@ -224,7 +191,7 @@ fn written(times: Times) -> &'static str {
 /// A time that columns are compared with.
 fn compared(times: Times) -> &'static str {
     match times {
-        Times::Zoned => "statement_timestamp()",
+        Times::Zoned | Times::Session => "statement_timestamp()",
         Times::Zoneless => "(statement_timestamp() AT TIME ZONE 'UTC')",
     }
 }
@@ -238,24 +205,15 @@ fn read(column: &str) -> String {
     )
 }
 
-fn kind(declared: &str) -> Kind {
-    match declared {
-        "character varying" | "text" => Kind::Text,
-        "smallint" | "integer" | "bigint" => Kind::Integer,
-        "timestamp with time zone" => Kind::Time,
-        "timestamp without time zone" => Kind::ZonelessTime,
-        _ => Kind::Other,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use sqlx::Connection;
     use testkit::PostgresDatabase;
 
-    use super::{outbox::BY_INDEX, *};
+    use super::{syntax::BY_INDEX, *};
     use crate::{
         database::{Claim, Failure},
+        outbox::sql::OutboxSql,
         statement::Value,
     };
 
@@ -295,22 +253,18 @@ mod tests {
         run(&mut connection, &fill("now()")).await;
         run(&mut connection, "VACUUM ANALYZE o").await;
         run(&mut connection, &fill("NULL")).await;
-        let sql = PostgresDialect::outbox_sql(&table, &Layout::default(), &options);
+        let layout = PostgresDialect::look(&mut connection, &table).await.unwrap();
+        let sql = OutboxSql::build(&PostgresDialect::syntax(&table, &layout), &layout, 10);
 
-        #[allow(clippy::infallible_destructuring_match, reason = "so it is with one database")]
-        let claim = match &sql.claim {
-            Claim::AtOnce(claim) => claim,
-            #[cfg(any(feature = "mysql", feature = "sqlite"))]
-            Claim::Picked(_) => panic!("a claim is one statement"),
-        };
+        let Claim::AtOnce(claim) = &sql.claim else { panic!("a claim is one statement") };
         let count = |sql| Statement::new(sql).integer(500);
         for (ordered, index) in [
             (count(claim).text("t").integer(1).integer(1), "o_due"),
             (count(&sql.by_age), "o_pending"),
             (count(&sql.by_key), "o_key"),
             (count(&sql.after_key).text("e").text("k"), "o_key"),
-            (sql.purge.change(Value::Integer(500)).integer(1), "o_pending"),
-            (Statement::new(&sql.holders), "o_due"),
+            (sql.purge.as_ref().unwrap().change(Value::Integer(500)).integer(1), "o_pending"),
+            (Statement::new(sql.holders.as_ref().unwrap()), "o_due"),
         ] {
             let plan = plan(&mut connection, ordered).await;
             assert!(plan.contains(&format!("Index Scan using {index} ")), "{plan}");
@@ -327,8 +281,8 @@ mod tests {
         let failures = PostgresDialect::failures(vec![failure]);
         for by_id in [
             named(&sql.publish),
-            named(&sql.give_back),
-            named(&sql.renew),
+            named(sql.give_back.as_ref().unwrap()),
+            named(sql.renew.as_ref().unwrap()),
             named(&sql.take),
             named(&sql.retry),
             Statement::new(&sql.discard).text("1"),

@@ -22,7 +22,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     pub(crate) async fn purge(
         &self,
         doing: &str,
-        purge: fn(&S) -> &Batch,
+        purge: fn(&S) -> Option<&Batch>,
         older_than: Option<Duration>,
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<u64> {
@@ -36,7 +36,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         loop {
             let started = Instant::now();
             let (mut session, sql) = self.prepared(doing).await?;
-            let purge = purge(&sql);
+            let Some(purge) = purge(&sql) else { return Ok(0) };
             let pick = purge.pick(most).map(aged);
             let Some(target) = session.target(pick, most).await.map_err(failed(what))? else {
                 return Ok(purged);

@@ -104,8 +104,8 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         Ok(self)
     }
 
-    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
-    /// to the connection's.
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
@@ -157,9 +157,12 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
 impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     const DEFAULT_TABLE: &'static str = "acemq_saga";
     const CALLED: &'static str = "saga table";
-    const SHAPE: Shape = table::SAGA;
 
     type Options = ();
+
+    fn shape(_: &mut Layout) -> &'static Shape {
+        &table::SAGA
+    }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
         DialectOf::<DB>::saga_schema(table)

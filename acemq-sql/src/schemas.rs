@@ -11,6 +11,7 @@ use sqlx::Pool;
 use crate::{
     database::{Dialect, DialectOf, SchemasSql, SqlDatabase},
     failure::failed,
+    session::Session,
     statement::Statement,
     store_table::{StoreSql, StoreTable},
     table::{self, Layout, Shape, Table},
@@ -79,8 +80,8 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         Ok(self)
     }
 
-    /// Sets the database schema (the database on MariaDB, an attached database on SQLite). Defaults
-    /// to the connection's.
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
@@ -117,13 +118,13 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
     /// The id of a schema that is there.
     async fn find(
         &self,
-        connection: &mut DB::Connection,
+        session: &mut Session<DB>,
         sql: &SchemasSql,
         offer: &Offer<'_>,
     ) -> Result<Option<SchemaId>> {
         let doing = || self.table.doing(&offer.to_string());
         let find = self.table.statement(&sql.find).text(offer.fingerprint.as_str());
-        let rows = DialectOf::<DB>::fetch(connection, find).await.map_err(failed(doing))?;
+        let rows = session.fetch(find).await.map_err(failed(doing))?;
         let Some(row) = rows.first() else { return Ok(None) };
         let id = id::<DB>(row).ok_or_else(|| self.unreadable(&offer.to_string()))?;
         let format = DialectOf::<DB>::text(row, 1).unwrap_or_default();
@@ -141,7 +142,12 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
     }
 
     /// Registers a schema that is not there, or none where somebody was quicker.
-    async fn add(&self, sql: &SchemasSql, offer: &Offer<'_>) -> Result<Option<SchemaId>> {
+    async fn add(
+        &self,
+        sql: &SchemasSql,
+        offer: &Offer<'_>,
+        is_first_try: bool,
+    ) -> Result<Option<SchemaId>> {
         let mut connection = Guarded::open(self.table.pool())
             .await
             .map_err(failed(|| self.table.doing(&offer.to_string())))?;
@@ -149,7 +155,7 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         let added = match added {
             Ok(id) => connection.commit().await.map(|()| id),
             Err(error) => {
-                connection.roll_back().await;
+                connection.recover().await;
                 Err(error)
             }
         };
@@ -158,6 +164,8 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
                 let id = u32::try_from(id).ok().and_then(SchemaId::new);
                 id.map(Some).ok_or_else(|| self.unreadable(&offer.to_string()))
             }
+            // The next try has a new connection.
+            Err(error) if is_first_try && Fault::of::<DB>(&error) == Fault::ReadOnly => Ok(None),
             Err(error) if somebody_was_quicker::<DB>(&error) => Ok(None),
             Err(error) => Err(failed(|| self.table.doing(&offer.to_string()))(error)),
         }
@@ -231,7 +239,7 @@ impl<DB: SqlDatabase> SchemaRegistry for SqlSchemaRegistry<DB> {
         RegisteredSchema::check(subject, format, definition)?;
         let fingerprint = RegisteredSchema::fingerprint(definition);
         let offer = Offer { subject, format, definition, fingerprint };
-        for _ in 0..TRIES {
+        for tried in 1..=TRIES {
             let (mut session, prepared) = self.table.prepared(&offer.to_string()).await?;
             if let Some(id) = self.find(&mut session, &prepared.sql, &offer).await? {
                 return Ok(id);
@@ -239,7 +247,7 @@ impl<DB: SqlDatabase> SchemaRegistry for SqlSchemaRegistry<DB> {
             // A pool may have one connection.
             drop(session);
             self.check_size(&offer, prepared.largest_definition)?;
-            if let Some(id) = self.add(&prepared.sql, &offer).await? {
+            if let Some(id) = self.add(&prepared.sql, &offer, tried == 1).await? {
                 return Ok(id);
             }
         }
@@ -275,8 +283,7 @@ impl fmt::Display for Offer<'_> {
     }
 }
 
-/// Whether somebody has the id or the fingerprint since, or the database undid this for the sake
-/// of another: then the fingerprint may be there now.
+/// Whether the fingerprint may exist by now: another writer took it or the id, or won a conflict.
 fn somebody_was_quicker<DB: SqlDatabase>(error: &sqlx::Error) -> bool {
     let taken = error.as_database_error().is_some_and(|refusal| refusal.is_unique_violation());
     taken || Fault::of::<DB>(error) == Fault::Conflict
@@ -296,10 +303,14 @@ fn schema<DB: SqlDatabase>(row: &DB::Row) -> Option<RegisteredSchema> {
 impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     const DEFAULT_TABLE: &'static str = "acemq_schema_registry";
     const CALLED: &'static str = "schema registry";
-    const SHAPE: Shape = table::SCHEMAS;
-    const BESIDE: Option<(&'static str, Shape)> = Some((SEQUENCE, table::SCHEMA_SEQUENCE));
+    const BESIDE: Option<(&'static str, &'static Shape)> =
+        Some((SEQUENCE, &table::SCHEMA_SEQUENCE));
 
     type Options = ();
+
+    fn shape(_: &mut Layout) -> &'static Shape {
+        &table::SCHEMAS
+    }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
         DialectOf::<DB>::schemas_schema(table)

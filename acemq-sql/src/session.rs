@@ -1,46 +1,81 @@
 //! A pooled connection for the statements of one call.
 
-use std::ops::{Deref, DerefMut};
-
 use sqlx::{Pool, pool::PoolConnection};
 
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     statement::{Statement, Value},
+    transaction::dialect::Fault,
 };
+
+/// How often a statement is repeated on a new connection after a read-only server refused it.
+const RECONNECTS: usize = 2;
 
 /// Goes back to the pool when it is dropped, as it came.
 pub(crate) struct Session<DB: SqlDatabase> {
-    connection: PoolConnection<DB>,
+    pool: Pool<DB>,
+    connection: Option<PoolConnection<DB>>,
     /// Whether the last statement has come to its end and succeeded.
     clean: bool,
 }
 
 impl<DB: SqlDatabase> Session<DB> {
-    pub(crate) async fn open(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { connection: pool.acquire().await?, clean: true })
+    /// Takes a connection from the pool when it first needs one.
+    pub(crate) fn new(pool: &Pool<DB>) -> Self {
+        Self { pool: pool.clone(), connection: None, clean: true }
+    }
+
+    pub(crate) async fn connection(&mut self) -> sqlx::Result<&mut DB::Connection> {
+        let connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.pool.acquire().await?,
+        };
+        Ok(self.connection.insert(connection))
     }
 
     /// Runs a statement and says how many rows it changed.
     pub(crate) async fn run(&mut self, statement: Statement) -> sqlx::Result<u64> {
-        self.clean = false;
-        let changed = DialectOf::<DB>::run(&mut self.connection, statement).await?;
-        self.clean = true;
-        Ok(changed)
+        let mut reconnects = 0..RECONNECTS;
+        loop {
+            self.clean = false;
+            let result = DialectOf::<DB>::run(self.connection().await?, statement.clone()).await;
+            if !self.left_read_only_server(&result) || reconnects.next().is_none() {
+                return result;
+            }
+        }
     }
 
     /// Runs a statement and reads its rows.
     pub(crate) async fn fetch(&mut self, statement: Statement) -> sqlx::Result<Vec<DB::Row>> {
-        self.clean = false;
-        let rows = DialectOf::<DB>::fetch(&mut self.connection, statement).await?;
-        self.clean = true;
-        Ok(rows)
+        let mut reconnects = 0..RECONNECTS;
+        loop {
+            self.clean = false;
+            let result = DialectOf::<DB>::fetch(self.connection().await?, statement.clone()).await;
+            if !self.left_read_only_server(&result) || reconnects.next().is_none() {
+                return result;
+            }
+        }
+    }
+
+    /// Notes a statement's result, and closes the connection if its server is read-only.
+    fn left_read_only_server<T>(&mut self, result: &sqlx::Result<T>) -> bool {
+        self.clean = result.is_ok();
+        let is_read_only =
+            matches!(result, Err(error) if Fault::of::<DB>(error) == Fault::ReadOnly);
+        if let Some(mut connection) = self.connection.take_if(|_| is_read_only) {
+            connection.close_on_drop();
+            close_idle(&self.pool);
+        }
+        is_read_only
     }
 
     /// Makes what is not there.
     pub(crate) async fn create(&mut self, statements: Vec<String>) -> sqlx::Result<()> {
         for statement in statements {
-            self.run(Statement::new(&statement.into()).in_one_piece()).await?;
+            match self.run(Statement::new(&statement.into()).in_one_piece()).await {
+                Err(error) if !DialectOf::<DB>::already_exists(&error) => return Err(error),
+                _ => {}
+            }
         }
         Ok(())
     }
@@ -60,24 +95,21 @@ impl<DB: SqlDatabase> Session<DB> {
     }
 }
 
-impl<DB: SqlDatabase> Deref for Session<DB> {
-    type Target = DB::Connection;
-
-    fn deref(&self) -> &DB::Connection {
-        &self.connection
-    }
-}
-
-impl<DB: SqlDatabase> DerefMut for Session<DB> {
-    fn deref_mut(&mut self) -> &mut DB::Connection {
-        &mut self.connection
-    }
-}
-
 impl<DB: SqlDatabase> Drop for Session<DB> {
     fn drop(&mut self) {
-        if !self.clean && DialectOf::<DB>::SETS_THE_SESSION {
-            self.connection.close_on_drop();
+        if let Some(connection) = &mut self.connection
+            && !self.clean
+            && DialectOf::<DB>::SETS_THE_SESSION
+        {
+            connection.close_on_drop();
         }
+    }
+}
+
+/// Closes the pool's idle connections. After a failover they still lead to the former primary, and
+/// sqlx would keep them for up to 30 minutes.
+pub(crate) fn close_idle<DB: SqlDatabase>(pool: &Pool<DB>) {
+    for mut connection in (0..pool.num_idle()).map_while(|_| pool.try_acquire()) {
+        connection.close_on_drop();
     }
 }

@@ -7,9 +7,11 @@
 mod checkpoints;
 mod idempotency;
 mod lead;
+mod look;
 mod outbox;
 mod saga;
 mod schemas;
+mod syntax;
 mod transaction;
 
 use std::{
@@ -18,16 +20,18 @@ use std::{
 };
 
 use acemq::RelayLock;
-use sqlx::{Row, Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteRow};
+use sqlx::{Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteRow};
 use tokio::sync::Mutex;
 
 use crate::{
     database::{
-        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, OutboxSql, SagaSql, SchemasSql,
-        SqlDatabase, bound, read_rows,
+        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, SagaSql, SchemasSql, SqlDatabase,
+        bound, read_rows,
     },
+    insert::Insert,
+    outbox::sql::OutboxSyntax,
     statement::Statement,
-    table::{Column, Kind, Layout, Look, Table},
+    table::{Layout, Table},
     time,
 };
 
@@ -45,8 +49,12 @@ impl Dialect<Sqlite> for SqliteDialect {
     // A deferred transaction that has read cannot always write, whatever the busy timeout.
     const WRITES_BEFORE_READING: bool = true;
 
-    fn outbox_sql(table: &Table, layout: &Layout, options: &OutboxOptions) -> OutboxSql {
-        outbox::statements(table, layout, options)
+    fn syntax<'t>(table: &'t Table, _: &'t Layout) -> impl OutboxSyntax + 't {
+        syntax::SqliteSyntax { table }
+    }
+
+    fn outbox_insert(table: &Table, layout: &Layout, _: &OutboxOptions) -> Insert {
+        outbox::insert(table, layout)
     }
 
     fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
@@ -85,37 +93,8 @@ impl Dialect<Sqlite> for SqliteDialect {
         checkpoints::schema(table)
     }
 
-    async fn look(connection: &mut SqliteConnection, table: &Table) -> sqlx::Result<Look> {
-        // `pk` counts the columns of the primary key from one.
-        let rows = sqlx::query(
-            "SELECT name, type, \"notnull\" = 0, \"notnull\" = 1 AND dflt_value IS NULL, \
-             CASE WHEN pk > 0 \
-             THEN (SELECT count(*) FROM pragma_table_info($1, $2) WHERE pk > 0) END \
-             FROM pragma_table_info($1, $2)",
-        )
-        .persistent(false)
-        .bind(table.name().to_owned())
-        .bind(table.schema().unwrap_or("main").to_owned())
-        .fetch_all(connection)
-        .await?;
-        let column = |row: SqliteRow| -> sqlx::Result<Column> {
-            let declared: String = row.try_get_unchecked(1)?;
-            let key_of: Option<i64> = row.try_get_unchecked(4)?;
-            Ok(Column {
-                name: row.try_get_unchecked(0)?,
-                kinds: kinds(&declared),
-                declared,
-                nullable: row.try_get_unchecked(2)?,
-                required: row.try_get_unchecked(3)?,
-                key_of: key_of.map(i64::unsigned_abs),
-                // Lengths are declared and not enforced.
-                chars: None,
-                bytes: None,
-                loose: None,
-            })
-        };
-        let columns = rows.into_iter().map(column).collect::<sqlx::Result<_>>()?;
-        Ok(Look { columns, ..Look::default() })
+    async fn look(connection: &mut SqliteConnection, table: &Table) -> sqlx::Result<Layout> {
+        look::look(connection, table).await
     }
 
     async fn in_transaction(connection: &mut SqliteConnection) -> sqlx::Result<bool> {
@@ -173,27 +152,12 @@ fn later(micros: &str) -> String {
     format!("strftime('%Y-%m-%d %H:%M:%f000', 'now', printf('%+.3f seconds', {millis} / 1000.0))")
 }
 
-/// SQLite holds anything anywhere; the declared type says what the table's maker puts there.
-fn kinds(declared: &str) -> Vec<Kind> {
-    let declared = declared.to_ascii_uppercase();
-    let has = |part: &str| declared.contains(part);
-    if has("INT") {
-        vec![Kind::Integer]
-    } else if has("CHAR") || has("TEXT") || has("CLOB") {
-        vec![Kind::Text, Kind::Time]
-    } else if has("DATE") || has("TIME") {
-        vec![Kind::Time]
-    } else {
-        vec![Kind::Other]
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use sqlx::Connection;
 
     use super::*;
-    use crate::{database::Claim, statement::Statement};
+    use crate::{database::Claim, outbox::sql::OutboxSql, statement::Statement};
 
     /// How SQLite goes about a statement.
     async fn plan(connection: &mut SqliteConnection, sql: &str) -> String {
@@ -210,7 +174,8 @@ mod tests {
         for statement in SqliteDialect::outbox_schema(&table, &options) {
             SqliteDialect::run(&mut connection, Statement::new(&statement.into())).await.unwrap();
         }
-        let sql = SqliteDialect::outbox_sql(&table, &Layout::default(), &options);
+        let layout = SqliteDialect::look(&mut connection, &table).await.unwrap();
+        let sql = OutboxSql::build(&SqliteDialect::syntax(&table, &layout), &layout, 10);
         let Claim::Picked(pick) = &sql.claim else { panic!("SQLite picks first") };
         for (in_order, index, search) in [
             (pick, "o_due", "published_at=?"),
@@ -228,8 +193,8 @@ mod tests {
             &sql.take,
             &sql.publish,
             &sql.fail,
-            &sql.give_back,
-            &sql.renew,
+            sql.give_back.as_ref().unwrap(),
+            sql.renew.as_ref().unwrap(),
             &sql.retry,
             &sql.discard,
             &sql.discard_stuck,

@@ -22,12 +22,14 @@ pub(crate) trait StoreSql<DB: SqlDatabase>: Sized + Send + Sync {
     const DEFAULT_TABLE: &'static str;
     /// What errors call the table, before its name.
     const CALLED: &'static str;
-    const SHAPE: Shape;
     /// A second table beside it: how its name goes on, and its shape.
-    const BESIDE: Option<(&'static str, Shape)> = None;
+    const BESIDE: Option<(&'static str, &'static Shape)> = None;
 
     /// What the application chooses that the SQL depends on.
     type Options: Clone + Default + Send + Sync;
+
+    /// The shape that this table has to have. May add to the layout's faults.
+    fn shape(layout: &mut Layout) -> &'static Shape;
 
     /// The statements that make the table.
     fn schema(table: &Table, options: &Self::Options) -> Vec<String>;
@@ -43,7 +45,13 @@ pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     table: Table,
     options: S::Options,
     /// The statements, once the table has been looked at: by one of the clones, for all of them.
-    sql: Arc<OnceLock<Arc<S>>>,
+    sql: Arc<OnceLock<Inspected<S>>>,
+}
+
+struct Inspected<S> {
+    sql: Arc<S>,
+    /// Named statements would stay behind in a pooler's sessions, and collide there.
+    is_pooled: bool,
 }
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
@@ -90,25 +98,40 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         S::schema(&self.table, &self.options)
     }
 
+    /// The same table, validated for other statements.
+    pub(crate) fn with_statements<T>(&self) -> StoreTable<DB, T>
+    where
+        T: StoreSql<DB, Options = S::Options>,
+    {
+        let Self { pool, keeps, table, options, .. } = self.clone();
+        StoreTable { pool, keeps, table, options, sql: Arc::default() }
+    }
+
     pub(crate) async fn create_if_absent(&self) -> Result<()> {
-        let doing = || self.doing(&all_of_it::<DB, S>("create"));
-        let mut session = Session::open(&self.pool).await.map_err(failed(doing))?;
-        let created = session.create(self.schema_statements()).await.map_err(failed(doing));
-        match self.sql(&mut session).await {
-            // That there is one of another shape says more than what the database made of it.
-            Err(error) if error.kind() == ErrorKind::Config => Err(error),
-            looked_at => {
-                created?;
-                looked_at.map(drop)
+        let doing = all_of_it::<DB, S>("create");
+        // First, so that an incompatible table gets none of our indexes.
+        let exists = match self.prepared(&doing).await {
+            Ok(_) => true,
+            Err(error) if error.kind() == ErrorKind::NotFound => false,
+            Err(error) => return Err(error),
+        };
+        let created = Session::new(&self.pool).create(self.schema_statements()).await;
+        match created.map_err(failed(|| self.doing(&doing))) {
+            Err(error) if exists && error.kind() == ErrorKind::Refused => {
+                let table = &self.table;
+                tracing::info!(%table, "the table exists; this user cannot add missing indexes");
+                Ok(())
             }
+            Err(error) => Err(error),
+            Ok(()) => self.prepared(&doing).await.map(drop),
         }
     }
 
     /// A session, and the statements for it.
     pub(crate) async fn prepared(&self, doing: &str) -> Result<(Session<DB>, Arc<S>)> {
-        let session = Session::open(&self.pool).await;
-        let mut session = session.map_err(failed(|| self.doing(doing)))?;
-        let sql = self.sql(&mut session).await?;
+        let mut session = Session::new(&self.pool);
+        let connection = session.connection().await.map_err(failed(|| self.doing(doing)))?;
+        let sql = self.sql(connection).await?;
         Ok((session, sql))
     }
 
@@ -124,7 +147,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
 
     /// The statements for this table, if it has been looked at.
     pub(crate) fn looked_at(&self) -> Option<Arc<S>> {
-        self.sql.get().map(Arc::clone)
+        self.sql.get().map(|inspected| Arc::clone(&inspected.sql))
     }
 
     /// The statements for this table, which is looked at once.
@@ -132,12 +155,13 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         if let Some(sql) = self.looked_at() {
             return Ok(sql);
         }
-        let layout = self.look(&mut *connection, &self.table, &S::SHAPE).await?;
+        let layout = self.look(&mut *connection, &self.table, S::shape).await?;
         if let Some((suffix, shape)) = S::BESIDE {
-            self.look(connection, &self.table.beside(suffix), &shape).await?;
+            self.look(connection, &self.table.beside(suffix), |_| shape).await?;
         }
-        let sql = S::new(&self.table, &layout, &self.options);
-        Ok(Arc::clone(self.sql.get_or_init(|| Arc::new(sql))))
+        let sql = Arc::new(S::new(&self.table, &layout, &self.options));
+        let inspected = self.sql.get_or_init(|| Inspected { sql, is_pooled: layout.is_pooled });
+        Ok(Arc::clone(&inspected.sql))
     }
 
     /// The statements to write with first in a transaction of the caller's. Where that must not be
@@ -160,11 +184,11 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         &self,
         connection: &mut DB::Connection,
         table: &Table,
-        shape: &Shape,
+        shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
     ) -> Result<Layout> {
         let look = DialectOf::<DB>::look(connection, table).await;
-        let look = look.map_err(failed(|| self.doing(&all_of_it::<DB, S>("inspect"))))?;
-        shape.check(table, look, &self.schema_statements())
+        let mut layout = look.map_err(failed(|| self.doing(&all_of_it::<DB, S>("inspect"))))?;
+        shape(&mut layout).check(table, layout, &self.schema_statements())
     }
 
     /// A statement for a session of the pool.
@@ -175,7 +199,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     /// A statement as it is planned on the connections of this pool: otherwise than once, where
     /// they keep nothing prepared.
     pub(crate) fn kept(&self, statement: Statement, otherwise: Planned) -> Statement {
-        statement.kept_where(self.keeps, otherwise)
+        let is_pooled = self.sql.get().is_some_and(|inspected| inspected.is_pooled);
+        statement.kept_where(self.keeps && !is_pooled, otherwise)
     }
 
     /// What is being done, for an error.

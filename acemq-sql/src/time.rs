@@ -23,7 +23,8 @@ pub(crate) fn text(time: SystemTime) -> String {
     )
 }
 
-/// A time from text in UTC, with or without a fraction, a `T` or a `Z`.
+/// A time from text in UTC, with or without a fraction, a `T` or a zone suffix, or from milliseconds
+/// since the epoch, which is how JDBC stores it in SQLite.
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     use time::{PrimitiveDateTime, macros::format_description};
@@ -31,7 +32,15 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     let format = format_description!(
         "[year]-[month]-[day] [hour]:[minute]:[second][optional [.[subsecond]]]"
     );
-    let text = text.trim_end_matches('Z').trim_end_matches("+00:00").replacen('T', " ", 1);
+    if let Ok(millis) = text.parse::<u64>() {
+        let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000);
+        return time.ok().map(SystemTime::from);
+    }
+    let text = text
+        .trim_end_matches(" +0000 UTC")
+        .trim_end_matches('Z')
+        .trim_end_matches("+00:00")
+        .replacen('T', " ", 1);
     Some(PrimitiveDateTime::parse(&text, format).ok()?.assume_utc().into())
 }
 
@@ -69,6 +78,8 @@ mod tests {
             "2026-09-26 00:00:00",
             "2026-09-26T00:00:00Z",
             "2026-09-26 00:00:00.000+00:00",
+            "2026-09-26 00:00:00.000000000 +0000 UTC",
+            "1790380800000",
         ] {
             assert_eq!(parse(foreign), midnight, "{foreign}");
         }

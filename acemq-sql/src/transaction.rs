@@ -106,9 +106,9 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// }
 /// ```
 ///
-/// Do not run `COMMIT` or a statement that commits implicitly, such as DDL on MariaDB. The consumer
-/// detects this when the handler returns and dead-letters the message with that reason. A stream
-/// consumer stops or skips the message.
+/// Do not run `COMMIT` or a statement that commits implicitly, such as DDL on MySQL and MariaDB. The
+/// consumer detects this when the handler returns and dead-letters the message with that reason. A
+/// stream consumer stops or skips the message.
 pub struct HandlerTransaction<DB: SqlDatabase> {
     /// Taken out only by what takes the whole of it, or drops it.
     connection: Option<Guarded<DB>>,

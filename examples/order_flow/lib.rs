@@ -52,7 +52,7 @@ struct Arguments {
     /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
     #[arg(long, default_value = "memory://order_flow")]
     broker: String,
-    /// postgres://user:password@host:port/name, mysql://… for MariaDB, or sqlite://FILE. Default:
+    /// postgres://user:password@host:port/name, mysql://…, or sqlite://FILE. Default:
     /// a temporary SQLite file.
     #[arg(long)]
     database: Option<String>,

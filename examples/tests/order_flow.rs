@@ -12,7 +12,9 @@ use std::{
 };
 
 use serde_json::Value;
-use testkit::{BrokerOptions, BrokerVersion, MariaDbDatabase, OwnBroker, PostgresDatabase};
+use testkit::{
+    BrokerOptions, BrokerVersion, MariaDbDatabase, MySqlDatabase, OwnBroker, PostgresDatabase,
+};
 
 use self::support::example;
 
@@ -200,6 +202,9 @@ fn on_real_servers(test: impl Fn(&str, &str)) {
         test(&broker, database.url());
     }
     if let Some(database) = runtime.block_on(MariaDbDatabase::create()) {
+        test(&broker, database.url());
+    }
+    if let Some(database) = runtime.block_on(MySqlDatabase::create()) {
         test(&broker, database.url());
     }
 }

@@ -80,7 +80,7 @@ impl Action {
 }
 
 fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
-    let IdempotencyCounts { confirmed, claimed, abandoned, expired, .. } = counts;
+    let IdempotencyCounts { confirmed, claimed, abandoned, expired, language, .. } = counts;
     let output = store.output();
     if output.is_json() {
         return output.object(&json!({
@@ -97,7 +97,9 @@ fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
         table.row([state.to_owned(), keys.to_string(), meaning.to_owned()]);
     }
     output.table(&table, "there are no keys")?;
-    if abandoned + expired > 0 {
+    if let Some(language) = language {
+        store.advise(format!("this is the table of AceMQ for {language}, which acemq only reads"));
+    } else if abandoned + expired > 0 {
         let (purge, keys) = (store.command("purge"), counted(abandoned + expired, "key"));
         store.advise(format!("{purge} deletes {keys} that no consumer needs"));
     }

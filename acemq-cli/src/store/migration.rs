@@ -26,7 +26,7 @@ pub(crate) struct Migration {
 enum Dialect {
     #[value(alias = "postgresql")]
     Postgres,
-    #[value(alias = "mysql")]
+    Mysql,
     Mariadb,
     Sqlite,
 }
@@ -47,7 +47,9 @@ impl Migration {
     ) -> Result<Database> {
         Ok(match self.dialect {
             Some(Dialect::Postgres) => Database::Postgres(Pool::connect_lazy_with(<_>::default())),
-            Some(Dialect::Mariadb) => Database::MySql(Pool::connect_lazy_with(<_>::default())),
+            Some(Dialect::Mysql | Dialect::Mariadb) => {
+                Database::MySql(Pool::connect_lazy_with(<_>::default()))
+            }
             Some(Dialect::Sqlite) => Database::Sqlite(Pool::connect_lazy_with(<_>::default())),
             None if self.apply => address.open(context).await?,
             None => address.unopened(context).map_err(|failure| {

@@ -144,9 +144,8 @@ impl Store<'_> {
             self.command("schema")
         ));
         match (kind, &self.database) {
-            (ErrorKind::NotFound, Database::MySql(_)) => {
-                failure.also("MariaDB also hides a table on which this user has no privilege")
-            }
+            (ErrorKind::NotFound, Database::MySql(_)) => failure
+                .also("MySQL and MariaDB also hide a table on which this user has no privilege"),
             _ => failure,
         }
     }

@@ -1,7 +1,7 @@
 //! The databases that the program works on.
 
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
-use testkit::{MariaDbDatabase, PostgresDatabase};
+use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
 /// The table as a service in another language makes it.
 const POSTGRES: &str = "CREATE TABLE acemq_outbox (id VARCHAR(64) PRIMARY KEY, \
@@ -18,6 +18,7 @@ pub(crate) struct Database {
 
 pub(crate) enum Kind {
     MariaDb(#[allow(dead_code, reason = "dropped with this")] MariaDbDatabase),
+    MySql(#[allow(dead_code, reason = "dropped with this")] MySqlDatabase),
     Postgres(#[allow(dead_code, reason = "dropped with this")] PostgresDatabase),
     Sqlite(#[allow(dead_code, reason = "dropped with this")] tempfile::TempDir),
 }
@@ -31,6 +32,9 @@ impl Database {
         if let Some(database) = MariaDbDatabase::create().await {
             all.push(Self { url: database.url().to_owned(), kind: Kind::MariaDb(database) });
         }
+        if let Some(database) = MySqlDatabase::create().await {
+            all.push(Self { url: database.url().to_owned(), kind: Kind::MySql(database) });
+        }
         all
     }
 
@@ -43,7 +47,7 @@ impl Database {
     pub(crate) async fn run(&self, sql: &str) {
         let sql = AssertSqlSafe(sql.to_owned());
         match &self.kind {
-            Kind::MariaDb(_) => {
+            Kind::MariaDb(_) | Kind::MySql(_) => {
                 let mut connection =
                     MySqlConnection::connect(&self.url).await.expect("a connection");
                 sqlx::raw_sql(sql).execute(&mut connection).await.expect("the statement run");
@@ -67,7 +71,7 @@ impl Database {
     pub(crate) async fn with_table(&self) {
         let time = match self.kind {
             Kind::Postgres(_) => "TIMESTAMPTZ",
-            Kind::MariaDb(_) => "DATETIME(6)",
+            Kind::MariaDb(_) | Kind::MySql(_) => "DATETIME(6)",
             Kind::Sqlite(_) => "TIMESTAMP",
         };
         self.run(&POSTGRES.replace("TIMESTAMPTZ", time)).await;
@@ -77,7 +81,7 @@ impl Database {
     pub(crate) async fn add(&self, queue: &str, count: u32) {
         let now = match self.kind {
             Kind::Postgres(_) => "now()",
-            Kind::MariaDb(_) => "utc_timestamp(6)",
+            Kind::MariaDb(_) | Kind::MySql(_) => "utc_timestamp(6)",
             Kind::Sqlite(_) => "strftime('%Y-%m-%d %H:%M:%f', 'now')",
         };
         let rows: Vec<String> = (1..=count)

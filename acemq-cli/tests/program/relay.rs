@@ -1,5 +1,6 @@
 //! The relay as a program: outboxes that others write to, servers that are away, signals.
 
+mod deployments;
 mod running;
 
 use std::{

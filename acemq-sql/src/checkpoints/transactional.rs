@@ -51,13 +51,10 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
                     connection.roll_back().await;
                     return Ok(TransactionClaim::AlreadyConfirmed);
                 }
-                Err(error) => match Fault::of::<DB>(&error) {
+                Err(error) => match connection.recover_from(&error).await {
                     // Another transaction has the row, or is about to.
-                    Fault::LockTimeout => {
-                        connection.roll_back().await;
-                        return Ok(TransactionClaim::InProgress);
-                    }
-                    Fault::Conflict if tries.next().is_some() => connection.roll_back().await,
+                    Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
+                    Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => {}
                     _ => return Err(failed(doing)(error)),
                 },
             }

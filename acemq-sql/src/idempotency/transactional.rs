@@ -45,15 +45,15 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
             let sql = self.table.sql(&mut connection).await?;
             let found = match self.claim_in(&mut connection, &sql, key, wait).await {
                 Ok(found) => found,
-                Err(error) => match Fault::of::<DB>(&error) {
-                    // Another transaction has the row, or is about to.
-                    Fault::LockTimeout => Found::Claimed,
-                    Fault::Conflict if tries.next().is_some() => {
-                        connection.roll_back().await;
-                        continue;
+                Err(error) => {
+                    let fault = connection.recover_from(&error).await;
+                    match fault {
+                        // Another transaction has the row, or is about to.
+                        Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
+                        Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => continue,
+                        _ => return Err(failed(doing)(error)),
                     }
-                    _ => return Err(failed(doing)(error)),
-                },
+                }
             };
             if matches!(found, Found::Nothing) {
                 let (transaction, hold) = HandlerTransaction::new(connection, turn);

@@ -6,15 +6,16 @@
 use std::{
     collections::HashSet,
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
 use acemq::{
     ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
 };
 
-use super::{SqlOutbox, store::in_order};
+use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
-    database::{Claim, Dialect, DialectOf, OutboxSql, SqlDatabase},
+    database::{Claim, Dialect, DialectOf, SqlDatabase},
     failure::failed,
     session::Session,
     statement::Statement,
@@ -22,7 +23,6 @@ use crate::{
 };
 
 /// How often a claim is tried while others take the very rows that it has picked.
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
 const TRIES: usize = 10;
 /// How many rows are looked at together, at least, where those of each key stand together.
 const LOOKED_AT: usize = 250;
@@ -58,12 +58,26 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub(super) async fn claim_in(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let (mut session, sql) = self.table.prepared("claim records").await?;
         let doing = || self.table.doing("claim records");
+        self.warned.call_once(|| {
+            for warning in sql.warnings(Some(request.order)) {
+                tracing::warn!(table = %self.table.table(), "{warning}");
+            }
+        });
+        self.local_leases.prune();
+        // An ordered relay holds the leader lock itself.
+        if sql.variant.lease == Lease::None && request.order == RelayOrder::Relaxed {
+            // A pool may have one connection, and the lock may need it.
+            session = Session::new(self.table.pool());
+            if !self.is_only_relay().await? {
+                return Ok(Vec::new());
+            }
+        }
         let ids = match request.order {
             RelayOrder::Relaxed => {
                 return self.claim_any(&mut session, &sql, request).await.map_err(failed(doing));
             }
             RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
-            RelayOrder::Strict => next_by_age(&mut session, &sql, request).await,
+            RelayOrder::Strict => self.next_by_age(&mut session, &sql, request).await,
             other => {
                 let fault = format!("{}: order {other:?} is not supported", doing());
                 return Err(Error::new(ErrorKind::Unsupported, fault));
@@ -84,13 +98,23 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(taken)
     }
 
+    /// Whether this store holds the leader lock, or gets it now.
+    async fn is_only_relay(&self) -> Result<bool> {
+        // A concurrent claim is checking the lock.
+        let Ok(mut lock) = self.lock.try_lock() else { return Ok(false) };
+        if lock.as_ref().is_none_or(|lock| lock.is_lost()) {
+            *lock = self.lead(Duration::ZERO).await?;
+        }
+        Ok(lock.is_some())
+    }
+
     async fn claim_any(
         &self,
         session: &mut Session<DB>,
         sql: &OutboxSql,
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
-        let most = most(request.records);
+        let most = most(request.records.saturating_add(self.local_leases.prune()));
         match &sql.claim {
             #[cfg(feature = "postgres")]
             Claim::AtOnce(claim) => {
@@ -101,16 +125,16 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     .text(token.as_str())
                     .integer(micros(request.lease))
                     .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
-                Ok(in_order::<DB>(&session.fetch(claim).await?, &token))
+                Ok(in_order::<DB>(sql, &session.fetch(claim).await?, &token))
             }
-            #[cfg(any(feature = "mysql", feature = "sqlite"))]
             Claim::Picked(pick) => {
                 for _ in 0..TRIES {
                     let pick = Statement::new(pick).in_one_piece().integer(most);
                     let rows = session.fetch(pick).await?;
                     let id = |row: &DB::Row| DialectOf::<DB>::text(row, 0).unwrap_or_default();
                     let picked = rows.iter().map(|row| (id(row), size::<DB>(row, 1)));
-                    let ids = fitting(picked, request);
+                    let picked = picked.filter(|(id, _)| !self.local_leases.holds(id));
+                    let ids = fitting(picked.take(request.records), request);
                     if ids.is_empty() {
                         break;
                     }
@@ -135,7 +159,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let token = self.name.token();
         let take = Statement::new(&sql.take).in_one_piece().list(ids);
         let rows = session.fetch(take.text(token.as_str()).integer(micros(request.lease))).await?;
-        Ok(in_order::<DB>(&rows, &token))
+        let mut records = in_order::<DB>(sql, &rows, &token);
+        if sql.variant.lease == Lease::None {
+            self.local_leases.take(&mut records, request.lease);
+        }
+        Ok(records)
     }
 
     /// The oldest rows of as many keys as there are, up to the first of each that is not free. Each
@@ -162,7 +190,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     .text(exchange.as_str())
                     .text(routing_key.as_str()),
             };
-            let rows = candidates(session, look).await?;
+            let rows = self.candidates(session, look).await?;
             after = rows.last().map(|row| row.key.clone());
             for rows in rows.chunk_by(|one, next| one.key == next.key) {
                 let Some(first) = rows.first() else { continue };
@@ -185,32 +213,34 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         chosen.truncate(request.records);
         Ok(fitting(chosen.into_iter(), request))
     }
-}
 
-/// The oldest rows, up to the first that is not free.
-async fn next_by_age<DB: SqlDatabase>(
-    session: &mut Session<DB>,
-    sql: &OutboxSql,
-    request: ClaimRequest,
-) -> sqlx::Result<Vec<String>> {
-    let look = Statement::new(&sql.by_age).in_one_piece().integer(most(request.records));
-    let rows = candidates(session, look).await?;
-    Ok(fitting(rows.iter().take_while(|row| row.is_free).map(sized), request))
-}
+    /// The oldest rows, up to the first that is not free.
+    async fn next_by_age(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        request: ClaimRequest,
+    ) -> sqlx::Result<Vec<String>> {
+        let look = Statement::new(&sql.by_age).in_one_piece().integer(most(request.records));
+        let rows = self.candidates(session, look).await?;
+        Ok(fitting(rows.iter().take_while(|row| row.is_free).map(sized), request))
+    }
 
-async fn candidates<DB: SqlDatabase>(
-    session: &mut Session<DB>,
-    look: Statement,
-) -> sqlx::Result<Vec<Candidate>> {
-    let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
-    let rows = session.fetch(look).await?;
-    let candidate = |row: &DB::Row| Candidate {
-        id: text(row, 0),
-        key: (text(row, 1), text(row, 2)),
-        is_free: DialectOf::<DB>::integer(row, 3) == Some(1),
-        size: size::<DB>(row, 4),
-    };
-    Ok(rows.iter().map(candidate).collect())
+    async fn candidates(
+        &self,
+        session: &mut Session<DB>,
+        look: Statement,
+    ) -> sqlx::Result<Vec<Candidate>> {
+        let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
+        let rows = session.fetch(look).await?;
+        let candidate = |row: &DB::Row| {
+            let id = text(row, 0);
+            let is_free =
+                DialectOf::<DB>::integer(row, 3) == Some(1) && !self.local_leases.holds(&id);
+            Candidate { id, key: (text(row, 1), text(row, 2)), is_free, size: size::<DB>(row, 4) }
+        };
+        Ok(rows.iter().map(candidate).collect())
+    }
 }
 
 fn sized(row: &Candidate) -> (String, u64) {

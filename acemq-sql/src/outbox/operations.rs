@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use acemq::Result;
 
-use super::SqlOutbox;
+use super::{SqlOutbox, sql::OutboxSql};
 use crate::{
-    database::{Dialect, DialectOf, OutboxSql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     statement::Statement,
     time::micros,
@@ -42,7 +42,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn state_of(&self, id: &str) -> Result<Option<RecordState>> {
-        let state = self.number("look up a record", |sql| Statement::new(&sql.state).text(id));
+        let state = |sql: &OutboxSql| sql.may_hold(id).then(|| Statement::new(&sql.state).text(id));
+        let state = self.number("look up a record", state);
         Ok(state.await?.map(|state| match state {
             0 => RecordState::Published,
             1 => RecordState::Exhausted,
@@ -52,12 +53,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 
     /// Returns the time since the last publish, by the database's clock, or `None` if the table has
-    /// no published record.
+    /// no published record or no publish times.
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn since_last_published(&self) -> Result<Option<Duration>> {
-        let last = |sql: &OutboxSql| Statement::new(&sql.last_published);
+        let last = |sql: &OutboxSql| sql.last_published.as_ref().map(Statement::new);
         let age = self.number("find the last published record", last).await?;
         Ok(age.map(|age| Duration::from_micros(age.max(0).unsigned_abs())))
     }
@@ -67,7 +68,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn published_count(&self, older_than: Duration) -> Result<u64> {
-        let count = |sql: &OutboxSql| Statement::new(&sql.purgeable).integer(micros(older_than));
+        let count = |sql: &OutboxSql| {
+            Some(Statement::new(sql.purgeable.as_ref()?).integer(micros(older_than)))
+        };
         let count = self.number("count the published records", count).await?;
         Ok(count.unwrap_or_default().unsigned_abs())
     }
@@ -86,7 +89,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         progress: impl FnMut(u64) + Send,
     ) -> Result<u64> {
         let doing = "purge published records";
-        self.table.purge(doing, |sql| &sql.purge, Some(older_than), progress).await
+        self.table.purge(doing, |sql| sql.purge.as_ref(), Some(older_than), progress).await
     }
 
     /// Like [`retry_all`](acemq::OutboxStore::retry_all), but calls `progress` with the running
@@ -123,15 +126,18 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let doing = || self.table.doing(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;
         let discard = Statement::new(&sql.discard_stuck).in_one_piece().text(id);
-        Ok(session.run(discard).await.map_err(failed(doing))? > 0)
+        Ok(sql.may_hold(id) && session.run(discard).await.map_err(failed(doing))? > 0)
     }
 
     async fn number(
         &self,
         doing: &str,
-        statement: impl FnOnce(&OutboxSql) -> Statement + Send,
+        statement: impl FnOnce(&OutboxSql) -> Option<Statement> + Send,
     ) -> Result<Option<i64>> {
-        let rows = self.table.fetch(doing, statement).await?;
+        let (mut session, sql) = self.table.prepared(doing).await?;
+        let Some(statement) = statement(&sql) else { return Ok(None) };
+        let rows = session.fetch(statement.in_one_piece()).await;
+        let rows = rows.map_err(failed(|| self.table.doing(doing)))?;
         Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)))
     }
 }

@@ -4,18 +4,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use acemq::{
-    ClaimRequest, ClaimedRecord, Discard, Error, ErrorKind, FailedRecord, OutboxCounts,
-    OutboxRecord, OutboxSignal, OutboxStore, RecordClaim, RelayLock, Result, StoredRecord,
-    StuckRecord,
+    ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxSignal, OutboxStore,
+    RecordClaim, RelayLock, Result, StuckRecord,
 };
 
-use super::{RecordState, SqlOutbox};
+use super::{
+    RecordState, SqlOutbox,
+    row::{attempts, created_at},
+};
 use crate::{
-    body,
     database::{Dialect, DialectOf, Failure, SqlDatabase},
     failure::failed,
     name::HolderName,
@@ -61,6 +62,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
             .run(Statement::new(&sql.publish).in_one_piece().list(ids))
             .await
             .map_err(failed(|| self.table.doing("mark records published")))?;
+        self.local_leases.release(claims);
         Ok(())
     }
 
@@ -84,6 +86,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
                 .await
                 .map_err(failed(|| self.table.doing("mark records failed")))?;
         }
+        self.local_leases.back_off(failures, self.table.options().max_attempts);
         self.say_what_was_lost("mark records failed", failures.len(), marked);
         Ok(())
     }
@@ -93,9 +96,11 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
             return Ok(());
         }
         let (mut session, sql) = self.table.prepared("release records").await?;
+        self.local_leases.release(claims);
+        let Some(give_back) = &sql.give_back else { return Ok(()) };
         for (token, ids) in by_token(claims) {
             session
-                .run(Statement::new(&sql.give_back).in_one_piece().list(ids).text(token))
+                .run(Statement::new(give_back).in_one_piece().list(ids).text(token))
                 .await
                 .map_err(failed(|| self.table.doing("release records")))?;
         }
@@ -107,9 +112,11 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
             return Ok(());
         }
         let (mut session, sql) = self.table.prepared("renew claims").await?;
+        self.local_leases.renew(claims, lease);
+        let Some(renew) = &sql.renew else { return Ok(()) };
         let mut renewed = 0;
         for (token, ids) in by_token(claims) {
-            let renew = Statement::new(&sql.renew).in_one_piece().list(ids).text(token);
+            let renew = Statement::new(renew).in_one_piece().list(ids).text(token);
             renewed += session
                 .run(renew.integer(micros(lease)))
                 .await
@@ -165,7 +172,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
                     attempts::<DB>(row, 3),
                 );
                 stuck.last_error = DialectOf::<DB>::text(row, 4);
-                stuck.created_at = DialectOf::<DB>::read_time(row, 5);
+                stuck.created_at = created_at::<DB>(&sql, row, 5);
                 stuck
             })
             .collect())
@@ -173,6 +180,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 
     async fn retry(&self, id: &str) -> Result<bool> {
         let (mut session, sql) = self.table.prepared("retry a record").await?;
+        if !sql.may_hold(id) {
+            return Ok(false);
+        }
         let retry = Statement::new(&sql.retry).in_one_piece().list(vec![id.to_owned()]);
         let retried =
             session.run(retry).await.map_err(failed(|| self.table.doing("retry a record")))?;
@@ -188,7 +198,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let doing = || self.table.doing(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;
         let discard = Statement::new(&sql.discard).in_one_piece().text(id);
-        if session.run(discard).await.map_err(failed(doing))? > 0 {
+        if sql.may_hold(id) && session.run(discard).await.map_err(failed(doing))? > 0 {
             return Ok(Discard::Removed);
         }
         // A pool may have one connection.
@@ -205,8 +215,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 
     async fn other_relays(&self) -> Result<Vec<String>> {
         let (mut session, sql) = self.table.prepared("list other relays").await?;
+        let Some(holders) = &sql.holders else { return Ok(Vec::new()) };
         let rows = session
-            .fetch(Statement::new(&sql.holders).in_one_piece())
+            .fetch(Statement::new(holders).in_one_piece())
             .await
             .map_err(failed(|| self.table.doing("list other relays")))?;
         let others: BTreeSet<String> = rows
@@ -234,54 +245,6 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             );
         }
     }
-}
-
-/// Claimed rows, oldest first.
-pub(super) fn in_order<DB: SqlDatabase>(rows: &[DB::Row], token: &str) -> Vec<ClaimedRecord> {
-    let mut claimed: Vec<_> = rows.iter().map(|row| read::<DB>(row, token)).collect();
-    claimed
-        .sort_by(|(a, first), (b, second)| (a, first.claim().id()).cmp(&(b, second.claim().id())));
-    claimed.into_iter().map(|(_, record)| record).collect()
-}
-
-/// A claimed row, with its place in the order. What cannot be read fails alone.
-fn read<DB: SqlDatabase>(row: &DB::Row, token: &str) -> (Option<SystemTime>, ClaimedRecord) {
-    let id = DialectOf::<DB>::text(row, 0).unwrap_or_default();
-    let created_at = DialectOf::<DB>::read_time(row, 7);
-    let claim = RecordClaim::new(id.as_str(), token);
-    let content = content::<DB>(row, id, created_at);
-    (created_at, ClaimedRecord::new(claim, attempts::<DB>(row, 8), content))
-}
-
-fn content<DB: SqlDatabase>(
-    row: &DB::Row,
-    id: String,
-    created_at: Option<SystemTime>,
-) -> Result<OutboxRecord> {
-    let unreadable =
-        |what: String| Error::new(ErrorKind::Decode, format!("read outbox record {id}: {what}"));
-    let text = |column: usize, name: &str| {
-        DialectOf::<DB>::text(row, column)
-            .ok_or_else(|| unreadable(format!("its {name} is null or not text")))
-    };
-    let bytes =
-        DialectOf::<DB>::bytes(row, 3).ok_or_else(|| unreadable("its body is null".to_owned()))?;
-    let stored = StoredRecord {
-        id: id.clone(),
-        exchange_name: text(1, "exchange_name")?,
-        routing_key: text(2, "routing_key")?,
-        body: body::read(bytes, &text(4, "body_encoding")?).map_err(unreadable)?,
-        content_type: text(5, "content_type")?,
-        headers: text(6, "headers")?,
-        created_at: created_at
-            .ok_or_else(|| unreadable("its created_at is null or not a time".to_owned()))?,
-    };
-    OutboxRecord::from_stored(stored)
-}
-
-fn attempts<DB: SqlDatabase>(row: &DB::Row, column: usize) -> u32 {
-    let attempts = DialectOf::<DB>::integer(row, column).unwrap_or_default().max(0);
-    u32::try_from(attempts).unwrap_or(u32::MAX)
 }
 
 /// The reason as the column can hold it: PostgreSQL's text has no U+0000.

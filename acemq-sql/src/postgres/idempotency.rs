@@ -54,11 +54,6 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> IdempotencySql {
              DELETE FROM {t} AS i USING old WHERE i.message_id = old.message_id"
         )),
         size: format!("SELECT count(*) FROM {t}").into(),
-        counts: format!(
-            "SELECT (state = 'CONFIRMED')::int::bigint, (expires_at <= {seen})::int::bigint, \
-             count(*) FROM {t} GROUP BY 1, 2"
-        )
-        .into(),
         in_transaction: transaction::claim_sql(table, layout),
     }
 }

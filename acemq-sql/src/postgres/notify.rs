@@ -2,14 +2,14 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use acemq::OutboxSignal;
+use acemq::{Error, ErrorKind, OutboxSignal};
 use sqlx::{
-    PgPool, Postgres,
+    Connection, Executor, PgConnection, PgPool, Postgres, Row,
     postgres::{PgListener, PgPoolOptions},
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{SqlOutbox, table::Table};
+use crate::{SqlOutbox, failure::failed, table::Table};
 
 /// The longest name of a channel.
 const MAX_CHANNEL: usize = 63;
@@ -29,6 +29,9 @@ impl SqlOutbox<Postgres> {
     /// Enable it on both sides. The writer sends `NOTIFY` in its transaction. The relay listens on
     /// a dedicated connection that reconnects automatically, and still polls. The channel name
     /// includes the table and schema, so set the schema on both sides or neither.
+    ///
+    /// The relay cannot listen through a pooler in transaction mode. It then logs an error and only
+    /// polls, and [`inspect`](Self::inspect) fails.
     ///
     /// PostgreSQL serializes commits that notify. On two cores, with one record per transaction,
     /// eight writers fell from 3,948 to 1,991 commits per second; a single writer lost an eighth.
@@ -57,12 +60,54 @@ pub(super) fn channel(table: &Table) -> String {
     channel
 }
 
+/// Fails if `LISTEN` would stay behind in a session that other clients share.
+pub(super) async fn check(pool: &PgPool, table: &Table) -> acemq::Result<()> {
+    let doing = || format!("listen for new records in outbox {table}");
+    let probe = timeout(ANSWER, shares_sessions(pool)).await;
+    let probe = probe.unwrap_or_else(|elapsed| Err(std::io::Error::from(elapsed).into()));
+    if !probe.map_err(failed(doing))? {
+        return Ok(());
+    }
+    let why = "LISTEN does not work through a pooler in transaction mode; connect the relay \
+               directly or in session mode, or turn notify off";
+    Err(Error::new(ErrorKind::Config, format!("{}: {why}", doing())))
+}
+
+/// Whether two connections get anything but one server process each.
+async fn shares_sessions(pool: &PgPool) -> sqlx::Result<bool> {
+    let options = pool.connect_options();
+    let connect = || PgConnection::connect_with(&options);
+    let mut connections = [connect().await?, connect().await?];
+    let mut processes = [None; 2];
+    // Irregular, so that a round-robin pooler cannot follow it.
+    for n in [0, 0, 1, 1, 0, 1, 0, 0] {
+        let row = connections[n].fetch_one(sqlx::raw_sql("SELECT pg_backend_pid()")).await?;
+        let process: i32 = row.try_get(0)?;
+        if *processes[n].get_or_insert(process) != process || processes[0] == processes[1] {
+            return Ok(true);
+        }
+    }
+    for connection in connections {
+        connection.close().await?;
+    }
+    Ok(false)
+}
+
 /// Wakes the relay at every announcement.
 pub(super) async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) {
     let mut pause = FIRST_PAUSE;
     loop {
         let mut heard = false;
-        let Err(error) = hear(pool, &channel(table), signal, &mut heard).await;
+        let error = match check(pool, table).await {
+            Ok(()) => {
+                let Err(error) = hear(pool, &channel(table), signal, &mut heard).await;
+                error.to_string()
+            }
+            Err(error) if error.kind() == ErrorKind::Config => {
+                return tracing::error!(%error, "the outbox relay only polls");
+            }
+            Err(error) => error.to_string(),
+        };
         if heard {
             pause = FIRST_PAUSE;
         }

@@ -34,6 +34,7 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> SagaSql {
     );
     SagaSql {
         insert_in: insert.clone().into(),
+        insert_unheld: insert.clone().into(),
         insert: insert.into(),
         claim_due: Claim::AtOnce(
             format!(

@@ -13,6 +13,9 @@ use crate::{
 };
 
 impl TransactionDialect<Postgres> for PostgresDialect {
+    const AFTER_FAILURE: Option<&'static str> =
+        Some("SELECT (current_setting('transaction_read_only') = 'on')::int::bigint");
+
     fn claim_row(
         sql: &ClaimSql,
         key: &str,
@@ -55,7 +58,8 @@ impl TransactionDialect<Postgres> for PostgresDialect {
             "40001" | "40P01" => Fault::Conflict,
             "55P03" => Fault::LockTimeout,
             // The server ends the session, or does not know.
-            "40003" | "57P01" | "57P02" | "57P03" | "57P05" | "25P03" => Fault::Lost,
+            "40003" | "57P01" | "57P02" | "57P03" | "57P05" | "25P03" | "25P04" => Fault::Lost,
+            "25006" => Fault::ReadOnly,
             code if code.starts_with("08") => Fault::Lost,
             _ => Fault::Other,
         }

@@ -24,7 +24,8 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let (mut session, prepared) = self.table.prepared("begin a saga").await?;
         prepared.check::<DB>(&new.key, &new.state)?;
         let token = self.name.token();
-        let insert = self.insert_statement(&prepared.sql.insert, new, &token, lease);
+        let sql = if lease.is_zero() { &prepared.sql.insert_unheld } else { &prepared.sql.insert };
+        let insert = self.insert_statement(sql, new, &token, lease);
         let rows = session
             .fetch(self.table.kept(insert, Planned::InOnePiece))
             .await
@@ -50,7 +51,6 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
                 let claim = due(claim).text(token.as_str()).integer(micros(lease));
                 session.fetch(claim).await.map_err(failed(doing))?
             }
-            #[cfg(any(feature = "mysql", feature = "sqlite"))]
             Claim::Picked(pick) => {
                 let picked = session.fetch(due(pick)).await.map_err(failed(doing))?;
                 let keys: Vec<String> =
@@ -165,7 +165,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
 
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {
         let doing = "purge finished sagas";
-        self.table.purge(doing, |prepared| &prepared.sql.purge, Some(older_than), drop).await
+        self.table.purge(doing, |prepared| Some(&prepared.sql.purge), Some(older_than), drop).await
     }
 
     async fn check(&self) -> Result<()> {
@@ -253,7 +253,7 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
                 Ok(false)
             }
             Err(error) => {
-                connection.roll_back().await;
+                connection.recover().await;
                 Err(error)
             }
         }

@@ -72,7 +72,7 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
 
     async fn roll_back(&self, hold: TransactionHold<DB>) {
         match hold.dropped() {
-            Some(connection) => connection.roll_back().await,
+            Some(connection) => connection.recover().await,
             None => tracing::error!(
                 table = %self.table.table(),
                 "a failed step still holds its transaction; drop it to free the pool connection"

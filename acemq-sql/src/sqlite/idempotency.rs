@@ -52,10 +52,6 @@ pub(super) fn statements(table: &Table, _: &Layout) -> IdempotencySql {
              WHERE expires_at <= {NOW} ORDER BY expires_at LIMIT $1)"
         )),
         size: format!("SELECT count(*) FROM {t}").into(),
-        counts: format!(
-            "SELECT state = 'CONFIRMED', expires_at <= {NOW}, count(*) FROM {t} GROUP BY 1, 2"
-        )
-        .into(),
         in_transaction: transaction::claim_sql(table),
     }
 }

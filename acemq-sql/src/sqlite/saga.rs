@@ -29,6 +29,7 @@ pub(super) fn statements(table: &Table, _: &Layout) -> SagaSql {
     );
     SagaSql {
         insert_in: insert.clone().into(),
+        insert_unheld: insert.clone().into(),
         insert: insert.into(),
         // Picked first, since an update that finds nothing takes the write lock all the same.
         claim_due: Claim::Picked(

@@ -17,6 +17,9 @@ pub trait TransactionDialect<DB: sqlx::Database> {
     /// Whether a second transaction that writes waits for the first to end, whatever they write.
     const ONE_AT_A_TIME: bool = false;
 
+    /// Undoes what a failed statement left in the session, and returns 1 if it is read-only.
+    const AFTER_FAILURE: Option<&'static str> = None;
+
     /// Confirms a key that is new, and returns 1 then. The retention is in microseconds.
     fn claim_row(
         sql: &ClaimSql,
@@ -71,6 +74,8 @@ pub enum Fault {
     LockTimeout,
     /// The connection is gone, and with it the transaction, unless it was about to be committed.
     Lost,
+    /// The server takes no writes, as a former primary after a failover.
+    ReadOnly,
     Other,
 }
 

@@ -50,7 +50,9 @@ pub(crate) fn refused<DB: SqlDatabase>(
 ) -> CommitError {
     let outcome = match Fault::of::<DB>(&cause) {
         Fault::Lost => CommitError::Unknown,
-        Fault::Conflict | Fault::LockTimeout | Fault::Other => CommitError::RolledBack,
+        Fault::Conflict | Fault::LockTimeout | Fault::ReadOnly | Fault::Other => {
+            CommitError::RolledBack
+        }
     };
     outcome(failed(doing)(cause))
 }
@@ -58,7 +60,7 @@ pub(crate) fn refused<DB: SqlDatabase>(
 /// Rolls back what a handler did not give back.
 pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table: &Table) {
     match hold.dropped() {
-        Some(connection) => connection.roll_back().await,
+        Some(connection) => connection.recover().await,
         None => tracing::error!(
             %table,
             "a failed handler still holds its transaction; drop it to unblock the message and \
@@ -70,7 +72,7 @@ pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table:
 /// Whether the database has undone or lost a transaction, rather than refused what was done in it.
 pub(crate) fn is_conflict<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> bool {
     match Fault::behind::<DB>(error) {
-        Fault::Conflict | Fault::LockTimeout | Fault::Lost => true,
+        Fault::Conflict | Fault::LockTimeout | Fault::Lost | Fault::ReadOnly => true,
         Fault::Other => false,
     }
 }

@@ -5,20 +5,25 @@ use std::ops::{Deref, DerefMut};
 use sqlx::{Pool, SqlSafeStr, pool::PoolConnection};
 use sqlx_core::transaction::TransactionManager;
 
-use super::dialect::TransactionDialect;
-use crate::database::{DialectOf, SqlDatabase};
+use super::dialect::{Fault, TransactionDialect};
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    session::close_idle,
+    statement::Statement,
+};
 
 /// Goes back to the pool only once its transaction has ended. Dropped before, it is closed, and
 /// the database rolls back: sqlx's own `begin`, cut short, could leave a transaction open on a
 /// connection that goes back, and a statement cut short could leave it out of step.
 pub(crate) struct Guarded<DB: SqlDatabase> {
+    pool: Pool<DB>,
     connection: PoolConnection<DB>,
     ended: bool,
 }
 
 impl<DB: SqlDatabase> Guarded<DB> {
     pub(crate) async fn open(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { connection: pool.acquire().await?, ended: false })
+        Ok(Self { pool: pool.clone(), connection: pool.acquire().await?, ended: false })
     }
 
     pub(crate) async fn begin(&mut self) -> sqlx::Result<()> {
@@ -40,12 +45,43 @@ impl<DB: SqlDatabase> Guarded<DB> {
 
     /// Where it fails, the connection is closed, and that is a rollback, too.
     pub(crate) async fn roll_back(mut self) {
-        while self.depth() > 0 {
-            if DB::TransactionManager::rollback(&mut self.connection).await.is_err() {
-                return;
-            }
+        self.ended = self.end().await.is_ok();
+    }
+
+    /// Rolls back after a failure. The connection is closed if its server has become read-only.
+    pub(crate) async fn recover(mut self) {
+        match self.reset().await {
+            Ok(true) => self.ended = true,
+            Ok(false) => close_idle(&self.pool),
+            Err(_) => {}
         }
-        self.ended = true;
+    }
+
+    /// Classifies the error of one of our own statements, and rolls back or closes the connection.
+    pub(crate) async fn recover_from(self, error: &sqlx::Error) -> Fault {
+        let fault = Fault::of::<DB>(error);
+        match fault {
+            Fault::Conflict | Fault::LockTimeout => self.recover().await,
+            Fault::ReadOnly => close_idle(&self.pool),
+            Fault::Lost | Fault::Other => {}
+        }
+        fault
+    }
+
+    /// Rolls back, and returns whether the session can write.
+    async fn reset(&mut self) -> sqlx::Result<bool> {
+        self.end().await?;
+        let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(true) };
+        let statement = Statement::new(&sql.into()).in_one_piece();
+        let rows = DialectOf::<DB>::fetch(&mut self.connection, statement).await?;
+        Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) != Some(1))
+    }
+
+    async fn end(&mut self) -> sqlx::Result<()> {
+        while self.depth() > 0 {
+            DB::TransactionManager::rollback(&mut self.connection).await?;
+        }
+        Ok(())
     }
 }
 

@@ -9,8 +9,20 @@ mod support;
 mod mariadb {
     use crate::support::mariadb as database;
 
-    #[path = "mariadb_alone.rs"]
+    #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
+mod mysql {
+    use crate::support::mysql as database;
+
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "mysql_alone.rs"]
+    mod alone;
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

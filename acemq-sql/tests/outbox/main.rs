@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "what goes wrong here is a failure of the test")]
 
+mod deployments;
 mod servers;
 #[path = "../support/mod.rs"]
 mod support;
@@ -10,8 +11,20 @@ mod support;
 mod mariadb {
     use crate::support::mariadb as database;
 
-    #[path = "mariadb_alone.rs"]
+    #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
+mod mysql {
+    use crate::support::mysql as database;
+
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "mysql_alone.rs"]
+    mod alone;
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

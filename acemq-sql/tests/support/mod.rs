@@ -79,7 +79,33 @@ macro_rules! database {
     };
 }
 
-pub(crate) mod mariadb;
+#[path = "."]
+pub(crate) mod mariadb {
+    use testkit::MariaDbDatabase as ServerDatabase;
+
+    pub(crate) use self::shared::*;
+
+    /// The collation of our tables.
+    pub(crate) const COLLATION: &str = "utf8mb4_nopad_bin";
+
+    #[path = "mysql.rs"]
+    mod shared;
+}
+
+#[path = "."]
+pub(crate) mod mysql {
+    use testkit::MySqlDatabase as ServerDatabase;
+
+    pub(crate) use self::shared::*;
+
+    /// The collation of our tables.
+    pub(crate) const COLLATION: &str = "utf8mb4_0900_bin";
+
+    #[expect(clippy::duplicate_mod, reason = "one driver, two servers")]
+    #[path = "mysql.rs"]
+    mod shared;
+}
+
 pub(crate) mod postgres;
 pub(crate) mod sqlite;
 

@@ -21,6 +21,10 @@ pub(crate) const FUTURE: &str = "clock_timestamp() + INTERVAL '1 hour'";
 pub(crate) const RAILS_PAST: &str = "(clock_timestamp() AT TIME ZONE 'UTC') - INTERVAL '1 hour'";
 pub(crate) const RAILS_FUTURE: &str = "(clock_timestamp() AT TIME ZONE 'UTC') + INTERVAL '1 hour'";
 
+/// Column types of other libraries' tables.
+pub(crate) const BYTES: &str = "BYTEA";
+pub(crate) const ZONED: &str = "TIMESTAMPTZ";
+
 /// What Rails 7.1 makes of the family's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE \"acemq_outbox\" (\

@@ -21,6 +21,10 @@ pub(crate) const FUTURE: &str = "strftime('%Y-%m-%d %H:%M:%f000', 'now', '+1 hou
 pub(crate) const RAILS_PAST: &str = PAST;
 pub(crate) const RAILS_FUTURE: &str = FUTURE;
 
+/// Column types of other libraries' tables.
+pub(crate) const BYTES: &str = "BLOB";
+pub(crate) const ZONED: &str = "TIMESTAMP WITH TIME ZONE";
+
 /// What Rails 7.1 makes of the family's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE \"acemq_outbox\" (\

@@ -23,6 +23,25 @@ mod mariadb {
 }
 
 #[path = "."]
+mod mysql {
+    use crate::support::mysql as database;
+
+    /// Reads how long the session waits for locks, and what the tests' sessions have set.
+    const LOCK_WAIT: Option<(&str, &str)> =
+        Some(("SELECT CAST(@@innodb_lock_wait_timeout AS CHAR)", "10"));
+    const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
+    /// A statement that commits.
+    const COMMITS: &str = "CREATE TABLE made_by_a_handler (n INT)";
+
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "server.rs"]
+    mod server;
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
 mod postgres {
     use crate::support::postgres as database;
 

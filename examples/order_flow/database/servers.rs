@@ -1,4 +1,4 @@
-//! PostgreSQL and MariaDB.
+//! PostgreSQL, MySQL and MariaDB.
 
 use sqlx::{
     AssertSqlSafe, MySql, MySqlConnection, PgConnection, Pool, Postgres, Row,
@@ -38,7 +38,8 @@ impl Database for Postgres {
 
 impl Database for MySql {
     const CONCURRENCY: usize = 16;
-    const TABLE: &str = " CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin";
+    const TABLE: &str =
+        " CHARSET=utf8mb4 /*M! COLLATE=utf8mb4_nopad_bin */ /*!80000 COLLATE=utf8mb4_0900_bin */";
     const ADD: &str = " ON DUPLICATE KEY UPDATE charged = charged + VALUES(charged)";
     const INTEGER: &str = "SIGNED";
 

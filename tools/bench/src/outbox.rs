@@ -7,6 +7,7 @@ use sqlx::{
     AssertSqlSafe, MySql, MySqlPool, Pool, Postgres, Sqlite,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqliteSynchronous},
 };
+use testkit::OwnMySql;
 
 use crate::bench::{Bench, body, publisher, table_name};
 
@@ -41,6 +42,24 @@ pub(crate) async fn in_mariadb<T>(
     let pool = MySqlPool::connect(&bench.mariadb)
         .await
         .context("connect to MariaDB; name a database with --mariadb")?;
+    in_mysql_pool(pool, measure).await
+}
+
+/// Measures on an outbox in MySQL: the one that is named, or a private one.
+pub(crate) async fn in_mysql<T>(
+    measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
+) -> Result<T> {
+    let named = std::env::var("ACEMQ_TEST_MYSQL_URL").ok().filter(|url| !url.is_empty());
+    let server = if named.is_none() { OwnMySql::start_durable() } else { None };
+    let url = named.or_else(|| server.as_ref().map(OwnMySql::url));
+    let url = url.context("find MySQL; run ./bench, or set ACEMQ_TEST_MYSQL_URL")?;
+    in_mysql_pool(MySqlPool::connect(&url).await.context("connect to MySQL")?, measure).await
+}
+
+async fn in_mysql_pool<T>(
+    pool: MySqlPool,
+    measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
+) -> Result<T> {
     let outbox = Outbox::create(pool).await?;
     let measured = measure(&outbox).await;
     sqlx::query(outbox.drop_table()).execute(&outbox.pool).await?;

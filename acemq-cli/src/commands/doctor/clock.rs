@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use acemq::management::Management;
+use sqlx::Row as _;
 
 use super::finding::{Finding, Status};
 use crate::{database::Database, output::elapsed};
@@ -25,8 +26,9 @@ pub(super) async fn of_database(database: &Database) -> Option<Finding> {
             compare("database", async { time(now.fetch_one(pool).await) }).await
         }
         Database::Postgres(pool) => {
-            let now = sqlx::query_scalar("SELECT extract(epoch FROM clock_timestamp())::bigint");
-            compare("database", async { time(now.fetch_one(pool).await) }).await
+            // Unprepared, for a pooler.
+            let now = sqlx::raw_sql("SELECT extract(epoch FROM clock_timestamp())::bigint");
+            compare("database", async { time(now.fetch_one(pool).await.ok()?.try_get(0)) }).await
         }
         Database::Sqlite(_) => return None,
     })

@@ -129,6 +129,7 @@ async fn outbox(
         outbox = outbox.max_attempts(max_attempts);
         flags.extend(["--max-attempts", &shown]);
     }
+    let inspection = outbox.inspect(None).await?;
     let counts = outbox.counts().await?;
     let by_failure = outbox.clone().max_attempts(1).counts().await?;
     let failing = by_failure.exhausted.saturating_sub(counts.exhausted);
@@ -150,7 +151,12 @@ async fn outbox(
         findings.push(failing.command("acemq outbox stuck --failing", &flags));
     }
     if let Some(oldest) = counts.oldest.filter(|age| untried > 0 && *age > LATE) {
-        if outbox.since_last_published().await?.is_none_or(|age| age > LATE) {
+        if !inspection.has_publish_times {
+            // A relay that is behind looks the same as none.
+            let rest = format!(", the oldest for {}", elapsed(oldest));
+            let late = found(Status::Warning, untried, "waiting record", &rest);
+            findings.push(late.advise("check that a relay (such as `acemq relay`) is running"));
+        } else if outbox.since_last_published().await?.is_none_or(|age| age > LATE) {
             let silent = found(
                 Status::Problem,
                 untried,
@@ -167,6 +173,10 @@ async fn outbox(
                 .advise("the relay is behind; increase its batch size if it does not catch up");
             findings.push(behind.command("acemq outbox status", &flags));
         }
+    }
+    for warning in inspection.warnings {
+        let text = format!("{}: {warning}", table.name);
+        findings.push(Status::Warning.of("outbox", text).about(table.name));
     }
     if findings.is_empty() {
         findings.push(found(Status::Ok, untried, "waiting record", ", none stuck or late"));

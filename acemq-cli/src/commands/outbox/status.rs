@@ -36,11 +36,13 @@ impl Status {
         outbox: &SqlOutbox<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result {
+        let table = store.ask(outbox.inspect(None)).await?;
         let counts = store.ask(outbox.counts()).await?;
         let by_failure = store.ask(failed_once(outbox).counts()).await?;
         let failing = by_failure.exhausted.saturating_sub(counts.exhausted);
         let last = store.ask(outbox.since_last_published()).await?;
         let output = store.output();
+        table.warnings.iter().for_each(|warning| output.warn(warning));
         if output.is_json() {
             return output.object(&json!({
                 "waiting": counts.waiting,
@@ -52,13 +54,14 @@ impl Status {
             }));
         }
         let ago = |age| format!("{} ago", elapsed(age));
+        let never = if table.has_publish_times { "none in the table" } else { "not recorded" };
         output.fields([
             ("waiting", counts.waiting.to_string()),
             ("claimed", counts.claimed.to_string()),
             ("stuck", counts.exhausted.to_string()),
             ("failing", failing.to_string()),
             ("oldest added", counts.oldest.map(ago).unwrap_or_default()),
-            ("last published", last.map_or_else(|| "none in the table".to_owned(), ago)),
+            ("last published", last.map_or_else(|| never.to_owned(), ago)),
         ])?;
         if counts.exhausted > 0 {
             let (stuck, list) = (counted(counts.exhausted, "stuck record"), store.command("stuck"));
@@ -70,10 +73,11 @@ impl Status {
         }
         let is_silent = counts.oldest > Some(SILENCE) && last.is_none_or(|age| age > SILENCE);
         if by_failure.waiting > 0 && is_silent {
-            store.advise(
-                "records are waiting and none was published recently; check that a relay is \
-                 running and connected",
-            );
+            let why = match table.has_publish_times {
+                true => "records are waiting and none was published recently",
+                false => "records have been waiting for over a minute",
+            };
+            store.advise(format!("{why}; check that a relay is running and connected"));
         }
         Ok(())
     }

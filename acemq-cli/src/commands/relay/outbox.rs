@@ -3,9 +3,12 @@
 use std::{collections::HashMap, time::Duration};
 
 use acemq::{
-    Client, ErrorKind, OutboxCounts, OutboxRelay, OutboxRelayBuilder, OutboxStore as _, RelayState,
+    Client, ErrorKind, OutboxCounts, OutboxRelay, OutboxRelayBuilder, OutboxStore as _, RelayOrder,
+    RelayState,
 };
-use acemq_sql::{MySqlOutbox, PostgresOutbox, SqlDatabase, SqlOutbox, SqliteOutbox};
+use acemq_sql::{
+    MySqlOutbox, OutboxInspection, PostgresOutbox, SqlDatabase, SqlOutbox, SqliteOutbox,
+};
 use serde_json::json;
 use tokio::{
     sync::watch,
@@ -21,6 +24,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     secret::Secret,
+    store::BEFORE_THE_SQL,
 };
 
 /// Between two purges, at the least and at the most.
@@ -110,25 +114,32 @@ impl Outbox {
         };
         let store = Store::new(&database, table.as_ref(), settings)?;
         let outbox = Self { name, order, database, store };
-        let (counts, ()) = tokio::join!(biased; outbox.counts(), outbox.connect_ahead());
-        let counts = counts.map_err(|error| match error.kind() {
+        let (inspected, ()) =
+            tokio::join!(biased; outbox.inspect(settings), outbox.connect_ahead());
+        let (table, counts) = inspected.map_err(|error| match error.kind() {
             ErrorKind::NotFound => Failure::from(error).help(
                 "run the service's migration to create the table, or choose another with \
                  --table",
             ),
-            ErrorKind::Config => Failure::from(error)
+            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => Failure::from(error)
                 .help("see docs/reference/tables.md for the columns, or choose another table with --table"),
             _ => Failure::from(error),
         })?;
-        let text = format!(
+        let mut text = format!(
             "{} waiting, {} claimed by relays, {} stuck",
             counts.waiting, counts.claimed, counts.exhausted
+        );
+        text.extend(
+            table.language.map(|language| format!(", in the table of AceMQ for {language}")),
         );
         let tone = if counts.exhausted == 0 { Tone::Plain } else { Tone::Doubtful };
         let more = json!({
             "waiting": counts.waiting, "claimed": counts.claimed, "exhausted": counts.exhausted,
         });
         log.say(&outbox.name, "opened", tone, &text, more);
+        for warning in &table.warnings {
+            log.say(&outbox.name, "warning", Tone::Doubtful, warning, json!({}));
+        }
         Ok(outbox)
     }
 
@@ -171,8 +182,12 @@ impl Outbox {
         on_database!(&self.database, pool => drop(timeout(CONNECT_AHEAD, pool.acquire()).await));
     }
 
-    async fn counts(&self) -> acemq::Result<OutboxCounts> {
-        on_store!(&self.store, it => it.counts().await)
+    async fn inspect(
+        &self,
+        settings: &RelaySettings,
+    ) -> acemq::Result<(OutboxInspection, OutboxCounts)> {
+        let order = self.order.or(settings.order).map_or(RelayOrder::Relaxed, Into::into);
+        on_store!(&self.store, it => Ok((it.inspect(Some(order)).await?, it.counts().await?)))
     }
 
     /// How many records have not gone out.

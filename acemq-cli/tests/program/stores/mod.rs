@@ -69,7 +69,9 @@ impl Database {
     async fn with_rails_outbox(&self) {
         self.run(&match self.kind {
             Kind::Postgres(_) => RAILS.replace("datetime", "timestamp"),
-            Kind::MariaDb(_) => format!("{RAILS} CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci"),
+            Kind::MariaDb(_) | Kind::MySql(_) => {
+                format!("{RAILS} CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci")
+            }
             Kind::Sqlite(_) => RAILS.to_owned(),
         })
         .await;

@@ -35,7 +35,9 @@ async fn unresolved_sagas_are_found_and_settled_by_hand_or_by_another_compensati
         database.migrate("saga").await;
         let url = &database.url;
         match database.kind {
-            Kind::MariaDb(_) => settle(&database, MySqlPool::connect(url).await.unwrap()).await,
+            Kind::MariaDb(_) | Kind::MySql(_) => {
+                settle(&database, MySqlPool::connect(url).await.unwrap()).await
+            }
             Kind::Postgres(_) => settle(&database, PgPool::connect(url).await.unwrap()).await,
             Kind::Sqlite(_) => settle(&database, SqlitePool::connect(url).await.unwrap()).await,
         }

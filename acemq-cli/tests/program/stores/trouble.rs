@@ -79,7 +79,7 @@ fn a_store_takes_a_socket_folder_for_a_host_and_any_name_for_a_user() {
 
 #[test]
 fn each_dialect_prints_what_an_address_of_its_kind_does() {
-    for dialect in ["postgres", "mariadb", "sqlite"] {
+    for dialect in ["postgres", "mysql", "mariadb", "sqlite"] {
         let sql = |flag, value| acemq(["saga", "schema", flag, value]).ended().done().text();
         let address = format!("{dialect}://shop");
         assert_eq!(sql("--dialect", dialect), sql("--database", &address));
@@ -101,7 +101,9 @@ async fn a_login_without_permission_is_told_so() {
                     continue;
                 }
             }
-            Kind::MariaDb(_) => command = database.command("outbox schema --apply --schema sys"),
+            Kind::MariaDb(_) | Kind::MySql(_) => {
+                command = database.command("outbox schema --apply --schema sys")
+            }
             Kind::Sqlite(_) => {
                 command.env("ACEMQ_DATABASE_URL", format!("{}?mode=ro", database.url));
             }
@@ -141,8 +143,11 @@ async fn a_body_of_20_mb_is_added_or_refused_as_too_large_for_its_column() {
     for database in Database::all().await {
         database.with_rails_outbox().await;
         let ended = database.command("outbox add --queue photos").fed(&body);
-        let (code, waiting) =
-            if matches!(database.kind, Kind::MariaDb(_)) { (2, 0) } else { (0, 1) };
+        let (code, waiting) = if matches!(database.kind, Kind::MariaDb(_) | Kind::MySql(_)) {
+            (2, 0)
+        } else {
+            (0, 1)
+        };
         assert_eq!(ended.code, Some(code), "{}", ended.stderr);
         assert_eq!(database.json("outbox status")[0]["waiting"], waiting);
     }

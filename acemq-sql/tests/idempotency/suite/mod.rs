@@ -3,6 +3,7 @@
 mod claiming;
 mod clocks;
 mod keys;
+mod other_languages;
 mod purging;
 mod tables;
 mod trouble;

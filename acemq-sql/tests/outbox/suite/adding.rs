@@ -52,10 +52,10 @@ async fn a_connection_without_an_open_transaction_is_refused() {
 
     // A transaction that sqlx knows nothing of, and that lives on after the question.
     for end in ["ROLLBACK", "COMMIT"] {
-        sqlx::query("BEGIN").execute(&mut *connection).await.unwrap();
+        sqlx::raw_sql("BEGIN").execute(&mut *connection).await.unwrap();
         outbox.add_on_connection(&mut connection, &record("a")).await.unwrap();
         assert_eq!(outbox.pending_count().await.unwrap(), 0, "still open");
-        sqlx::query(end).execute(&mut *connection).await.unwrap();
+        sqlx::raw_sql(end).execute(&mut *connection).await.unwrap();
     }
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
 }

@@ -8,6 +8,7 @@ mod leading;
 mod looking_after;
 mod marking;
 mod order;
+mod other_languages;
 mod purging;
 mod relaying;
 mod rows;

@@ -4,7 +4,7 @@ use acemq::{ErrorKind, OutboxStore};
 
 use super::{
     LEASE, add,
-    database::{self, Database, LENGTHS_COUNT, Outbox, RAILS, RAILS_FUTURE, RAILS_PAST},
+    database::{self, Database, LENGTHS_COUNT, Outbox, PAST, RAILS, RAILS_FUTURE, RAILS_PAST},
     failure,
 };
 use crate::support::{self, claim, ids, record};
@@ -82,27 +82,11 @@ async fn rows_that_rails_wrote_are_claimed_and_a_rails_table_is_written_as_rails
 #[tokio::test]
 async fn another_librarys_table_is_refused_and_names_the_columns() {
     let Some(database) = Database::create().await else { return };
-    let java = refusal(
-        &database,
-        "java",
-        "CREATE TABLE java (id VARCHAR(64) PRIMARY KEY, exchange_name VARCHAR(255) NOT NULL, \
-         routing_key VARCHAR(255) NOT NULL, message_type VARCHAR(255) NOT NULL, \
-         payload TEXT NOT NULL, correlation_id VARCHAR(64), causation_id VARCHAR(64), \
-         created_at TIMESTAMP NOT NULL, published_at TIMESTAMP NULL, attempts INTEGER NOT NULL, \
-         last_error VARCHAR(1000), locked_by VARCHAR(64), locked_until TIMESTAMP NULL)",
-    )
-    .await;
-    assert!(java.contains("missing: body, body_encoding, content_type, headers"), "{java}");
-    assert!(java.contains("message_type, payload"), "{java}");
-    let go = refusal(
-        &database,
-        "go",
-        "CREATE TABLE go (id VARCHAR(64) PRIMARY KEY, exchange VARCHAR(255), \
-         routing_key VARCHAR(255), body TEXT, content_type VARCHAR(255), headers TEXT, \
-         created_at TIMESTAMP, attempts INTEGER NOT NULL, last_error TEXT)",
-    )
-    .await;
-    assert!(go.contains("exchange_name") && go.contains("locked_until"), "{go}");
+    let create = "CREATE TABLE debezium (id VARCHAR(64) PRIMARY KEY, \
+                  aggregatetype VARCHAR(255) NOT NULL, payload TEXT NOT NULL)";
+    let error = refusal(&database, "debezium", create).await;
+    assert!(error.contains("missing: exchange_name, routing_key, body, body_encoding"), "{error}");
+    assert!(error.contains("aggregatetype, payload"), "{error}");
 }
 
 // promise: OB-16
@@ -113,21 +97,59 @@ async fn a_table_that_could_not_hold_every_record_is_refused_and_says_why() {
         ("a", "attempts INTEGER NOT NULL", "attempts VARCHAR(9) NOT NULL", "attempts is of type"),
         ("b", "attempts INTEGER NOT NULL", "attempts INTEGER", "attempts must be NOT NULL"),
         ("c", " PRIMARY KEY", "", "id is not its primary key"),
-        ("d", "created_at ", "note VARCHAR(9) NOT NULL, created_at ", "have no default: note"),
     ] {
         let error = refusal(&database, table, &changed(table, ours, other)).await;
         assert!(error.contains(fault), "{error}");
     }
+}
+
+// promise: OB-16
+#[tokio::test]
+async fn a_table_that_only_its_own_writer_can_fill_is_relayed_but_not_added_to() {
+    let Some(database) = Database::create().await else { return };
+    let mut tables = vec![(
+        "tenants",
+        "created_at ",
+        "tenant VARCHAR(9) NOT NULL, created_at ",
+        "default: tenant",
+    )];
     // SQLite does not keep to the lengths of its columns.
-    let short = changed("short", "routing_key VARCHAR(255)", "routing_key VARCHAR(100)");
     if LENGTHS_COUNT {
-        let error = refusal(&database, "short", &short).await;
-        assert!(error.contains("routing_key") && error.contains("255 characters"), "{error}");
-    } else {
-        database.execute(&short).await;
-        let short = Outbox::new(database.pool.clone()).table("short").unwrap();
-        assert_eq!(short.pending_count().await.unwrap(), 0);
+        tables.push((
+            "short",
+            "routing_key VARCHAR(255)",
+            "routing_key VARCHAR(9)",
+            "255 characters",
+        ));
     }
+    for (table, ours, other, fault) in tables {
+        database.execute(&changed(table, ours, other)).await;
+        let (column, value) = if table == "tenants" { (", tenant", ", 't'") } else { ("", "") };
+        let insert = format!(
+            "INSERT INTO {table} (id, exchange_name, routing_key, body, body_encoding, \
+             content_type, headers, created_at{column}) \
+             VALUES ('a', '', 'k', '1', 'utf-8', 'text/plain', '{{}}', {PAST}{value})"
+        );
+        database.execute(&insert).await;
+        let outbox = Outbox::new(database.pool.clone()).table(table).unwrap();
+        let claimed = claim(&outbox, 10).await;
+        outbox.mark_published(&[claimed[0].claim().clone()]).await.unwrap();
+        assert_eq!(outbox.pending_count().await.unwrap(), 0);
+
+        let mut transaction = database.pool.begin().await.unwrap();
+        let error = outbox.add(&mut transaction, &record("b")).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+        assert!(error.to_string().contains(fault), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_lets_two_messages_share_an_id_is_refused() {
+    let Some(database) = Database::create().await else { return };
+    let create = changed("shared", " PRIMARY KEY", "");
+    let create = format!("{create}; CREATE UNIQUE INDEX by_key ON shared (routing_key, id)");
+    let error = refusal(&database, "shared", &create).await;
+    assert!(error.contains("no unique index"), "{error}");
 }
 
 #[tokio::test]
@@ -148,8 +170,10 @@ async fn refusal(database: &Database, table: &str, create: &str) -> String {
     let error = outbox.pending_count().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config, "{error}");
     let made = outbox.create_table_if_absent().await.unwrap_err();
-    assert_eq!(made.to_string(), error.to_string());
-    error.to_string()
+    // Creating also checks what adding needs.
+    let (error, made) = (error.to_string(), made.to_string());
+    assert_eq!(made.split(';').next(), error.split(';').next());
+    made
 }
 
 /// The statement that makes our table under another name, with one thing changed.

@@ -67,6 +67,9 @@ pub(super) fn rows() -> Vec<Row> {
         .messages(6_000)
     });
     let others = [
+        Row::compare("relay/by-hand/mysql", BY_HAND, at_least(0.90), mysql_by_hand)
+            .rounds(17)
+            .messages(12_000),
         Row::compare("relay/one-by-one/mariadb", ONE_BY_ONE, at_least(10.0), mariadb_one_by_one)
             .messages(6_000),
         Row::compare("relay/one-by-one/sqlite", ONE_BY_ONE, at_least(13.0), sqlite_one_by_one)
@@ -85,6 +88,20 @@ async fn postgres_one_by_one(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>
 async fn mariadb_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {
     outbox::in_mariadb(bench, async |outbox| one_by_one::<MySql>(bench, Classic, outbox).await)
         .await
+}
+
+async fn mysql_by_hand(bench: &Bench) -> Result<Vec<Pair>> {
+    outbox::in_mysql(async |outbox| {
+        in_turns(bench.rounds, async |way| match way {
+            Way::Acemq => drained(bench, Classic, outbox).await,
+            Way::Reference => {
+                let relay = by_hand::in_batches_on_mysql;
+                drained_by_hand(bench, Classic, outbox, bench.messages, relay).await
+            }
+        })
+        .await
+    })
+    .await
 }
 
 async fn sqlite_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {

@@ -1,8 +1,8 @@
-//! What only MariaDB does, or only there has to be looked after.
+//! What only MySQL and MariaDB do.
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 
-use super::database::{Checkpoints, Database};
+use super::database::{Checkpoints, Database, OUR_COLLATION};
 use crate::support::changed;
 
 // promise: BX-11
@@ -11,7 +11,7 @@ async fn a_table_whose_collation_takes_different_names_for_the_same_is_refused()
     let Some(database) = Database::create().await else { return };
     for (table, collation) in [("a", "utf8mb4_general_ci"), ("b", "utf8mb4_bin")] {
         let store = Checkpoints::new(database.pool.clone()).table(table).unwrap();
-        let (ours, other) = ("COLLATE=utf8mb4_nopad_bin", format!("COLLATE={collation}"));
+        let (ours, other) = (OUR_COLLATION, format!("COLLATE={collation}"));
         database.execute(&changed(store.schema_statements(), ours, &other)).await;
         let error = store.load("log", "reader").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");

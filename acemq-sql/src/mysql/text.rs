@@ -15,7 +15,7 @@ pub(super) fn with_values(statement: &Statement) -> String {
     })
 }
 
-/// A statement's text with the placeholders that MariaDB knows.
+/// A statement's text with the placeholders that the server knows.
 pub(super) fn with_question_marks(sql: &str) -> String {
     fill(sql, |_, sql| sql.push('?'))
 }

@@ -1,4 +1,4 @@
-//! Saga SQL for MariaDB.
+//! Saga SQL for MySQL and MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     table::{Layout, Table},
 };
 
-pub(super) fn statements(table: &Table, _: &Layout) -> SagaSql {
+pub(super) fn statements(table: &Table, layout: &Layout) -> SagaSql {
     let t = table.quoted('`');
     let by_key = format!("{t} FORCE INDEX (PRIMARY)");
     let columns = format!(
@@ -31,8 +31,16 @@ pub(super) fn statements(table: &Table, _: &Layout) -> SagaSql {
          due_at, deadline_at, created_at, updated_at) \
          VALUES ($1, $2, $3, 'RUNNING', $4, 1, 0, $5, {NOW} + INTERVAL $6 MICROSECOND, \
          IF($7 >= 0, {NOW} + INTERVAL $7 MICROSECOND, NULL), {NOW}, {NOW}) \
-         ON DUPLICATE KEY UPDATE instance = instance RETURNING {columns}"
+         ON DUPLICATE KEY UPDATE instance = instance"
     );
+    let (insert, unheld) = if layout.is_mariadb {
+        let insert = format!("{insert} RETURNING {columns}");
+        (insert.clone(), insert)
+    } else {
+        // MySQL has no RETURNING. Without a lease, a worker could claim the row before it is read.
+        let insert = format!("{insert}; SELECT {columns} FROM {t} WHERE instance = $1 FOR UPDATE");
+        (insert.clone(), format!("START TRANSACTION; {insert}; COMMIT"))
+    };
     // By primary key, which locks one row that is there, and no gap, at any level.
     let stands = format!(
         "status = $3, state = $4, version = version + 1, claims = 0, updated_at = {NOW}, \
@@ -41,6 +49,7 @@ pub(super) fn statements(table: &Table, _: &Layout) -> SagaSql {
     );
     SagaSql {
         insert: format!("{READ_COMMITTED}{insert}").into(),
+        insert_unheld: format!("{READ_COMMITTED}{unheld}").into(),
         // The level of the caller's transaction is the caller's affair.
         insert_in: insert.into(),
         // A row that somebody is about to take is passed over instead of waited for.

@@ -1,15 +1,15 @@
-//! What only MariaDB does, or only there has to be looked after.
+//! What only MySQL and MariaDB do.
 
 use acemq::{ErrorKind, SchemaFormat, SchemaRegistry};
 
-use super::database::{Database, Schemas};
+use super::database::{Database, OUR_COLLATION, Schemas};
 
 #[tokio::test]
 async fn a_table_whose_collation_takes_different_subjects_for_the_same_keeps_them_apart() {
     let Some(database) = Database::create().await else { return };
     let registry = Schemas::new(database.pool.clone());
     for statement in registry.schema_statements() {
-        let ours = "COLLATE=utf8mb4_nopad_bin";
+        let ours = OUR_COLLATION;
         database.execute(&statement.replace(ours, "COLLATE=utf8mb4_general_ci")).await;
     }
     let subjects = ["a", "A", "a ", "á"];

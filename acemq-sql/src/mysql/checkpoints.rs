@@ -1,15 +1,16 @@
-//! Stream checkpoint SQL for MariaDB.
+//! Stream checkpoint SQL for MySQL and MariaDB.
 
-use super::{NOW, OPTIONS, READ_COMMITTED};
-use crate::{database::CheckpointsSql, table::Table};
+use super::{NOW, OPTIONS, READ_COMMITTED, transaction::with_lock_wait};
+use crate::{
+    database::CheckpointsSql,
+    table::{Layout, Table},
+};
 
-pub(super) fn statements(table: &Table) -> CheckpointsSql {
+pub(super) fn statements(table: &Table, layout: &Layout) -> CheckpointsSql {
     let t = table.quoted('`');
     let columns = "(stream_name, reader_name, last_offset, saved_at)";
     let row = "stream_name = $1 AND reader_name = $2";
-    let patiently = |statement: &str| {
-        format!("SET STATEMENT innodb_lock_wait_timeout = $4 FOR {statement}").into()
-    };
+    let patiently = |statement: &str| with_lock_wait(layout, "$4", statement).into();
     CheckpointsSql {
         load: format!("SELECT last_offset FROM {t} WHERE {row}").into(),
         insert: format!(

@@ -1,18 +1,26 @@
-//! Transactional claims on MariaDB.
+//! Transactional claims on MySQL and MariaDB.
 
 use std::time::Duration;
 
 use sqlx::{MySql, MySqlConnection, error::DatabaseError, mysql::MySqlDatabaseError};
 
-use super::{MariaDbDialect, NOW, cast};
+use super::{MySqlDialect, NOW, cast};
 use crate::{
     database::{CheckpointsSql, Dialect as _},
     statement::Statement,
-    table::Table,
+    table::{Layout, Table},
     transaction::dialect::{ClaimSql, Fault, TransactionDialect},
 };
 
-impl TransactionDialect<MySql> for MariaDbDialect {
+impl TransactionDialect<MySql> for MySqlDialect {
+    // See `with_lock_wait`.
+    const AFTER_FAILURE: Option<&'static str> = Some(
+        "SET innodb_lock_wait_timeout = \
+         CAST(COALESCE(@acemq_lock_wait, @@innodb_lock_wait_timeout) AS UNSIGNED), \
+         @acemq_lock_wait = NULL; \
+         SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only",
+    );
+
     fn claim_row(
         sql: &ClaimSql,
         key: &str,
@@ -53,39 +61,55 @@ impl TransactionDialect<MySql> for MariaDbDialect {
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
         match error.try_downcast_ref::<MySqlDatabaseError>().map(MySqlDatabaseError::number) {
-            // A deadlock; a row that changed after the transaction's snapshot.
-            Some(1213 | 1020) => Fault::Conflict,
+            // A deadlock; a row that changed after the transaction's snapshot; a conflict in
+            // group replication.
+            Some(1213 | 1020 | 3101) => Fault::Conflict,
             Some(1205) => Fault::LockTimeout,
             // The server stops, or was told to stop this.
-            Some(1053 | 1317 | 1927) => Fault::Lost,
+            Some(1053 | 1317 | 1927 | 4031) => Fault::Lost,
+            // ER_OPTION_PREVENTS_STATEMENT also stands for other options.
+            Some(1290) if error.message().contains("read-only") => Fault::ReadOnly,
+            Some(1792 | 1836 | 1874) => Fault::ReadOnly,
             _ => Fault::Other,
         }
     }
 }
 
-pub(super) fn claim_sql(table: &Table) -> ClaimSql {
+/// A statement that waits at most `seconds` for locks. The handler's statements do not inherit that.
+pub(super) fn with_lock_wait(layout: &Layout, seconds: &str, statement: &str) -> String {
+    if layout.is_mariadb {
+        return format!("SET STATEMENT innodb_lock_wait_timeout = {seconds} FOR {statement}");
+    }
+    // MySQL sets it per session only. If the statement fails, `AFTER_FAILURE` restores it.
+    format!(
+        "SET @acemq_lock_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = {seconds}; \
+         {statement}; SET innodb_lock_wait_timeout = @acemq_lock_wait, @acemq_lock_wait = NULL"
+    )
+}
+
+pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
     let t = table.quoted('`');
     let after = |span: &str| format!("{NOW} + INTERVAL {span} MICROSECOND");
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         VALUES ($1, 'CONFIRMED', $2, {NOW}, {}) ON DUPLICATE KEY UPDATE message_id = message_id",
+        after("$3")
+    );
+    let look = format!(
+        "SELECT {}, expires_at <= {NOW} FROM {t} WHERE message_id = $1 FOR UPDATE",
+        cast("state")
+    );
     ClaimSql {
         // The first statement of the transaction writes, and the looks that follow lock: no
         // snapshot is taken that would hide from the handler what has just been committed. How many
         // rows an insert changed does not tell a new one; the token does.
         insert: format!(
-            "SET STATEMENT innodb_lock_wait_timeout = $4 FOR INSERT INTO {t} \
-             (message_id, state, claimed_by, recorded_at, expires_at) \
-             VALUES ($1, 'CONFIRMED', $2, {NOW}, {}) \
-             ON DUPLICATE KEY UPDATE message_id = message_id; \
-             SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
+            "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
              UPDATE {t} SET claimed_by = NULL WHERE message_id = $1 AND claimed_by = $2",
-            after("$3")
+            with_lock_wait(layout, "$4", &insert)
         )
         .into(),
-        look: format!(
-            "SET STATEMENT innodb_lock_wait_timeout = $2 FOR \
-             SELECT {}, expires_at <= {NOW} FROM {t} WHERE message_id = $1 FOR UPDATE",
-            cast("state")
-        )
-        .into(),
+        look: with_lock_wait(layout, "$2", &look).into(),
         confirm: format!(
             "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = {NOW}, \
              expires_at = {} WHERE message_id = $1",

@@ -1,4 +1,4 @@
-//! Idempotency SQL for MariaDB.
+//! Idempotency SQL for MySQL and MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast, transaction};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     table::{Layout, Table},
 };
 
-pub(super) fn statements(table: &Table, _: &Layout) -> IdempotencySql {
+pub(super) fn statements(table: &Table, layout: &Layout) -> IdempotencySql {
     let t = table.quoted('`');
     IdempotencySql {
         // How many rows an insert changed does not tell a new one from one that was there:
@@ -65,11 +65,7 @@ pub(super) fn statements(table: &Table, _: &Layout) -> IdempotencySql {
             ),
         ),
         size: format!("SELECT count(*) FROM {t}").into(),
-        counts: format!(
-            "SELECT state = 'CONFIRMED', expires_at <= {NOW}, count(*) FROM {t} GROUP BY 1, 2"
-        )
-        .into(),
-        in_transaction: transaction::claim_sql(table),
+        in_transaction: transaction::claim_sql(table, layout),
     }
 }
 

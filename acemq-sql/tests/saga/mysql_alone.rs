@@ -1,4 +1,4 @@
-//! What only MariaDB tells: how many statements a session was sent.
+//! What only MySQL and MariaDB tell: how many statements a session was sent.
 
 use super::{database::Database, database::Sagas, suite::three_steps};
 
@@ -12,9 +12,9 @@ async fn an_instance_of_three_local_steps_costs_at_most_six_statements() {
     // The table is looked at once.
     assert!(saga.run("o-0", &1).await.unwrap().is_complete());
     let sent = async || {
-        let status = "SELECT CAST(VARIABLE_VALUE AS SIGNED) FROM information_schema.SESSION_STATUS \
-                      WHERE VARIABLE_NAME = 'QUESTIONS'";
-        sqlx::query_scalar::<_, i64>(status).persistent(false).fetch_one(&pool).await.unwrap()
+        let status = sqlx::raw_sql("SHOW SESSION STATUS LIKE 'Questions'");
+        let row = status.fetch_one(&pool).await.unwrap();
+        sqlx::Row::get_unchecked::<String, _>(&row, 1).parse::<i64>().unwrap()
     };
     let asking = {
         let before = sent().await;

@@ -1,4 +1,4 @@
-//! What only MariaDB does, or only there has to be looked after.
+//! What only MySQL and MariaDB do.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use sqlx::{
     mysql::{MySqlConnectOptions, MySqlPoolOptions},
 };
 
-use super::database::{Database, Outbox, PAST, Pool, RAILS};
+use super::database::{Database, OUR_COLLATION, Outbox, PAST, Pool, RAILS};
 use crate::support::{changed, claim, ids, record, record_with_body};
 
 async fn rails(database: &Database) -> Outbox {
@@ -98,7 +98,7 @@ async fn a_table_that_would_lose_something_is_refused_and_says_what() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", "ENGINE=InnoDB", "ENGINE=MyISAM", "its engine is \"MyISAM\""),
-        ("b", "CHARSET=utf8mb4 COLLATE=utf8mb4_nopad_bin", "CHARSET=utf8mb3", "utf8mb3"),
+        ("b", &format!("CHARSET=utf8mb4 {OUR_COLLATION}"), "CHARSET=utf8mb3", "utf8mb3"),
         (
             "c",
             "created_at DATETIME(6)",
@@ -201,7 +201,8 @@ async fn nothing_that_is_set_for_a_statement_stays_with_the_applications_connect
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();
-    let settings = "SELECT CONCAT_WS(' ', @@tx_isolation, @@time_zone, @@sql_mode, \
+    let settings = "SELECT CONCAT_WS(' ', /*M! @@tx_isolation */ \
+                    /*!80000 @@transaction_isolation */, @@time_zone, @@sql_mode, \
                     @@character_set_client, @@collation_connection, @@innodb_lock_wait_timeout)";
     let before: String = sqlx::query_scalar(settings).fetch_one(&pool).await.unwrap();
 

@@ -1,7 +1,9 @@
 use std::sync::OnceLock;
 
 use sqlx::mysql::{MySqlConnectOptions, MySqlPoolOptions};
-use testkit::{MariaDbDatabase, Proxy};
+use testkit::Proxy;
+
+use super::ServerDatabase;
 
 database!(
     MySql,
@@ -22,6 +24,10 @@ pub(crate) const FUTURE: &str = "UTC_TIMESTAMP(6) + INTERVAL 1 HOUR";
 pub(crate) const RAILS_PAST: &str = PAST;
 pub(crate) const RAILS_FUTURE: &str = FUTURE;
 
+/// Column types of other libraries' tables.
+pub(crate) const BYTES: &str = "LONGBLOB";
+pub(crate) const ZONED: &str = "DATETIME(6)";
+
 /// What Rails 7.1 makes of the family's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE `acemq_outbox` (\
@@ -41,6 +47,10 @@ pub(crate) const RAILS: [&str; 2] = [
     "CREATE INDEX `acemq_outbox_pending` ON `acemq_outbox` (`published_at`, `created_at`)",
 ];
 
+/// The table options that choose our collation.
+pub(crate) const OUR_COLLATION: &str =
+    "/*M! COLLATE=utf8mb4_nopad_bin */ /*!80000 COLLATE=utf8mb4_0900_bin */";
+
 /// A column's name that is a word of SQL's own.
 pub(crate) const KEY: &str = "`key`";
 
@@ -50,14 +60,14 @@ pub(crate) const LENGTHS_COUNT: bool = true;
 pub(crate) struct Database {
     pub(crate) pool: Pool,
     options: MySqlConnectOptions,
-    database: MariaDbDatabase,
+    database: ServerDatabase,
     /// Another one on the same server, once it is asked for.
-    other: OnceLock<MariaDbDatabase>,
+    other: OnceLock<ServerDatabase>,
 }
 
 impl Database {
     pub(crate) async fn create() -> Option<Self> {
-        let database = MariaDbDatabase::create().await?;
+        let database = ServerDatabase::create().await?;
         let options: MySqlConnectOptions = database.url().parse().unwrap();
         // No test may depend on the session's zone being UTC.
         let options = options.timezone(Some("+13:00".to_owned()));
@@ -159,7 +169,7 @@ impl Database {
 
     /// A second database, and a pool that reaches it from the first.
     pub(crate) async fn another_schema(&self) -> (String, Pool) {
-        let other = MariaDbDatabase::create().await.unwrap();
+        let other = ServerDatabase::create().await.unwrap();
         let name = other.url().rsplit('/').next().unwrap_or_default().to_owned();
         self.other.set(other).unwrap();
         (name, self.another_pool().await)

@@ -1,26 +1,30 @@
-//! What only MariaDB does, or only there has to be looked after.
+//! What only MySQL and MariaDB do.
 
 use acemq::{Claim, ErrorKind, IdempotencyStore};
 
-use super::database::{Database, Idempotency};
+use super::database::{COLLATION, Database, Idempotency, OUR_COLLATION};
 use crate::support::changed;
 
 // promise: BX-11
 #[tokio::test]
 async fn a_table_whose_collation_takes_different_keys_for_the_same_is_refused() {
     let Some(database) = Database::create().await else { return };
+    let without_padding = match COLLATION {
+        "utf8mb4_0900_bin" => "utf8mb4_0900_ai_ci",
+        _ => "utf8mb4_unicode_nopad_ci",
+    };
     for (table, collation) in
-        [("a", "utf8mb4_general_ci"), ("b", "utf8mb4_bin"), ("c", "utf8mb4_unicode_nopad_ci")]
+        [("a", "utf8mb4_general_ci"), ("b", "utf8mb4_bin"), ("c", without_padding)]
     {
         let store = Idempotency::new(database.pool.clone()).table(table).unwrap();
-        let (ours, other) = ("COLLATE=utf8mb4_nopad_bin", format!("COLLATE={collation}"));
+        let (ours, other) = (OUR_COLLATION, format!("COLLATE={collation}"));
         database.execute(&changed(store.schema_statements(), ours, &other)).await;
         let error = store.try_claim("k").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains(collation), "{error}");
 
         // What has to be done about it.
-        let key = "message_id VARCHAR(255) COLLATE utf8mb4_nopad_bin NOT NULL";
+        let key = format!("message_id VARCHAR(255) COLLATE {COLLATION} NOT NULL");
         database.execute(&format!("ALTER TABLE {table} MODIFY {key}")).await;
         assert!(matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)));
     }

@@ -1,4 +1,7 @@
-//! The MariaDB dialect, using sqlx's MySql driver.
+//! The dialect of MySQL and MariaDB.
+//!
+//! Where they differ in SQL that is written before the server is known, executable comments choose:
+//! only MariaDB runs `/*M! … */`, and only MySQL `/*!80000 … */`.
 //!
 //! Statements are sent as text with inlined values. Cancelling sqlx during a prepare desynchronizes
 //! the connection and permanently costs the pool a slot; text also allows several statements per
@@ -10,9 +13,11 @@
 
 mod checkpoints;
 mod idempotency;
+mod look;
 mod outbox;
 mod saga;
 mod schemas;
+mod syntax;
 mod text;
 mod transaction;
 
@@ -23,18 +28,23 @@ use std::{
 };
 
 use acemq::RelayLock;
-use sqlx::{AssertSqlSafe, Executor, MySql, MySqlConnection, MySqlPool, mysql::MySqlRow};
+use sqlx::{
+    AssertSqlSafe, Executor, MySql, MySqlConnection, MySqlPool,
+    mysql::{MySqlDatabaseError, MySqlRow},
+};
 use tokio::sync::Mutex;
 
 use self::text::{literal, literal_size, with_question_marks, with_values};
 use crate::{
     database::{
-        CheckpointsSql, Dialect, Failure, IdempotencySql, OutboxOptions, OutboxSql, SagaSql,
-        SchemasSql, SqlDatabase, read_rows,
+        CheckpointsSql, Dialect, Failure, IdempotencySql, OutboxOptions, SagaSql, SchemasSql,
+        SqlDatabase, read_rows,
     },
+    insert::Insert,
     lead,
+    outbox::sql::OutboxSyntax,
     statement::{Statement, Value},
-    table::{Column, Kind, Layout, Look, Table},
+    table::{Layout, Table},
     time,
     unheard::unheard,
 };
@@ -45,24 +55,32 @@ const NOW: &str = "UTC_TIMESTAMP(6)";
 /// For the next statement alone, and sent with it.
 const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ";
 
+/// Whether the server takes no writes. Since MariaDB 12, `read_only` is a word instead of a flag.
+const READ_ONLY: &str = "(CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only)";
+
 /// The tables that we make: every Unicode character, compared byte for byte and to the last space,
 /// with transactions.
-const OPTIONS: &str = "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_nopad_bin";
+const OPTIONS: &str = "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 \
+    /*M! COLLATE=utf8mb4_nopad_bin */ /*!80000 COLLATE=utf8mb4_0900_bin */";
 
 impl SqlDatabase for MySql {
-    type Dialect = MariaDbDialect;
+    type Dialect = MySqlDialect;
 }
 
 #[derive(Debug)]
-pub struct MariaDbDialect;
+pub struct MySqlDialect;
 
-impl Dialect<MySql> for MariaDbDialect {
+impl Dialect<MySql> for MySqlDialect {
     const WRITES_BEFORE_READING: bool = false;
     // The isolation level, where the statement that it was for did not come to run.
     const SETS_THE_SESSION: bool = true;
 
-    fn outbox_sql(table: &Table, layout: &Layout, options: &OutboxOptions) -> OutboxSql {
-        outbox::statements(table, layout, options)
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl OutboxSyntax + 't {
+        syntax::MySqlSyntax { table, layout }
+    }
+
+    fn outbox_insert(table: &Table, layout: &Layout, _: &OutboxOptions) -> Insert {
+        outbox::insert(table, layout)
     }
 
     fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
@@ -93,69 +111,33 @@ impl Dialect<MySql> for MariaDbDialect {
         schemas::schema(table)
     }
 
-    fn checkpoints_sql(table: &Table, _: &Layout) -> CheckpointsSql {
-        checkpoints::statements(table)
+    fn checkpoints_sql(table: &Table, layout: &Layout) -> CheckpointsSql {
+        checkpoints::statements(table, layout)
     }
 
     fn checkpoints_schema(table: &Table) -> Vec<String> {
         checkpoints::schema(table)
     }
 
-    async fn look(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Look> {
-        let schema = table.schema().map_or_else(|| "DATABASE()".to_owned(), literal);
-        let sql = format!(
-            "SELECT {}, {}, {}, {}, {}, c.character_maximum_length, c.character_octet_length, \
-             c.is_nullable = 'YES', c.is_nullable = 'NO' AND c.column_default IS NULL \
-             AND c.extra NOT LIKE '%auto_increment%' AND c.extra NOT LIKE '%GENERATED%', \
-             c.column_key = 'PRI', {}, @@max_allowed_packet \
-             FROM information_schema.columns AS c \
-             JOIN information_schema.tables AS t USING (table_schema, table_name) \
-             WHERE c.table_schema = {schema} AND c.table_name = {}",
-            cast("c.column_name"),
-            cast("c.column_type"),
-            cast("c.data_type"),
-            cast("c.character_set_name"),
-            cast("c.collation_name"),
-            cast("t.engine"),
-            literal(table.name()),
-        );
-        let rows = Self::fetch(connection, Statement::new(&sql.into())).await?;
-        let truth = |row, column| Self::integer(row, column) == Some(1);
-        let keys = rows.iter().filter(|row| truth(row, 9)).count();
-        let columns = rows.iter().map(|row| {
-            let charset = Self::text(row, 3);
-            let kind = kind(&Self::text(row, 2).unwrap_or_default(), charset.as_deref());
-            let mut declared = Self::text(row, 1).unwrap_or_default();
-            if let (Kind::Other, Some(charset)) = (kind, charset) {
-                declared = format!("{declared} CHARACTER SET {charset}");
-            }
-            let collation = Self::text(row, 4);
-            Column {
-                name: Self::text(row, 0).unwrap_or_default(),
-                declared,
-                kinds: vec![kind],
-                nullable: truth(row, 7),
-                required: truth(row, 8),
-                key_of: truth(row, 9).then_some(keys as u64),
-                chars: Self::integer(row, 5).map(i64::unsigned_abs),
-                bytes: Self::integer(row, 6).map(i64::unsigned_abs),
-                loose: collation.filter(|name| !compares_bytes(name)),
-            }
-        });
-        let columns = columns.collect();
-        let first = rows.first();
-        let engine = first.and_then(|row| Self::text(row, 10)).unwrap_or_default();
-        Ok(Look {
-            columns,
-            fault: (engine != "InnoDB").then(|| format!("its engine is {engine:?}, not InnoDB")),
-            largest_statement: first.and_then(|row| Self::integer(row, 11)).map(i64::unsigned_abs),
-        })
+    async fn look(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Layout> {
+        look::look(connection, table).await
     }
 
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
-        let asked = Statement::new(&"SELECT @@in_transaction".into());
-        let rows = Self::fetch(connection, asked).await?;
-        Ok(rows.first().and_then(|row| Self::integer(row, 0)) == Some(1))
+        // Outside a transaction, the savepoint is gone before it is released.
+        let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
+        match Self::run(connection, Statement::new(&savepoint.into())).await {
+            Ok(_) => Ok(true),
+            // ER_SP_DOES_NOT_EXIST
+            Err(error) if number(&error) == Some(1305) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    // MySQL has no CREATE INDEX IF NOT EXISTS.
+    fn already_exists(error: &sqlx::Error) -> bool {
+        // ER_DUP_KEYNAME
+        number(error) == Some(1061)
     }
 
     async fn lead(
@@ -166,13 +148,19 @@ impl Dialect<MySql> for MariaDbDialect {
     ) -> sqlx::Result<Option<RelayLock>> {
         // The names of locks are the server's, and at most 64 characters long.
         let schema = table.schema().map_or_else(|| "DATABASE()".to_owned(), literal);
+        let name = format!("CONCAT({schema}, '.', {})", literal(table.name()));
+        // MySQL 9 has no SHA1.
         let take = format!(
-            "SELECT GET_LOCK(CONCAT('acemq-relay-', SHA1(CONCAT({schema}, '.', {}))), 0)",
-            literal(table.name())
+            "SET SESSION wait_timeout = {}; SELECT GET_LOCK(CONCAT('acemq-relay-', \
+             /*M! SHA1({name}) */ /*!80000 LEFT(SHA2({name}, 256), 40) */), 0), {READ_ONLY}",
+            lead::SILENCE
         );
-        let end_in_silence = format!("SET SESSION wait_timeout = {}", lead::SILENCE);
-        let end_in_silence = Statement::new(&end_in_silence.into());
-        lead::by_session::<MySql>(pool, end_in_silence, Statement::new(&take.into()), wait).await
+        let sql = lead::LockSql {
+            take: Statement::new(&take.into()),
+            undo: None,
+            keep: Statement::new(&format!("SELECT 1, {READ_ONLY}").into()),
+        };
+        lead::by_session::<MySql>(pool, sql, wait).await
     }
 
     fn time(time: SystemTime) -> String {
@@ -218,62 +206,59 @@ impl Dialect<MySql> for MariaDbDialect {
     read_rows!(MySql);
 }
 
+fn number(error: &sqlx::Error) -> Option<u16> {
+    Some(error.as_database_error()?.try_downcast_ref::<MySqlDatabaseError>()?.number())
+}
+
 /// A column as its bytes, whatever character set the session would have it in.
 fn cast(column: &str) -> String {
     format!("CAST({column} AS BINARY)")
 }
 
-fn kind(data_type: &str, charset: Option<&str>) -> Kind {
-    match data_type {
-        // Other character sets would make question marks of what they do not hold, and `char` drops
-        // spaces.
-        "varchar" | "tinytext" | "text" | "mediumtext" | "longtext"
-            if charset == Some("utf8mb4") =>
-        {
-            Kind::Text
-        }
-        "tinyint" | "smallint" | "mediumint" | "int" | "bigint" => Kind::Integer,
-        // Not `timestamp`, whose values depend on the zone of the session.
-        "datetime" => Kind::ZonelessTime,
-        _ => Kind::Other,
-    }
-}
-
-/// Whether different text is never the same for a collation, not even by its last spaces.
-fn compares_bytes(collation: &str) -> bool {
-    collation.ends_with("_nopad_bin") || collation == "utf8mb4_0900_bin"
-}
-
 #[cfg(test)]
 mod tests {
-    use sqlx::Connection;
-    use testkit::MariaDbDatabase;
+    use sqlx::{Column as _, Connection, Row as _};
+    use testkit::{MariaDbDatabase, MySqlDatabase};
 
     use super::*;
-    use crate::database::Claim;
+    use crate::{
+        database::Claim,
+        outbox::{sql::OutboxSql, variant::ADDING},
+    };
 
     async fn run(connection: &mut MySqlConnection, sql: &str) {
-        MariaDbDialect::run(connection, Statement::new(&sql.into())).await.unwrap();
+        MySqlDialect::run(connection, Statement::new(&sql.into())).await.unwrap();
     }
 
-    /// How MariaDB goes about the first statement of some: the index it uses, and what else it
+    /// How the server goes about the first statement of some: the index it uses, and what else it
     /// has to do.
     async fn plan(connection: &mut MySqlConnection, statement: Statement) -> (String, String) {
         let sql = statement.sql.trim_start_matches(READ_COMMITTED);
         let first = sql.split(';').next().unwrap_or_default();
-        let explain = Statement { sql: format!("EXPLAIN {first}").into(), ..statement };
-        let rows = MariaDbDialect::fetch(connection, explain).await.unwrap();
-        let text = |column| MariaDbDialect::text(&rows[0], column).unwrap_or_default();
-        (text(5), text(9))
+        let explain = format!("EXPLAIN /*!80000 FORMAT=TRADITIONAL */ {first}").into();
+        let rows = MySqlDialect::fetch(connection, Statement { sql: explain, ..statement }).await;
+        let row = rows.unwrap().remove(0);
+        let text = |name| MySqlDialect::text(&row, row.column(name).ordinal()).unwrap_or_default();
+        (text("key"), text("Extra"))
     }
 
     #[tokio::test]
-    async fn claims_read_an_index_in_order_and_changes_go_by_primary_key() {
+    async fn plans_on_mariadb() {
         let Some(database) = MariaDbDatabase::create().await else { return };
-        let mut connection = MySqlConnection::connect(database.url()).await.unwrap();
+        claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
+    }
+
+    #[tokio::test]
+    async fn plans_on_mysql() {
+        let Some(database) = MySqlDatabase::create().await else { return };
+        claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
+    }
+
+    async fn claims_read_an_index_in_order_and_changes_go_by_primary_key(url: &str) {
+        let mut connection = MySqlConnection::connect(url).await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
-        let schema = MariaDbDialect::outbox_schema(&table, &options);
+        let schema = MySqlDialect::outbox_schema(&table, &options);
         let [ours, by_key] = schema.try_into().unwrap();
         // As Rails makes it: without the column of what is due, and so without its index.
         let due = ours.find("due_10").unwrap()..ours.find("INDEX `o_pending`").unwrap();
@@ -287,17 +272,18 @@ mod tests {
                 &mut connection,
                 "INSERT INTO o (id, exchange_name, routing_key, body, body_encoding, \
                  content_type, headers, created_at, published_at, attempts) \
+                 WITH RECURSIVE n (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM n WHERE n < 59) \
                  SELECT seq, '', '', '', '', '', '', UTC_TIMESTAMP(6), \
                  IF(seq % 3 = 0, UTC_TIMESTAMP(6), NULL), IF(seq % 3 = 1, 10, 0) \
-                 FROM seq_1_to_3000",
+                 FROM (SELECT a.n * 60 + b.n + 1 AS seq FROM n AS a, n AS b WHERE a.n < 50) AS s",
             )
             .await;
             run(&mut connection, "ANALYZE TABLE o").await;
-            let look = MariaDbDialect::look(&mut connection, &table).await.unwrap();
-            let layout = crate::table::OUTBOX.check(&table, look, &[]).unwrap();
-            let sql = MariaDbDialect::outbox_sql(&table, &layout, &options);
+            let look = MySqlDialect::look(&mut connection, &table).await.unwrap();
+            let layout = ADDING.check(&table, look, &[]).unwrap();
+            let sql = OutboxSql::build(&MySqlDialect::syntax(&table, &layout), &layout, 10);
 
-            let Claim::Picked(pick) = &sql.claim else { panic!("MariaDB picks first") };
+            let Claim::Picked(pick) = &sql.claim else { panic!("MySQL picks first") };
             for (in_order, index) in [
                 (pick, index),
                 (&sql.by_age, "o_pending"),
@@ -317,15 +303,15 @@ mod tests {
                 reason: "r".to_owned(),
                 wait: 1,
             });
-            let failures = MariaDbDialect::failures(failures.collect());
+            let failures = MySqlDialect::failures(failures.collect());
             for change in [
                 mark(&sql.take),
                 mark(&sql.retry),
                 mark(&sql.publish),
-                mark(&sql.give_back),
-                mark(&sql.renew),
+                mark(sql.give_back.as_ref().unwrap()),
+                mark(sql.renew.as_ref().unwrap()),
                 failures.into_iter().fold(Statement::new(&sql.fail), Statement::value),
-                sql.purge.change(ids()).integer(1),
+                sql.purge.as_ref().unwrap().change(ids()).integer(1),
             ] {
                 let text = change.sql.to_string();
                 assert_eq!(plan(&mut connection, change).await.0, "PRIMARY", "{text}");

@@ -1,4 +1,4 @@
-//! Schema registry SQL for MariaDB.
+//! Schema registry SQL for MySQL and MariaDB.
 
 use super::{NOW, OPTIONS, cast};
 use crate::{database::SchemasSql, table::Table};

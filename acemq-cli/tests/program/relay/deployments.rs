@@ -1,0 +1,79 @@
+//! Other libraries' tables, poolers and logins.
+
+use std::sync::Arc;
+
+use testkit::{OwnMySql, PgBouncer, PostgresDatabase};
+
+use super::{numbers, relay};
+use crate::{
+    broker::{Broker, on_every_broker},
+    database::{Database, Kind},
+    support::{Run as _, acemq},
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_outboxes_of_java_and_go_are_relayed_inspected_and_retried() {
+    let java = "exchange_name TEXT, payload TEXT, message_type TEXT DEFAULT 'placed', \
+        correlation_id TEXT, causation_id TEXT, published_at TIMESTAMP, locked_by TEXT, \
+        locked_until TIMESTAMP";
+    let go = "exchange TEXT, body BLOB, content_type TEXT DEFAULT 'application/json', headers TEXT";
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        for (language, columns, named) in
+            [("Java", java, "exchange_name, payload"), ("Go", go, "exchange, body")]
+        {
+            let (database, queue) = (Database::sqlite(), &broker.queue);
+            let sql = format!(
+                "CREATE TABLE acemq_outbox (id TEXT PRIMARY KEY, routing_key TEXT, {columns}, \
+                 created_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP, attempts INTEGER NOT NULL, \
+                 last_error TEXT); INSERT INTO acemq_outbox (id, routing_key, {named}, attempts) \
+                 VALUES ('a', '{queue}', '', '1', 0), ('b', '{queue}', '', '2', 10)"
+            );
+            database.run(&sql).await;
+            let run = |line: &str| {
+                let mut command = broker.acemq([]);
+                command.args(line.split(' ')).env("ACEMQ_DATABASE_URL", &database.url).ended()
+            };
+            assert_eq!(run("outbox status --json").done().objects()[0]["stuck"], 1);
+            assert_eq!(run("outbox stuck --json").done().objects()[0]["id"], "b");
+            assert!(run("doctor --no-management").text().contains("holds 1 stuck record"));
+            run("outbox retry b").done();
+            let log = run("relay --once").done().text();
+            assert!(log.contains(&format!("AceMQ for {language}")), "{log}");
+            assert_eq!(log.contains("must replace"), language == "Go", "{log}");
+            assert_eq!(numbers(&broker), [1, 2]);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pooler_needs_no_settings_and_only_notify_is_refused() {
+    let Some(direct) = PostgresDatabase::create().await else { return };
+    let settings = ["pool_mode = transaction"];
+    let Some(pooler) = PgBouncer::in_front_of(direct.url(), &settings).await else { return };
+    let database = Database { url: pooler.url(), kind: Kind::Postgres(direct) };
+    acemq(["outbox", "schema", "--apply", "--database", &database.url]).ended().done();
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        for body in ["1", "2", "3"] {
+            let add =
+                ["outbox", "add", "--database", &database.url, "--queue", &broker.queue, body];
+            acemq(add).ended().done();
+        }
+        let refused = relay(&broker, &database, ["--once", "--notify"]).ended();
+        assert_eq!(refused.code, Some(2), "{refused:?}");
+        assert!(refused.stderr.contains("connect the relay directly"), "{refused:?}");
+        relay(&broker, &database, ["--once", "--order", "strict"]).ended().done();
+        assert_eq!(numbers(&broker), [1, 2, 3]);
+    })
+    .await;
+}
+
+#[test]
+fn mysqls_default_login_without_tls_names_the_fix() {
+    let Some(server) = OwnMySql::start() else { return };
+    let apply = |url| acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", url).ended();
+    let refused = apply(format!("{}?ssl-mode=disabled", server.url()));
+    assert_eq!(refused.code, Some(4), "{refused:?}");
+    assert!(refused.stderr.contains("remove ssl-mode=disabled"), "{refused:?}");
+    apply(server.url().replace("mysql:", "mysql2:")).done();
+}

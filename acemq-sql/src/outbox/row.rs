@@ -1,0 +1,101 @@
+//! Reads claimed rows as records.
+
+use std::time::{Duration, SystemTime};
+
+use acemq::{ClaimedRecord, Error, ErrorKind, OutboxRecord, RecordClaim, Result, StoredRecord};
+use serde_json::{Map, Value};
+
+use super::sql::OutboxSql;
+use crate::{
+    body,
+    database::{Dialect, DialectOf, SqlDatabase},
+};
+
+/// Claimed rows, oldest first. A row that cannot be read fails alone.
+pub(super) fn in_order<DB: SqlDatabase>(
+    sql: &OutboxSql,
+    rows: &[DB::Row],
+    token: &str,
+) -> Vec<ClaimedRecord> {
+    let read = |row: &DB::Row| {
+        let id = DialectOf::<DB>::text(row, 0).unwrap_or_default();
+        let created_at = created_at::<DB>(sql, row, 7);
+        let claim = RecordClaim::new(id.as_str(), token);
+        let content = content::<DB>(sql, row, id, created_at);
+        (created_at, ClaimedRecord::new(claim, attempts::<DB>(row, 8), content))
+    };
+    let mut claimed: Vec<_> = rows.iter().map(read).collect();
+    claimed
+        .sort_by(|(a, first), (b, second)| (a, first.claim().id()).cmp(&(b, second.claim().id())));
+    claimed.into_iter().map(|(_, record)| record).collect()
+}
+
+fn content<DB: SqlDatabase>(
+    sql: &OutboxSql,
+    row: &DB::Row,
+    id: String,
+    created_at: Option<SystemTime>,
+) -> Result<OutboxRecord> {
+    let unreadable =
+        |what: String| Error::new(ErrorKind::Decode, format!("read outbox record {id}: {what}"));
+    let optional = |column: usize| DialectOf::<DB>::text(row, column);
+    let text = |column: usize, name: &str| {
+        optional(column).ok_or_else(|| unreadable(format!("its {name} is null or not text")))
+    };
+    let bytes =
+        DialectOf::<DB>::bytes(row, 3).ok_or_else(|| unreadable("its body is null".to_owned()))?;
+    let created_at =
+        created_at.ok_or_else(|| unreadable("its created_at is null or not a time".to_owned()))?;
+    let mut headers = match (sql.variant.language, DialectOf::<DB>::bytes(row, 6).as_deref()) {
+        (Some(_), None | Some(b"" | b"null")) => "{}".to_owned(),
+        _ => text(6, "headers")?,
+    };
+    // Headers that are not a JSON object are left for `from_stored` to report.
+    if let Some(column) = sql.variant.message_type
+        && let Ok(mut object) = serde_json::from_str::<Map<String, Value>>(&headers)
+    {
+        let filled = |column| optional(column).filter(|text| !text.is_empty());
+        let first_seen = created_at.duration_since(SystemTime::UNIX_EPOCH).ok();
+        let first_seen = first_seen.and_then(|since| u64::try_from(since.as_millis()).ok());
+        let envelope: [(&str, Option<Value>); 7] = [
+            ("id", Some(id.as_str().into())),
+            ("type", Some(text(9, column)?.into())),
+            ("version", Some(1.into())),
+            ("correlation", Some(filled(10).as_deref().unwrap_or(&id).into())),
+            ("causation", filled(11).map(Value::from)),
+            ("attempt", Some(1.into())),
+            ("first-seen", first_seen.map(Value::from)),
+        ];
+        for (name, value) in envelope {
+            object.extend(value.map(|value| (format!("x-acemq-{name}"), value)));
+        }
+        headers = Value::Object(object).to_string();
+    }
+    let stored = StoredRecord {
+        id: id.clone(),
+        exchange_name: text(1, sql.variant.exchange)?,
+        routing_key: text(2, "routing_key")?,
+        body: body::read(bytes, &text(4, "body_encoding")?).map_err(unreadable)?,
+        content_type: text(5, "content_type")?,
+        headers,
+        created_at,
+    };
+    OutboxRecord::from_stored(stored)
+}
+
+pub(super) fn created_at<DB: SqlDatabase>(
+    sql: &OutboxSql,
+    row: &DB::Row,
+    column: usize,
+) -> Option<SystemTime> {
+    if !sql.has_millis {
+        return DialectOf::<DB>::read_time(row, column);
+    }
+    let millis = DialectOf::<DB>::integer(row, column)?.try_into().ok()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis))
+}
+
+pub(super) fn attempts<DB: SqlDatabase>(row: &DB::Row, column: usize) -> u32 {
+    let attempts = DialectOf::<DB>::integer(row, column).unwrap_or_default().max(0);
+    u32::try_from(attempts).unwrap_or(u32::MAX)
+}

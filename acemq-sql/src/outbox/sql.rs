@@ -1,0 +1,380 @@
+//! The statements of relays and operators, for every table variant and database.
+
+use std::sync::Arc;
+
+use acemq::RelayOrder;
+use uuid::Uuid;
+
+use super::variant::{Lease, Published, Variant};
+use crate::{
+    database::{Batch, Claim},
+    syntax::Syntax,
+    table::{Kind, Layout},
+};
+
+/// The outbox statements that have a different structure on each database.
+pub trait OutboxSyntax: Syntax {
+    /// The condition by which an index finds the records with attempts left.
+    fn due(&self, terms: &Terms) -> String {
+        terms.waiting.clone()
+    }
+
+    /// See [`OutboxSql::claim`]. `pick` selects the id and size of the oldest free records.
+    fn claim(&self, terms: &Terms, pick: String) -> Claim;
+
+    /// Leases and returns the records that match `rows`.
+    fn take(&self, terms: &Terms, rows: &str) -> String;
+
+    /// See [`OutboxSql::fail`].
+    fn fail(&self, terms: &Terms) -> String;
+
+    /// Deletes a batch of the rows that match `old`, in the order of a column.
+    fn purge(&self, old: &str, order: &str) -> Batch;
+}
+
+/// The parts of statements that depend on the table variant.
+#[derive(Debug)]
+pub struct Terms {
+    pub(crate) max_attempts: u32,
+    pub(crate) lease: Lease,
+    pub(crate) unpublished: &'static str,
+    /// Unpublished, with attempts left.
+    pub(crate) waiting: String,
+    /// Neither leased nor waiting for its next attempt.
+    pub(crate) free: String,
+    pub(crate) oldest_first: String,
+    /// The body's length in bytes.
+    pub(crate) size: String,
+    /// The columns of a claimed record, in the order that `row` reads them.
+    pub(crate) record: String,
+}
+
+impl Terms {
+    fn new<S: Syntax>(syntax: &S, layout: &Layout, max_attempts: u32) -> Self {
+        let variant = Variant::of(layout);
+        let (unpublished, leading) = match variant.published {
+            Published::Time => ("published_at IS NULL", "published_at, "),
+            Published::Flag => ("published = 0", "published, "),
+            Published::Deleted => ("TRUE", ""),
+        };
+        let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
+        let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
+        Self {
+            max_attempts,
+            lease: variant.lease,
+            unpublished,
+            waiting: format!("{unpublished} AND attempts < {max_attempts}"),
+            free: match variant.lease {
+                Lease::Fenced => expired("locked_until"),
+                Lease::Anonymous => expired("leased_until"),
+                Lease::None => "TRUE".to_owned(),
+            },
+            oldest_first: format!("ORDER BY {leading}created_at, id"),
+            size: format!("COALESCE(octet_length({}), 0)", variant.body),
+            record: record(syntax, variant, layout),
+        }
+    }
+
+    /// The assignments that set the lease, each after a comma.
+    fn and_lease(&self, token: &str, until: &str) -> String {
+        match self.lease {
+            Lease::Fenced => format!(", locked_by = {token}, locked_until = {until}"),
+            Lease::Anonymous => format!(", leased_until = {until}"),
+            Lease::None => String::new(),
+        }
+    }
+
+    /// The assignments that set the lease.
+    pub(crate) fn set_lease(&self, token: &str, until: &str) -> String {
+        self.and_lease(token, until).trim_start_matches(", ").to_owned()
+    }
+
+    /// The assignments that count a failure and delay the next attempt.
+    pub(crate) fn set_failed(&self, reason: &str, until: &str) -> String {
+        format!("attempts = attempts + 1, last_error = {reason}{}", self.and_lease("NULL", until))
+    }
+
+    /// Whether the record is still held under `token`, as far as the table can tell.
+    pub(crate) fn held_by(&self, token: &str) -> String {
+        match self.lease {
+            Lease::Fenced => format!("locked_by = {token}"),
+            Lease::Anonymous | Lease::None => "TRUE".to_owned(),
+        }
+    }
+}
+
+/// The outbox's statements. Spans are microseconds; a target is how many rows, or their ids. A
+/// statement is `None` if the table lacks the columns for it.
+#[derive(Debug)]
+pub(crate) struct OutboxSql {
+    pub(crate) variant: &'static Variant,
+    /// Whether `created_at` holds milliseconds since the epoch.
+    pub(crate) has_millis: bool,
+    has_uuids: bool,
+    pub(crate) has_row_security: bool,
+    /// The fractional digits of `created_at`, if declared.
+    precision: Option<u64>,
+    /// Claims records in relaxed order. In one statement: most rows, token, lease, most bytes. Or
+    /// the ids and sizes of at most so many rows, for [`take`](Self::take).
+    pub(crate) claim: Claim,
+    /// Ids, token, lease. Returns the rows that could be had, in no order.
+    pub(crate) take: Arc<str>,
+    /// Most rows. Returns id, exchange, routing key, whether it is free and its size of all that
+    /// is unpublished, oldest first.
+    pub(crate) by_age: Arc<str>,
+    /// Most rows. Returns the same, those of each key together, oldest first.
+    pub(crate) by_key: Arc<str>,
+    /// Most rows, exchange, routing key. The same, from behind that key on.
+    pub(crate) after_key: Arc<str>,
+    /// Ids.
+    pub(crate) publish: Arc<str>,
+    /// What [`Dialect::failures`](crate::database::Dialect::failures) makes.
+    pub(crate) fail: Arc<str>,
+    /// Ids, token.
+    pub(crate) give_back: Option<Arc<str>>,
+    /// Ids, token, lease.
+    pub(crate) renew: Option<Arc<str>>,
+    pub(crate) pending: Arc<str>,
+    /// Returns how many wait, are claimed and are exhausted, and the age of the oldest.
+    pub(crate) counts: Arc<str>,
+    /// Most rows.
+    pub(crate) stuck: Arc<str>,
+    /// Returns the ids of all exhausted rows.
+    pub(crate) exhausted: Arc<str>,
+    /// Ids.
+    pub(crate) retry: Arc<str>,
+    /// Id. Removes the row where it is not published and nobody holds it.
+    pub(crate) discard: Arc<str>,
+    /// Id. As `discard`, and only where it is exhausted.
+    pub(crate) discard_stuck: Arc<str>,
+    /// Id. Returns 0 where it is published, 1 where it is exhausted, 2 where it is claimed, or 3.
+    pub(crate) state: Arc<str>,
+    /// Returns how long ago the last row was published.
+    pub(crate) last_published: Option<Arc<str>>,
+    /// Age. Returns how many rows a purge would remove.
+    pub(crate) purgeable: Option<Arc<str>>,
+    /// Target, age.
+    pub(crate) purge: Option<Batch>,
+    pub(crate) holders: Option<Arc<str>>,
+}
+
+impl OutboxSql {
+    pub(crate) fn build<S: OutboxSyntax>(syntax: &S, layout: &Layout, max_attempts: u32) -> Self {
+        let variant = Variant::of(layout);
+        let terms = Terms::new(syntax, layout, max_attempts);
+        let Terms { unpublished, free, oldest_first, size, .. } = &terms;
+        let (t, now, scan, write) = (syntax.table(), syntax.now(), S::SCAN, S::WRITE);
+        let has_millis = layout.is("created_at", Kind::Integer);
+        let has_leases = variant.lease != Lease::None;
+        let (id, due) = (syntax.text("id"), syntax.due(&terms));
+        let address =
+            format!("{id}, {}, {}", syntax.text(variant.exchange), syntax.text("routing_key"));
+        let exhausted = format!("attempts >= {max_attempts}");
+        let claimed = match variant.lease {
+            Lease::Fenced => format!("(locked_by IS NOT NULL AND locked_until > {now})"),
+            // The column also delays the next attempt, which an exhausted record does not have.
+            Lease::Anonymous => format!("(leased_until > {now} AND attempts < {max_attempts})"),
+            Lease::None => "FALSE".to_owned(),
+        };
+
+        let (in_list, still_unpublished) = (syntax.id_in_list(), syntax.unindexed(unpublished));
+        let update = |set: &str, condition: &str| -> Arc<str> {
+            let table = syntax.table_by_id();
+            format!(
+                "{write}UPDATE {table} SET {set} WHERE {in_list} AND {still_unpublished}{condition}"
+            )
+            .into()
+        };
+        let (released, held) =
+            (terms.and_lease("NULL", "NULL"), format!(" AND {}", terms.held_by("$2")));
+        let discard = format!(
+            "{write}DELETE FROM {t} WHERE {} AND {still_unpublished} AND {claimed} IS NOT TRUE",
+            syntax.id_is()
+        );
+
+        // A read alone would keep succeeding on a former primary, and never see a new record.
+        let writable = syntax.writable_check();
+        let pick = format!(
+            "{scan}SELECT {id}, {} FROM {t} WHERE {due} AND {free} {oldest_first} LIMIT $1",
+            syntax.integer(size)
+        );
+        let takeable =
+            format!("{in_list} AND {still_unpublished} AND attempts < {max_attempts} AND {free}");
+        let (claim, take) = if has_leases {
+            (syntax.claim(&terms, pick), syntax.take(&terms, &takeable))
+        } else {
+            let read = format!("{scan}SELECT {} FROM {t} WHERE {takeable}", terms.record);
+            (Claim::Picked(format!("{pick}{writable}").into()), read)
+        };
+        let candidates = |rest: &str| -> Arc<str> {
+            format!(
+                "{scan}SELECT {address}, {}, {} FROM {t} WHERE {unpublished} {rest} \
+                 LIMIT $1{writable}",
+                syntax.flag(&format!("attempts < {max_attempts} AND {free}")),
+                syntax.integer(size)
+            )
+            .into()
+        };
+        let by_key = format!("ORDER BY {}, routing_key, created_at, id", variant.exchange);
+
+        let count = |condition: &str| format!("count(CASE WHEN {condition} THEN 1 END)");
+        let oldest = if has_millis {
+            syntax.age_of_millis("min(created_at)")
+        } else {
+            let is_finite = syntax.is_finite("created_at");
+            syntax.age(&format!("min(CASE WHEN {is_finite} THEN created_at END)"))
+        };
+        let old = |span: &str| match variant.published {
+            Published::Time => {
+                Some((format!("published_at <= {}", syntax.before(span)), "published_at"))
+            }
+            Published::Flag => Some((
+                format!("published <> 0 AND created_at <= {}", syntax.before(span)),
+                "published",
+            )),
+            Published::Deleted => None,
+        };
+
+        Self {
+            variant,
+            has_millis,
+            has_uuids: layout.is("id", Kind::Uuid),
+            has_row_security: layout.has_row_security,
+            precision: match has_millis {
+                true => Some(3),
+                false => layout.column("created_at").and_then(|column| column.precision),
+            },
+            claim,
+            take: take.into(),
+            by_age: candidates(oldest_first),
+            by_key: candidates(&by_key),
+            after_key: candidates(&format!("AND {} {by_key}", syntax.after_key(variant.exchange))),
+            publish: match variant.published {
+                Published::Time => {
+                    update(&format!("published_at = {}{released}", syntax.written()), "")
+                }
+                Published::Flag => update(&format!("published = 1{released}"), ""),
+                Published::Deleted => {
+                    format!("{write}{} WHERE {in_list}", syntax.delete_by_id()).into()
+                }
+            },
+            fail: syntax.fail(&terms).into(),
+            give_back: has_leases.then(|| update(&terms.set_lease("NULL", "NULL"), &held)),
+            renew: has_leases.then(|| update(&terms.set_lease("$2", &syntax.after("$3")), &held)),
+            pending: format!("SELECT count(*) FROM {t} WHERE {unpublished}").into(),
+            counts: format!(
+                "SELECT {}, {}, {}, {oldest} FROM {t} WHERE {unpublished}",
+                count(&format!("attempts < {max_attempts} AND {claimed} IS NOT TRUE")),
+                count(&format!("attempts < {max_attempts} AND {claimed}")),
+                count(&exhausted),
+            )
+            .into(),
+            stuck: format!(
+                "SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} AND {exhausted} \
+                 {oldest_first} LIMIT $1",
+                syntax.integer("attempts"),
+                syntax.text("last_error"),
+                created_at(syntax, layout),
+            )
+            .into(),
+            exhausted: format!("SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}").into(),
+            retry: update(&format!("attempts = 0{released}"), &format!(" AND {exhausted}")),
+            discard_stuck: format!("{discard} AND {exhausted}").into(),
+            discard: discard.into(),
+            state: format!(
+                "SELECT {} FROM {t} WHERE {}",
+                syntax.integer(&format!(
+                    "CASE WHEN NOT ({unpublished}) THEN 0 WHEN {exhausted} THEN 1 \
+                     WHEN {claimed} THEN 2 ELSE 3 END"
+                )),
+                syntax.id_is()
+            )
+            .into(),
+            last_published: (variant.published == Published::Time).then(|| {
+                let (age, is_finite) =
+                    (syntax.age("max(published_at)"), syntax.is_finite("published_at"));
+                format!("SELECT {age} FROM {t} WHERE {is_finite}").into()
+            }),
+            purgeable: old("$1")
+                .map(|(old, _)| format!("SELECT count(*) FROM {t} WHERE {old}").into()),
+            purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
+            // Claims are taken at the head, so that is where others' are looked for.
+            holders: (variant.lease == Lease::Fenced).then(|| {
+                format!(
+                    "{scan}SELECT DISTINCT {} FROM (SELECT locked_by, locked_until FROM {t} \
+                     WHERE {due} {oldest_first} LIMIT 5000) AS head WHERE {claimed}",
+                    syntax.text("locked_by")
+                )
+                .into()
+            }),
+        }
+    }
+
+    /// Whether the id column can hold `id`. Comparing it with another value is an error.
+    pub(crate) fn may_hold(&self, id: &str) -> bool {
+        !self.has_uuids
+            || (id.len() == uuid::fmt::Hyphenated::LENGTH && Uuid::try_parse(id).is_ok())
+    }
+
+    /// What the operator should know about the table and, given its order, about relaying it.
+    pub(crate) fn warnings(&self, relay: Option<RelayOrder>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.has_row_security {
+            warnings.push(
+                "row-level security applies to this user, and records that it hides are neither \
+                 counted nor published; add a policy for all rows, or grant BYPASSRLS"
+                    .to_owned(),
+            );
+        }
+        let Some(order) = relay else { return warnings };
+        if let (Lease::None, Some(language)) = (self.variant.lease, self.variant.language) {
+            warnings.push(format!(
+                "the {language} outbox has no leases, so this relay must replace the service's \
+                 own, or records are published twice; only one acemq relay publishes at a time"
+            ));
+        }
+        if let Some(digits @ ..6) = self.precision.filter(|_| order != RelayOrder::Relaxed) {
+            let fix = match self.has_millis {
+                true => "",
+                false => "; change the column to microsecond precision",
+            };
+            warnings.push(format!(
+                "created_at has {digits} fractional digits, so records with the same timestamp \
+                 are published by id and may be out of order{fix}"
+            ));
+        }
+        warnings
+    }
+}
+
+fn created_at(syntax: &impl Syntax, layout: &Layout) -> String {
+    match layout.is("created_at", Kind::Integer) {
+        true => syntax.integer("created_at"),
+        false => syntax.time("created_at"),
+    }
+}
+
+fn record(syntax: &impl Syntax, variant: &Variant, layout: &Layout) -> String {
+    let text = |column: &str| syntax.text(column);
+    let (body, encoding) = syntax.body(variant.body);
+    let mut columns = vec![
+        text("id"),
+        text(variant.exchange),
+        text("routing_key"),
+        body,
+        text(
+            &variant
+                .language
+                .map_or_else(|| "body_encoding".to_owned(), |_| format!("'{encoding}'")),
+        ),
+        // Java and .NET store no content type, and default to JSON.
+        text(if variant.message_type.is_some() { "'application/json'" } else { "content_type" }),
+        text(if layout.has("headers") { "headers" } else { "NULL" }),
+        created_at(syntax, layout),
+        syntax.integer("attempts"),
+    ];
+    if let Some(message_type) = variant.message_type {
+        columns.extend([message_type, "correlation_id", "causation_id"].map(text));
+    }
+    columns.join(", ")
+}

@@ -1,0 +1,38 @@
+//! The leader lock on PostgreSQL.
+//!
+//! It is a transaction-level advisory lock, so it also holds through a pooler in transaction mode
+//! and leaves nothing in the pooler's sessions. The transaction is replaced at every heartbeat, so
+//! it never grows old.
+
+use super::text::literal;
+use crate::{
+    lead::{LockSql, SILENCE},
+    statement::Statement,
+    table::Table,
+};
+
+/// The space of our advisory locks' keys: `acem` in its upper half.
+const RELAYS: i64 = 0x6163_656d << 32;
+
+pub(super) fn statements(table: &Table) -> LockSql {
+    let statement = |sql: String| Statement::new(&sql.into()).in_one_piece();
+    // The table's number is the key, whatever the search path calls it.
+    let name = literal(&table.quoted('"'));
+    let key = format!("{RELAYS} + COALESCE(to_regclass({name})::oid::bigint, hashtext({name}))");
+    let timeout = format!("SET LOCAL idle_in_transaction_session_timeout = '{SILENCE}s'");
+    let lock = format!(
+        "SELECT pg_try_advisory_xact_lock({key})::int::bigint, (pg_is_in_recovery() \
+         OR current_setting('default_transaction_read_only') = 'on')::int::bigint"
+    );
+    LockSql {
+        // At a higher level, the transaction's snapshot would hold back vacuum.
+        take: statement(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeout}; {lock}")),
+        undo: Some(statement("ROLLBACK".to_owned())),
+        // A session lock bridges the two transactions. If this fails halfway, the connection closes
+        // inside a transaction, and a pooler then discards the session.
+        keep: statement(format!(
+            "SELECT pg_try_advisory_lock({key}); COMMIT AND CHAIN; {timeout}; \
+             {lock}; SELECT pg_advisory_unlock({key}); {lock}"
+        )),
+    }
+}

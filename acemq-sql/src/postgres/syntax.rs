@@ -1,0 +1,87 @@
+//! SQL expressions for PostgreSQL.
+
+use super::{compared, read, written};
+use crate::{
+    syntax::Syntax,
+    table::{Kind, Layout, Table},
+};
+
+/// Makes the next statement, sent with it, read rows from an index in order.
+///
+/// PostgreSQL estimates an outbox's backlog as nearly empty and would sort a bitmap scan. That scan
+/// revisits every row published since the last vacuum. The disabled plans' costs would trigger JIT.
+pub(super) const BY_INDEX: &str = "SET LOCAL enable_bitmapscan = off; \
+    SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off; ";
+
+pub(super) struct PostgresSyntax<'t> {
+    pub(super) table: &'t Table,
+    pub(super) layout: &'t Layout,
+}
+
+impl PostgresSyntax<'_> {
+    pub(super) fn id_type(&self) -> &'static str {
+        if self.layout.is("id", Kind::Uuid) { "uuid" } else { "text" }
+    }
+}
+
+impl Syntax for PostgresSyntax<'_> {
+    const SCAN: &'static str = BY_INDEX;
+    const WRITE: &'static str = BY_INDEX;
+    const EPOCH: &'static str = "'epoch'";
+
+    fn table(&self) -> String {
+        self.table.quoted('"')
+    }
+
+    fn id_in_list(&self) -> String {
+        format!("id = ANY($1::{}[])", self.id_type())
+    }
+
+    fn unindexed(&self, condition: &str) -> String {
+        format!("CASE WHEN {condition} THEN true ELSE false END")
+    }
+
+    fn now(&self) -> &'static str {
+        compared(self.layout.times)
+    }
+
+    fn written(&self) -> &'static str {
+        written(self.layout.times)
+    }
+
+    fn after(&self, span: &str) -> String {
+        format!("{} + {span} * INTERVAL '1 microsecond'", self.written())
+    }
+
+    fn before(&self, span: &str) -> String {
+        format!("{} - {span} * INTERVAL '1 microsecond'", self.now())
+    }
+
+    fn age(&self, time: &str) -> String {
+        format!("(extract(epoch FROM {} - {time}) * 1000000)::bigint", self.now())
+    }
+
+    fn is_finite(&self, column: &str) -> String {
+        format!("isfinite({column})")
+    }
+
+    // The simple query protocol returns every type as text.
+    fn text(&self, column: &str) -> String {
+        column.to_owned()
+    }
+
+    fn integer(&self, expression: &str) -> String {
+        format!("({expression})::bigint")
+    }
+
+    fn time(&self, column: &str) -> String {
+        read(column)
+    }
+
+    fn body(&self, column: &str) -> (String, &'static str) {
+        match self.layout.is(column, Kind::Bytes) {
+            true => (format!("replace(encode({column}, 'base64'), chr(10), '')"), "base64"),
+            false => (column.to_owned(), "utf-8"),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The SQL expressions that differ between databases.
+
+/// Writes expressions for one table. Spans are in microseconds.
+pub trait Syntax {
+    /// Sent before a read that must follow an index.
+    const SCAN: &'static str = "";
+    /// Sent before a write.
+    const WRITE: &'static str = "";
+    /// Whether `ORDER BY` has to repeat an index's leading column that the condition fixes.
+    const ORDERS_BY_WHOLE_INDEX: bool = true;
+    /// The start of 1970, for [`age`](Self::age).
+    const EPOCH: &'static str = "'1970-01-01'";
+
+    fn table(&self) -> String;
+
+    /// The table, in a statement that names its rows by id.
+    fn table_by_id(&self) -> String {
+        self.table()
+    }
+
+    /// The start of a `DELETE` that names its rows by id.
+    fn delete_by_id(&self) -> String {
+        format!("DELETE FROM {}", self.table())
+    }
+
+    /// Whether `id` is in the list `$1`.
+    fn id_in_list(&self) -> String;
+
+    /// Whether `id` is `$1`.
+    fn id_is(&self) -> String {
+        "id = $1".to_owned()
+    }
+
+    /// A condition on rows that are named by id, written so that it attracts no other index.
+    fn unindexed(&self, condition: &str) -> String;
+
+    /// Whether the exchange and routing key sort after `$2` and `$3`.
+    fn after_key(&self, exchange: &str) -> String {
+        format!("({exchange}, routing_key) > ($2, $3)")
+    }
+
+    /// Appended to a read: a statement that changes nothing, but fails on a read-only server.
+    fn writable_check(&self) -> String {
+        format!("; UPDATE {} SET attempts = attempts WHERE FALSE", self.table())
+    }
+
+    /// The current time, for comparing.
+    fn now(&self) -> &'static str;
+
+    /// The current time, for writing.
+    fn written(&self) -> &'static str {
+        self.now()
+    }
+
+    fn after(&self, span: &str) -> String;
+    fn before(&self, span: &str) -> String;
+
+    /// The span from a time until now.
+    fn age(&self, time: &str) -> String;
+
+    /// Whether [`age`](Self::age) can take this column's value.
+    fn is_finite(&self, _column: &str) -> String {
+        "TRUE".to_owned()
+    }
+
+    /// The result column that [`Dialect::text`](crate::database::Dialect::text) reads.
+    fn text(&self, column: &str) -> String;
+
+    /// Likewise for `integer`.
+    fn integer(&self, expression: &str) -> String {
+        expression.to_owned()
+    }
+
+    /// Likewise for `read_time`.
+    fn time(&self, column: &str) -> String {
+        self.text(column)
+    }
+
+    /// Likewise for `bytes`, with the `body_encoding` that the value arrives in.
+    fn body(&self, column: &str) -> (String, &'static str);
+
+    /// The age of a column that holds milliseconds since the epoch.
+    fn age_of_millis(&self, millis: &str) -> String {
+        format!("({} - {millis} * 1000)", self.age(Self::EPOCH))
+    }
+
+    /// 1 if the condition holds, and otherwise 0.
+    fn flag(&self, condition: &str) -> String {
+        self.integer(&format!("CASE WHEN {condition} THEN 1 ELSE 0 END"))
+    }
+}
