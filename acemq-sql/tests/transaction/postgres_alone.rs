@@ -40,6 +40,24 @@ async fn a_handler_that_swallows_a_failed_statement_is_not_taken_for_committed()
     assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conflict_inside_an_anyhow_error_reruns_the_handler() {
+    let Some(shop) = Shop::open().await else { return };
+    let handler = async |runs: Arc<AtomicU32>, _: Message<String>, mut transaction: Transaction| {
+        if runs.fetch_add(1, Ordering::SeqCst) == 0 {
+            let conflict = "DO $$ BEGIN RAISE 'conflict' USING ERRCODE = '40001'; END $$";
+            sqlx::query(conflict).execute(&mut *transaction).await?;
+        }
+        anyhow::Ok(transaction)
+    };
+    let runs = Arc::new(AtomicU32::new(0));
+    let builder = shop.consumer().with_state(Arc::clone(&runs));
+    let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
+    shop.send("o-1").await;
+    settled(&consumer, 1).await;
+    assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().dead_lettered), (2, 0));
+}
+
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_commit_itself_meets_is_told_apart() {
