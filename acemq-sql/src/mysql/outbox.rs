@@ -13,8 +13,8 @@ use crate::{
 };
 
 impl OutboxSyntax for MySqlSyntax<'_> {
-    fn due(&self, terms: &Terms) -> String {
-        let due = due_column(terms.max_attempts);
+    fn due(&self, terms: &Terms, max_attempts: u32) -> String {
+        let due = due_column(max_attempts);
         if self.layout.has(&due) { format!("{due} = 1") } else { terms.waiting.clone() }
     }
 

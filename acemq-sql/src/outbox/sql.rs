@@ -15,7 +15,7 @@ use crate::{
 /// The outbox statements that have a different structure on each database.
 pub trait OutboxSyntax: Syntax {
     /// The condition by which an index finds the records with attempts left.
-    fn due(&self, terms: &Terms) -> String {
+    fn due(&self, terms: &Terms, _max_attempts: u32) -> String {
         terms.waiting.clone()
     }
 
@@ -35,7 +35,6 @@ pub trait OutboxSyntax: Syntax {
 /// The parts of statements that depend on the table variant.
 #[derive(Debug)]
 pub struct Terms {
-    pub(crate) max_attempts: u32,
     pub(crate) lease: Lease,
     pub(crate) unpublished: &'static str,
     /// Unpublished, with attempts left.
@@ -60,7 +59,6 @@ impl Terms {
         let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
         let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
         Self {
-            max_attempts,
             lease: variant.lease,
             unpublished,
             waiting: format!("{unpublished} AND attempts < {max_attempts}"),
@@ -166,7 +164,7 @@ impl OutboxSql {
         let (t, now, scan, write) = (syntax.table(), syntax.now(), S::SCAN, S::WRITE);
         let has_millis = layout.is("created_at", Kind::Integer);
         let has_leases = variant.lease != Lease::None;
-        let (id, due) = (syntax.text("id"), syntax.due(&terms));
+        let (id, due) = (syntax.text("id"), syntax.due(&terms, max_attempts));
         let address =
             format!("{id}, {}, {}", syntax.text(variant.exchange), syntax.text("routing_key"));
         let exhausted = format!("attempts >= {max_attempts}");

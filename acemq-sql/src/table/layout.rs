@@ -2,10 +2,6 @@
 
 /// What a column can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(all(feature = "mysql", feature = "postgres")),
-    allow(dead_code, reason = "each database has only some of them")
-)]
 pub(crate) enum Kind {
     Boolean,
     Bytes,

@@ -10,7 +10,8 @@ use std::{
 
 use acemq::{
     ClaimedRecord, Envelope, ErrorKind, FailedRecord, MemoryOutboxStore, OutboxRecord, OutboxRelay,
-    OutboxSignal, OutboxStore, RecordClaim, RelayState, StuckRecord, testing::MemoryBroker,
+    OutboxSignal, OutboxStore, RecordClaim, RelayState, StoredRecord, StuckRecord,
+    testing::MemoryBroker,
 };
 use tokio::time::{Instant, sleep};
 
@@ -354,7 +355,17 @@ struct Endless(MemoryOutboxStore);
 impl OutboxStore for Endless {
     async fn claim_batch(&self, size: usize, lease: Duration) -> acemq::Result<Vec<ClaimedRecord>> {
         sleep(Duration::from_secs(1)).await;
-        self.0.add(&record("orders"));
+        let stored = StoredRecord {
+            id: testkit::unique("o"),
+            exchange_name: String::new(),
+            routing_key: "orders".to_owned(),
+            body: Vec::new(),
+            content_type: "text/plain".to_owned(),
+            headers: "{}".to_owned(),
+            // Ahead of the paused clock, so that the relay is not reported as behind.
+            created_at: std::time::SystemTime::now() + HOUR,
+        };
+        self.0.add(&OutboxRecord::from_stored(stored)?);
         self.0.claim_batch(size, lease).await
     }
 

@@ -18,8 +18,8 @@ async fn what_was_published_is_marked_after_an_outage_of_the_store_and_goes_out_
     for _ in 0..300 {
         store.inner.add(&record("orders"));
     }
-    // A failed pass asks once; the pauses grow to half a minute: some ten minutes in all.
-    store.faults.marks_that_fail.store(25, Ordering::SeqCst);
+    // A failed pass asks once; the pauses grow to five seconds: some ten minutes in all.
+    store.faults.marks_that_fail.store(125, Ordering::SeqCst);
     let lease = Duration::from_secs(3_600);
     let relay = OutboxRelay::builder(&mq, store.clone()).lease(lease).start();
     sleep(Duration::from_secs(120)).await;
