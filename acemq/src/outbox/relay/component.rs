@@ -50,9 +50,14 @@ impl Component for Core {
             RelayState::Failing { reason } => {
                 Condition::Degraded(format!("failing to relay records: {reason}"))
             }
-            RelayState::Active | RelayState::Starting if lag > BEHIND => Condition::Degraded(
-                format!("behind: the last published record waited {} s", lag.as_secs()),
-            ),
+            RelayState::Active | RelayState::Starting if lag > BEHIND => {
+                let behind =
+                    format!("behind: the last published record waited {} s", lag.as_secs());
+                Condition::Degraded(match &*self.stuck.borrow() {
+                    Some(stuck) => format!("{behind}; {stuck}"),
+                    None => behind,
+                })
+            }
             RelayState::StandingBy => {
                 Condition::Up(Some("standing by: another relay is active".to_owned()))
             }

@@ -28,7 +28,7 @@ use crate::{
 pub(super) const MOST_AT_ONCE: u32 = 1 << 20;
 /// The pauses after a look at the store that failed: doubling between these, with jitter.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How often instances with another list of steps are looked for, and how many are named.
 const LOOK_FOR_OTHERS: Duration = Duration::from_secs(60);
 const NAMED: usize = 20;

@@ -54,10 +54,12 @@ async fn a_worker_whose_store_is_down_says_so_and_goes_on_by_itself() {
     let asked = store.calls().len();
     tokio::time::sleep(600 * SECOND).await;
     let asked = store.calls().len() - asked;
-    assert!((10..100).contains(&asked), "{asked} times in ten minutes");
+    assert!((120..250).contains(&asked), "{asked} times in ten minutes");
     assert_eq!(log.lines_with(&["WARN", "saga store failed"]).len(), 1);
     store.is(Down::No);
+    let recovered = tokio::time::Instant::now();
     until(&saga, "o-1", SagaStatus::Completed).await;
+    assert!(recovered.elapsed() < 10 * SECOND, "{:?}", recovered.elapsed());
     assert_eq!(worker.state(), SagaWorkerState::Active);
     assert_eq!(trace.all().len(), 3);
 }
