@@ -262,7 +262,13 @@ async fn what_waiting_does_not_mend_is_no_outage_and_says_what_the_database_said
     for (kind, said, options) in [
         // It does not tell a login without rights to everything which databases there are.
         (ErrorKind::Refused, "nowhere", there.clone().database("nowhere")),
-        (ErrorKind::Authentication, "nobody", there.clone().username("nobody").password("secret")),
+        (ErrorKind::Authentication, "Access denied", there.clone().password("secret")),
+        // MySQL picks a random login plugin for an unknown user, and each has its own error text.
+        (
+            ErrorKind::Authentication,
+            "from database",
+            there.clone().username("nobody").password("secret"),
+        ),
     ] {
         let pool = MySqlPoolOptions::new().connect_lazy_with(options);
         let error = Outbox::new(pool).pending_count().await.unwrap_err();
