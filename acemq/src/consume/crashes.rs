@@ -11,8 +11,8 @@ use std::{
 };
 
 use crate::{
-    clock::{Clock, epoch_millis, from_epoch_millis},
-    envelope::{CRASHED_AT, CRASHES, HeaderValue},
+    clock::{Clock, from_epoch_millis},
+    envelope::{CRASHES, DEFERRED_AT, HeaderValue},
     transport::Delivery,
 };
 
@@ -64,10 +64,10 @@ impl Crashes {
         let integer = |name| headers.get(name).and_then(HeaderValue::as_i64);
         let count = |name| integer(name).and_then(|count| u32::try_from(count).ok());
         let (recorded, deliveries) = (count(CRASHES).unwrap_or(0), count("x-delivery-count"));
-        // The dead process still has the lease, so the message only waits for it to expire.
-        let crashed_at = integer(CRASHED_AT).and_then(from_epoch_millis);
-        let is_leased = self.lease.zip(crashed_at).is_some_and(|(lease, crashed_at)| {
-            clock.now().duration_since(crashed_at).is_ok_and(|since| since < lease / 2)
+        // It was found in progress after the last crash, and cannot run until that lease expires.
+        let deferred_at = integer(DEFERRED_AT).and_then(from_epoch_millis);
+        let is_leased = self.lease.zip(deferred_at).is_some_and(|(lease, deferred_at)| {
+            clock.now().duration_since(deferred_at).is_ok_and(|since| since < lease / 2)
         });
         // A classic queue counts no deliveries, so every restart would need copies.
         let is_counted = deliveries.is_some() || self.limit.is_some();
@@ -88,7 +88,7 @@ impl Crashes {
             ));
         }
         headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(crashes)));
-        headers.insert(CRASHED_AT.to_owned(), HeaderValue::from(epoch_millis(clock.now())));
+        headers.remove(DEFERRED_AT);
         if crashes < SUSPECT && deliveries.is_some() { Screening::Clear } else { Screening::Record }
     }
 }

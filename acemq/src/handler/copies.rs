@@ -8,8 +8,9 @@ use bytes::Bytes;
 
 use super::message::Received;
 use crate::{
+    clock::epoch_millis,
     envelope::{
-        self, CRASHED_AT, CRASHES, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len,
+        self, CRASHES, DEFERRED_AT, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len,
     },
     small_string::SmallString,
     transport::{Outgoing, Properties, properties_frame_len},
@@ -35,9 +36,15 @@ pub(crate) fn next_attempt(received: &Received, queue: &str) -> Outgoing {
     copy(received, queue, headers)
 }
 
-/// A copy that uses no attempt.
+/// A copy of a message that is in progress elsewhere. It uses no attempt.
 pub(crate) fn unchanged(received: &Received, queue: &str) -> Outgoing {
-    with_crashes(received, copy(received, queue, envelope::write(&received.envelope)))
+    let mut copy =
+        with_crashes(received, copy(received, queue, envelope::write(&received.envelope)));
+    let headers = &mut copy.properties.headers;
+    if headers.get(CRASHES).is_some() && headers.get(DEFERRED_AT).is_none() {
+        headers.insert(DEFERRED_AT.to_owned(), epoch_millis(received.clock.now()).into());
+    }
+    copy
 }
 
 /// A copy that uses no attempt and keeps its original headers.
@@ -47,7 +54,7 @@ pub(crate) fn raw(received: &Received, queue: &str) -> Outgoing {
 
 /// Keeps the crash count on the copy of a message that has not run.
 pub(crate) fn with_crashes(received: &Received, mut copy: Outgoing) -> Outgoing {
-    for name in [CRASHES, CRASHED_AT] {
+    for name in [CRASHES, DEFERRED_AT] {
         if let Some(value) = received.properties.headers.get(name) {
             copy.properties.headers.insert(name.to_owned(), value.clone());
         }
@@ -181,7 +188,7 @@ fn fits(id: &str) -> bool {
 
 fn is_dropped(name: &str) -> bool {
     matches!(name, "CC" | "BCC" | "x-death" | "x-delivery-count" | "x-acquired-count")
-        || matches!(name, CRASHES | CRASHED_AT)
+        || matches!(name, CRASHES | DEFERRED_AT)
         || name.starts_with("x-first-death-")
         || name.starts_with("x-last-death-")
 }

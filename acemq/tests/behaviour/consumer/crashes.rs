@@ -18,7 +18,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::bench::{Bench, SOON, next, recorder};
+use super::{
+    bench::{Bench, SOON, next, recorder},
+    spy::{Call, Spy},
+};
 use crate::support::Broker;
 
 const CHILD_URL: &str = "ACEMQ_TEST_CRASH_URL";
@@ -197,12 +200,16 @@ async fn a_classic_queue_counts_crashes_on_request() {
 
 #[tokio::test(start_paused = true)]
 async fn the_count_survives_waiting_for_the_lease_of_the_crashed_process() {
-    let (service, store) = (Service::default(), MemoryIdempotencyStore::new());
-    service.fill(Queue::new("orders"), "orders", poisoned()).await;
-    let crashes = service.run(&["orders"], |builder| builder.idempotent(store.clone())).await;
-    assert!((5..=7).contains(&crashes), "{crashes}");
-    assert_eq!(service.dead_letters("orders").await, ["poison"]);
-    assert_eq!(service.handled.lock().unwrap().len(), 30);
+    // The leases of a durable store outlive the process, and those of an in-memory store do not.
+    for failing in [&[Call::Release][..], &[]] {
+        let (service, store) = (Service::default(), Spy::on(MemoryIdempotencyStore::new()));
+        store.fail(failing);
+        service.fill(Queue::new("orders"), "orders", poisoned()).await;
+        let crashes = service.run(&["orders"], |builder| builder.idempotent(store.clone())).await;
+        assert_eq!(crashes, 5, "{failing:?}");
+        assert_eq!(service.dead_letters("orders").await, ["poison"]);
+        assert_eq!(service.handled.lock().unwrap().len(), 30);
+    }
 }
 
 // promise: RT-6
