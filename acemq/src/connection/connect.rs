@@ -206,7 +206,7 @@ impl Connect {
     }
 
     /// Sets how long sends wait for a blocked connection, counted from the start of the block.
-    /// After that they fail immediately until it ends. Default 30 seconds. Retries, dead letters,
+    /// After that they fail within 10 ms until it ends. Default 30 seconds. Retries, dead letters,
     /// replies and outbox records each wait this long.
     pub fn blocked_timeout(mut self, timeout: Duration) -> Self {
         self.options.blocked_timeout = timeout.min(LONGEST);

@@ -258,7 +258,9 @@ impl Pause {
     /// When the message gives up. The first block that it meets decides.
     fn until(&mut self, blocked_since: Instant) -> Instant {
         let start = if self.from_block_start { blocked_since } else { Instant::now() };
-        *self.until.get_or_insert(start + self.timeout)
+        // Failing without a wait would let a caller's retry loop starve the connection's task.
+        let earliest = Instant::now() + self.timeout.min(Duration::from_millis(10));
+        *self.until.get_or_insert_with(|| earliest.max(start + self.timeout))
     }
 }
 

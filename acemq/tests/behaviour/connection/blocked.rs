@@ -230,9 +230,16 @@ async fn sends_count_the_blocked_timeout_from_the_start_of_the_block() {
             assert_eq!(error.kind(), ErrorKind::Blocked, "{error}");
             assert!(!error.may_have_been_published(), "{error}");
         }
-        assert_eq!(started.elapsed(), Duration::from_secs(30));
-        broker.unblock();
-        orders.send(&7).await.unwrap();
+        assert!((30_000..=30_040).contains(&started.elapsed().as_millis()));
+
+        // A retry loop must not keep other tasks from running.
+        let operator = broker.clone();
+        tokio::spawn(async move { operator.unblock() });
+        let mut attempts = 1;
+        while orders.send(&7).await.is_err() {
+            attempts += 1;
+            assert!(attempts < 100, "the loop starves the runtime");
+        }
     }
 }
 
