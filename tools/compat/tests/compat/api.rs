@@ -17,7 +17,13 @@ fn normalize(line: &str) -> String {
             normal.push_str(part);
         }
     }
+    // Two spellings of one type, and the private field of a struct that nobody can construct.
+    let normal = normal.replace("acemq::Result<R, ", "core::result::Result<R, ");
     normal
+        .strip_suffix("(_)")
+        .filter(|it| it.starts_with("pub struct "))
+        .unwrap_or(&normal)
+        .to_owned()
 }
 
 /// The path at the start of `text`, without generics or a trailing colon.
