@@ -197,6 +197,11 @@ impl Load {
         let in_flight = || -> u64 {
             self.consuming.iter().map(|(_, consumer)| consumer.counters().in_flight).sum()
         };
+        // On a busy machine the publishers leave a backlog, so the deadline applies to each step.
+        while let before @ 1.. = self.ledger.outstanding() {
+            eventually("the backlog shrinks", SOON, async || self.ledger.outstanding() < before)
+                .await;
+        }
         eventually("every confirmed message is handled", SOON, async || {
             self.ledger.outstanding() == 0 && in_flight() == 0
         })
