@@ -67,7 +67,7 @@ pub(super) fn insert(table: &Table, layout: &Layout) -> Insert {
     Insert::new(
         format!("INSERT INTO {} {COLUMNS} VALUES ", table.quoted('`')),
         "(?, ?, ?, ?, ?, ?, ?, ?, 0)",
-        // What is there stays as it is; IGNORE would also cut what does not fit.
+        // Keeps an existing row. INSERT IGNORE would also truncate values that are too long.
         " ON DUPLICATE KEY UPDATE id = id",
         layout,
     )

@@ -13,7 +13,7 @@ pub(crate) struct Shape {
     pub(crate) access: Access,
 }
 
-/// What is done with the table.
+/// The access that a store needs to its table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Access {
     /// Rows are only counted.
@@ -103,7 +103,7 @@ impl Shape {
         refused(ErrorKind::Config, why)
     }
 
-    /// What is wrong with the columns, each by itself.
+    /// Describes each problem with the columns.
     fn faults(&self, layout: &Layout) -> Vec<String> {
         let mut faults = Vec::new();
         let names = |names: Vec<&str>| (!names.is_empty()).then(|| names.join(", "));

@@ -71,7 +71,7 @@ impl Signal {
         self.changed.send_replace(());
     }
 
-    /// Wakes the worker, and whoever watches this instance.
+    /// Wakes the worker and the tasks that watch this instance.
     pub(super) fn instance_changed(&self, key: &str) {
         self.wake();
         if let Some(changed) = self.watched().get(key) {
