@@ -332,6 +332,7 @@ from datetime import datetime, timezone
 from decimal import Decimal
 connection = pika.BlockingConnection(pika.URLParameters(sys.argv[1]))
 channel = connection.channel()
+channel.confirm_delivery()
 send = lambda body, **properties: channel.basic_publish(
     "", sys.argv[2], body, pika.BasicProperties(**properties))
 send(b'{"id": 1}', content_type="application/json", message_id="m-1", headers={
@@ -410,6 +411,7 @@ async fn a_responder_on_pika_reads_a_request_and_its_reply_is_printed() {
 import json, sys, pika
 connection = pika.BlockingConnection(pika.URLParameters(sys.argv[1]))
 channel = connection.channel()
+channel.confirm_delivery()
 method, asked, body = next(channel.consume(sys.argv[2], inactivity_timeout=60))
 reply = [json.loads(body), asked.message_id, asked.content_type, asked.headers["tries"]]
 channel.basic_publish("", asked.reply_to, json.dumps(reply), pika.BasicProperties(
