@@ -20,7 +20,7 @@ pub use self::certificates::{Authority, Identity, TlsFiles};
 pub use self::host::{Host, namespaces_and_faketime};
 use self::install::Install;
 use crate::ports::Port;
-use crate::process::Process;
+use crate::process::{Process, server_command};
 use crate::unique;
 
 /// Generous, for a machine whose cores are all compiling.
@@ -340,7 +340,7 @@ impl OwnBroker {
 
     /// One of RabbitMQ's programs, on the node's host and with its environment.
     fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new(program);
+        let mut command = server_command(program);
         if let Some(host) = &self.host {
             command = host.enter(&command);
         }

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::ports::Port;
-use crate::process::Process;
+use crate::process::{Process, server_command};
 use crate::shared::{Server, may_start_servers, missing, variable};
 
 const SHARED: Server = Server {
@@ -133,7 +133,7 @@ fn initial_data(root: &Path) -> PathBuf {
 }
 
 fn mysqld(root: &Path, data: &Path) -> Command {
-    let mut command = Command::new(root.join("bin/mysqld"));
+    let mut command = server_command(root.join("bin/mysqld"));
     command.arg("--no-defaults").arg(format!("--datadir={}", data.display()));
     if rustix::process::geteuid().is_root() {
         command.arg("--user=root");

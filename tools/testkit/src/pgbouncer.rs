@@ -1,7 +1,6 @@
 //! A PgBouncer of the test's own.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -9,7 +8,7 @@ use url::Url;
 
 use crate::eventually;
 use crate::ports::Port;
-use crate::process::Process;
+use crate::process::{Process, server_command};
 use crate::shared::{Server, may_start_servers, missing};
 
 const PROGRAM: &str = "/usr/sbin/pgbouncer";
@@ -48,7 +47,7 @@ impl PgBouncer {
         );
         let file = process.home().join("pgbouncer.ini");
         std::fs::write(&file, configuration).expect("write the configuration of PgBouncer");
-        let mut command = Command::new(PROGRAM);
+        let mut command = server_command(PROGRAM);
         crate::postgres::run_unprivileged(&mut command, process.home());
         process.start(command.arg(file));
         eventually("PgBouncer listens", Duration::from_secs(60), async || {

@@ -11,7 +11,7 @@ use sqlx::{Connection as _, PgConnection};
 use tokio::time::{Instant, sleep};
 
 use crate::ports::Port;
-use crate::process::Process;
+use crate::process::{Process, server_command};
 use crate::shared::{Server, may_start_servers, missing};
 
 const INSTALLED: Server = Server {
@@ -150,7 +150,7 @@ impl OwnPostgres {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(self.programs.join(program));
+        let mut command = server_command(self.programs.join(program));
         run_unprivileged(&mut command, self.process.home());
         command
     }

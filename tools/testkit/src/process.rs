@@ -1,5 +1,6 @@
 //! A server process with a folder of its own, neither of which outlives the test.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
@@ -19,6 +20,16 @@ use tokio::time::{Instant, sleep};
 pub fn signal(id: u32, signal: Signal) {
     let id = i32::try_from(id).ok().and_then(Pid::from_raw).expect("the id of a process");
     kill_process(id, signal).expect("signal a process");
+}
+
+/// A command for a server, in a session of its own.
+///
+/// Ctrl-C then reaches only the tests, which end the server. Linux also shares CPU time between
+/// sessions first, so a server starts in seconds however many tests are busy.
+pub(crate) fn server_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("setsid");
+    command.arg(program);
+    command
 }
 
 /// Reads the id of the process to end, a line each time it changes, until the test
@@ -62,7 +73,7 @@ impl Process {
         self.home.path()
     }
 
-    /// Runs `command`, which must become the server and not fork it off.
+    /// Runs a [`server_command`], which must become the server and not fork it off.
     pub(crate) fn start(&mut self, command: &mut Command) {
         assert!(self.child.is_none(), "the server runs already");
         let log = File::options()
@@ -74,8 +85,6 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("share a server's output"))
             .stderr(log)
-            // Ctrl-C at the terminal is for the tests, which then end the server.
-            .process_group(0)
             .spawn()
             .unwrap_or_else(|error| panic!("start {command:?}: {error}"));
         self.tell_watchdog(&child.id().to_string());
