@@ -2,6 +2,7 @@
 
 Unlike `cargo test`, this does not count a test as passed when it returned early for lack
 of a server. The tests of a binary share one process, and so can share private servers.
+Several binaries run at once, because most tests wait for servers and timers.
 """
 
 from __future__ import annotations
@@ -13,8 +14,10 @@ import re
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -25,6 +28,18 @@ RULES = Path(__file__).with_name("tiers.txt")
 CARGO_TEST = ["cargo", "test", "--workspace", "--all-features"]
 SUMMARY = re.compile(r"test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored")
 LEFT_OUT = re.compile(r"LEFT OUT: (.+?) needs .*")
+JOBS = int(os.environ.get("ACEMQ_TEST_JOBS") or 2)
+# These start first, so that the run does not end with one of them alone.
+SLOWEST = [
+    "acemq/behaviour",
+    "acemq/faults",
+    "acemq-cli/program",
+    "acemq/unit",
+    "acemq-sql/outbox",
+    "crash/crash",
+    "examples/order_flow",
+]
+PRINTING = threading.Lock()
 
 
 @dataclass
@@ -38,11 +53,23 @@ class Binary:
     tests: list[str]
 
 
+@dataclass
+class Harness:
+    """A command that runs tests and prints libtest's report."""
+
+    label: str
+    command: list[str]
+    directory: Path
+    environment: dict[str, str]
+
+
 def package_environments() -> dict[str, dict[str, str]]:
-    """The variables that cargo would set for each package's tests, by package ID."""
+    """The environment of each package's tests, by package ID. Most of it is cargo's."""
     command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
     return {
         package["id"]: {
+            # Spares tests a call to cargo, which would wait for the checks of --all.
+            "ACEMQ_TEST_EXAMPLES_BUILT": "1",
             "CARGO_MANIFEST_DIR": str(Path(package["manifest_path"]).parent),
             "CARGO_PKG_LICENSE": package["license"] or "",
             "CARGO_PKG_NAME": package["name"],
@@ -67,7 +94,8 @@ def build() -> list[Binary]:
         tests = re.findall(r"^(.+): test$", listing, re.MULTILINE)
         env = environments[artifact["package_id"]]
         binaries.append(Binary(f"{package.name}/{name}", path, package, env, tests))
-    return sorted(binaries, key=lambda binary: binary.label)
+    rank = {label: index for index, label in enumerate(SLOWEST)}
+    return sorted(binaries, key=lambda b: (rank.get(b.label, len(rank)), b.label))
 
 
 def tests_of_tier(tier: str, ids: list[str]) -> set[str]:
@@ -86,16 +114,20 @@ def tests_of_tier(tier: str, ids: list[str]) -> set[str]:
     return {test for test in ids if lowest[test] <= TIERS.index(tier)}
 
 
-def run(
-    command: list[str], directory: Path, environment: dict[str, str], verbose: bool
-) -> Counter[str]:
+def say(text: str) -> None:
+    with PRINTING:
+        print(text, flush=True)
+
+
+def run(harness: Harness, verbose: bool) -> Counter[str]:
     """Runs a libtest harness, prints its failures and counts its results."""
+    started = time.monotonic()
     lines = []
     with tempfile.TemporaryFile("w+", errors="replace") as stderr:
         with subprocess.Popen(
-            command,
-            cwd=directory,
-            env={**os.environ, **environment},
+            harness.command,
+            cwd=harness.directory,
+            env={**os.environ, **harness.environment},
             stdout=subprocess.PIPE,
             stderr=stderr,
             errors="replace",
@@ -104,7 +136,7 @@ def run(
                 lines.append(line)
                 is_progress = line.startswith("test ") and not SUMMARY.match(line)
                 if is_progress and (verbose or " ... ok" not in line):
-                    print(line, end="", flush=True)
+                    say(f"test {harness.label}::{line.removeprefix('test ').rstrip()}")
         stderr.seek(0)
         errors = stderr.read()
 
@@ -117,13 +149,14 @@ def run(
     counts.update(passed=-len(left_out), ignored=len(left_out))
     if os.environ.get("ACEMQ_TEST_NO_SERVERS"):
         errors = LEFT_OUT.sub("", errors)
-    if errors.strip():
-        print(errors.strip())
+    report = [errors.strip()]
     if process.returncode != 0 or not SUMMARY.search(output):
-        print("".join(line for line in lines if not line.startswith("test ")))
-        print(f"{command[0]} exited with status {process.returncode}")
+        report.append("".join(line for line in lines if not line.startswith("test ")))
+        report.append(f"{harness.command[0]} exited with status {process.returncode}")
         # A crash or a compile error prints no summary.
         counts["failed"] = max(counts["failed"], 1)
+    report.append(f"{harness.label}: {describe(counts, started)}")
+    say("\n".join(filter(None, report)))
     return counts
 
 
@@ -151,20 +184,7 @@ def main() -> int:
     if options.names:
         selected = {t for t in selected if any(name in t for name in options.names)}
 
-    verbose = options.times or bool(options.names)
-    total: Counter[str] = Counter()
-    failed = []
-    started = time.monotonic()
-
-    def step(label: str, command: list[str], cwd: Path, env: dict[str, str]) -> None:
-        print(f"Running {label}", flush=True)
-        begun = time.monotonic()
-        counts = run(command, cwd, env, verbose)
-        print(f"    {describe(counts, begun)}", flush=True)
-        total.update(counts)
-        if counts["failed"]:
-            failed.append(label)
-
+    harnesses = []
     for binary in binaries:
         tests = [t for t in binary.tests if f"{binary.label}::{t}" in selected]
         if not tests:
@@ -174,9 +194,17 @@ def main() -> int:
         if options.times:
             command += ["-Zunstable-options", "--report-time"]
             environment["RUSTC_BOOTSTRAP"] = "1"
-        step(binary.label, command, binary.package, environment)
+        harnesses.append(Harness(binary.label, command, binary.package, environment))
     if "doctests" in selected:
-        step("doctests", [*CARGO_TEST, "--doc", "--no-fail-fast"], Path.cwd(), {})
+        command = [*CARGO_TEST, "--doc", "--no-fail-fast"]
+        harnesses.append(Harness("doctests", command, Path.cwd(), {}))
+
+    verbose = options.times or bool(options.names)
+    started = time.monotonic()
+    with ThreadPoolExecutor(JOBS) as pool:
+        results = list(pool.map(lambda harness: run(harness, verbose), harnesses))
+    total = sum(results, Counter[str]())
+    failed = [h.label for h, counts in zip(harnesses, results) if counts["failed"]]
 
     print()
     if failed:
