@@ -1,7 +1,7 @@
 //! Invariants of the parsers for arbitrary input.
 #![expect(clippy::expect_used, reason = "a panic is how a fuzzer is told")]
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 
 use super::{
@@ -11,6 +11,7 @@ use super::{
     frame::{
         FRAME_MIN,
         assembly::Assembly,
+        buffer::WriteBuffer,
         decode::{self, Method, Payload},
         encode,
         split::Splitter,
@@ -106,9 +107,9 @@ fn written(properties: Properties) -> Vec<u8> {
     let body = Bytes::new();
     let message = Outgoing { exchange, routing_key, mandatory: true, properties, body };
     check_texts(&message).expect("what came in a frame fits one");
-    let mut out = BytesMut::new();
+    let mut out = WriteBuffer::default();
     encode::publish(&mut out, 1, &message, 4096);
-    split(&out, usize::MAX).frames.remove(1).1
+    split(&out.to_vec(), usize::MAX).frames.remove(1).1
 }
 
 #[derive(Debug, PartialEq)]

@@ -31,14 +31,11 @@ use crate::{
     transport::{
         ConsumeEnd, LinkState, Properties, Publish, PublishFailure, ReplyStream,
         amqp::{
-            connection::{
-                handle::Connection,
-                ids::ChannelId,
-                registry::{self, Channel},
-            },
+            connection::{handle::Connection, ids::ChannelId, registry::Channel},
             error,
             frame::{
                 NOT_AMQP,
+                buffer::WriteBuffer,
                 decode::{self, Method, Payload},
                 encode,
             },
@@ -62,7 +59,7 @@ pub(crate) struct Publisher {
 struct State {
     phase: Phase,
     /// Frames for the socket.
-    out: BytesMut,
+    out: WriteBuffer,
     window: ConfirmWindow,
     /// An empty vector, reused to avoid an allocation per confirm.
     spare: Vec<Settled>,
@@ -122,7 +119,7 @@ impl Publisher {
             number: id.number(),
             state: Mutex::new(State {
                 phase: Phase::Opening(1),
-                out: BytesMut::new(),
+                out: WriteBuffer::default(),
                 window: ConfirmWindow::default(),
                 spare: Vec::new(),
                 waiting: VecDeque::new(),
@@ -138,7 +135,7 @@ impl Publisher {
             }),
         });
         connection.registry.register(id, Arc::clone(&publisher) as Arc<dyn Channel>);
-        publisher.update(|state, _| publisher.open(&mut state.out));
+        publisher.update(|state, _| publisher.open(&mut state.out.tail));
         (publisher, is_ready)
     }
 
@@ -181,7 +178,7 @@ impl Publisher {
                 (Phase::Open(_), None) => None,
             };
             if refused.is_none() {
-                encode::consume_replies(&mut state.out, self.number, &listener.tag);
+                encode::consume_replies(&mut state.out.tail, self.number, &listener.tag);
                 state.listener = Some(listener);
             }
         });
@@ -200,7 +197,7 @@ impl Publisher {
         self.update(|state, _| {
             if state.listener.as_ref().is_some_and(|listener| listener.tag == tag) {
                 state.listener = None;
-                encode::basic_cancel(&mut state.out, self.number, tag);
+                encode::basic_cancel(&mut state.out.tail, self.number, tag);
             }
         });
     }
@@ -400,8 +397,8 @@ impl State {
         effects.opening = Some(times + 1);
         // Unsent frames belong to the closed channel.
         self.out.clear();
-        encode::channel_close_ok(&mut self.out, publisher.number);
-        publisher.open(&mut self.out);
+        encode::channel_close_ok(&mut self.out.tail, publisher.number);
+        publisher.open(&mut self.out.tail);
         self.returned = None;
         self.end_replies(ConsumeEnd::Lost(format!("{text} ({code})")));
         self.exchanges.forget();
@@ -425,11 +422,11 @@ impl State {
 }
 
 impl Channel for Publisher {
-    fn take_outgoing(&self, out: &mut BytesMut) {
+    fn take_outgoing(&self, out: &mut WriteBuffer) {
         let mut state = self.lock();
         state.announced = false;
         state.window.written();
-        registry::move_frames(&mut state.out, out);
+        out.append(&mut state.out);
     }
 
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {

@@ -14,10 +14,11 @@ use crate::{
             connection::{
                 handle::Connection,
                 ids::{ChannelId, Lifetime},
-                registry::{self, Channel},
+                registry::Channel,
             },
             frame::{
                 NOT_AMQP,
+                buffer::WriteBuffer,
                 decode::{self, Method, Payload},
                 encode,
                 request::Request,
@@ -160,12 +161,12 @@ impl State {
 }
 
 impl Channel for RpcChannel {
-    fn take_outgoing(&self, out: &mut BytesMut) {
+    fn take_outgoing(&self, out: &mut WriteBuffer) {
         let mut state = self.lock();
         if let Stage::Closing(written) = &mut state.stage {
             *written = true;
         }
-        registry::move_frames(&mut state.out, out);
+        out.append_frames(&mut state.out);
     }
 
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {

@@ -4,13 +4,14 @@
 mod tests;
 
 use std::{
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
 };
 
-use bytes::{Buf as _, BytesMut};
+use arrayvec::ArrayVec;
+use bytes::BytesMut;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::{handle::Connection, socket::Socket};
@@ -18,6 +19,7 @@ use crate::transport::{
     LinkState,
     amqp::frame::{
         METHOD, NOT_AMQP,
+        buffer::WriteBuffer,
         control::{self, Control},
         decode,
         split::{Frame, Splitter},
@@ -25,6 +27,8 @@ use crate::transport::{
 };
 
 const READ_SIZE: usize = 64 * 1024;
+/// The most pieces of the write buffer in one system call.
+const MAX_SLICES: usize = 64;
 /// Limits a takeover, which tokio's cooperative budget does not interrupt.
 const TAKEOVER_ROUNDS: usize = 128;
 /// Two heartbeat timeouts, in ticks of half a timeout.
@@ -36,7 +40,7 @@ pub(super) struct Driver {
     socket: Box<dyn Socket>,
     connection: Arc<Connection>,
     /// Bytes to write. Always ends at a frame boundary.
-    out: BytesMut,
+    out: WriteBuffer,
     flushed: bool,
     write_error: Option<io::Error>,
     /// Whether `connection.close` was queued. No method may follow it.
@@ -54,7 +58,7 @@ impl Driver {
         Self {
             socket,
             connection,
-            out: BytesMut::new(),
+            out: WriteBuffer::default(),
             flushed: true,
             write_error: None,
             closing: false,
@@ -91,7 +95,7 @@ impl Driver {
     /// avoids a false alarm after the process was suspended.
     pub(super) fn heartbeat_tick(&mut self) {
         if self.out.is_empty() {
-            control::heartbeat(&mut self.out);
+            control::heartbeat(&mut self.out.tail);
         }
         self.take_over();
         if self.silent_ticks == MAX_SILENT_TICKS {
@@ -104,13 +108,13 @@ impl Driver {
     pub(super) fn close(&mut self) {
         if !std::mem::replace(&mut self.closing, true) {
             self.connection.registry.take_outgoing(&mut self.out);
-            control::close(&mut self.out);
+            control::close(&mut self.out.tail);
         }
     }
 
     pub(super) fn update_secret(&mut self, secret: &str) {
         if !self.closing {
-            control::update_secret(&mut self.out, secret);
+            control::update_secret(&mut self.out.tail, secret);
         }
     }
 
@@ -151,13 +155,22 @@ impl Driver {
         loop {
             if self.out.is_empty() && !self.closing {
                 // Releases the allocation, so that the channel it came from can reuse it.
-                self.out = BytesMut::new();
+                self.out.tail = BytesMut::new();
                 self.connection.registry.take_outgoing(&mut self.out);
             }
             if self.out.is_empty() {
                 break;
             }
-            match Pin::new(&mut self.socket).poll_write(context, &self.out)? {
+            let socket = Pin::new(&mut self.socket);
+            let written = match self.out.contiguous() {
+                Some(bytes) => socket.poll_write(context, bytes),
+                None => {
+                    let slices: ArrayVec<IoSlice<'_>, MAX_SLICES> =
+                        self.out.slices().take(MAX_SLICES).collect();
+                    socket.poll_write_vectored(context, &slices)
+                }
+            };
+            match written? {
                 Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(written) => self.out.advance(written),
                 Poll::Pending => return Ok(wrote),
@@ -180,7 +193,7 @@ impl Driver {
         }
         self.silent_ticks = 0;
         self.splitter
-            .feed(buffer.filled(), |frame| route(frame, &self.connection, &mut self.out))
+            .feed(buffer.filled(), |frame| route(frame, &self.connection, &mut self.out.tail))
             .map_err(|_| io::Error::other(NOT_AMQP))?;
         Ok(true)
     }

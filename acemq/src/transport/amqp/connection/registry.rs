@@ -7,32 +7,20 @@ use std::{
     thread::{self, Thread},
 };
 
-use bytes::BytesMut;
 use futures_util::task::AtomicWaker;
 
 use super::ids::ChannelId;
-
-/// Larger write buffers are freed after use.
-pub(crate) const MAX_REUSED: usize = 1024 * 1024;
+use crate::transport::amqp::frame::buffer::WriteBuffer;
 
 /// The driver's view of a channel. The watchdog calls it too, outside any runtime.
 pub(crate) trait Channel: Send + Sync {
     /// Moves pending frames to `out`.
-    fn take_outgoing(&self, out: &mut BytesMut);
+    fn take_outgoing(&self, out: &mut WriteBuffer);
 
     /// Handles one frame.
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]);
 
     fn end(self: Arc<Self>, reason: &str);
-}
-
-/// Moves a channel's frames to the driver, without copying if `to` is empty.
-pub(crate) fn move_frames(from: &mut BytesMut, to: &mut BytesMut) {
-    let frames = from.split();
-    if frames.len() > MAX_REUSED {
-        *from = BytesMut::new();
-    }
-    to.unsplit(frames);
 }
 
 /// The open channels of one connection.
@@ -127,7 +115,7 @@ impl ChannelRegistry {
     }
 
     /// Moves all announced frames to `out`.
-    pub(crate) fn take_outgoing(&self, out: &mut BytesMut) {
+    pub(crate) fn take_outgoing(&self, out: &mut WriteBuffer) {
         loop {
             let (channel, left) = {
                 let mut state = self.lock();

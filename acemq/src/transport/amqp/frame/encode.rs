@@ -2,24 +2,30 @@
 
 use bytes::{BufMut as _, BytesMut};
 
-use super::{BODY, END, HEADER, METHOD, OVERHEAD};
+use super::{BODY, END, HEADER, METHOD, OVERHEAD, buffer::WriteBuffer};
 use crate::{
     envelope::{HeaderTable, HeaderValue, Headers, Scalar},
     transport::{DIRECT_REPLY_TO, Outgoing, Properties, STREAM_OFFSET, Subscription},
 };
 
-/// Room in bytes for the method and the properties of most messages.
-const BEFORE_BODY: usize = 1024;
+/// Room in bytes for the frames of most messages.
+const USUAL_SIZE: usize = 1024;
+/// Body frames of at least this many bytes are written from the message, without a copy.
+const MIN_SHARED: usize = 4000;
 
 const CHANNEL: u16 = 20;
 pub(super) const BASIC: u16 = 60;
 const CONFIRM: u16 = 85;
 
 /// Writes `basic.publish` and its content. Names and the header table have been checked to fit.
-pub(crate) fn publish(out: &mut BytesMut, channel: u16, message: &Outgoing, frame_max: usize) {
-    let parts = message.body.chunks(frame_max - OVERHEAD);
-    // Growing the buffer later would copy a large body.
-    out.reserve(BEFORE_BODY + message.body.len() + parts.len() * OVERHEAD);
+pub(crate) fn publish(
+    buffer: &mut WriteBuffer,
+    channel: u16,
+    message: &Outgoing,
+    frame_max: usize,
+) {
+    let out = &mut buffer.tail;
+    out.reserve(USUAL_SIZE);
     method(out, channel, (BASIC, 40), |out| {
         out.put_u16(0);
         short(out, &*message.exchange);
@@ -32,8 +38,16 @@ pub(crate) fn publish(out: &mut BytesMut, channel: u16, message: &Outgoing, fram
         out.put_u64(message.body.len() as u64);
         properties(out, &message.properties);
     });
-    for part in parts {
-        frame(out, BODY, channel, |out| out.put_slice(part));
+    for part in message.body.chunks(frame_max - OVERHEAD) {
+        if part.len() < MIN_SHARED {
+            frame(&mut buffer.tail, BODY, channel, |out| out.put_slice(part));
+            continue;
+        }
+        buffer.tail.put_u8(BODY);
+        buffer.tail.put_u16(channel);
+        buffer.tail.put_u32(part.len() as u32);
+        buffer.share(message.body.slice_ref(part));
+        buffer.tail.put_u8(END);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The AMQP 0-9-1 wire format, without I/O.
 
 pub(super) mod assembly;
+pub(super) mod buffer;
 pub(super) mod control;
 pub(super) mod decode;
 pub(super) mod encode;

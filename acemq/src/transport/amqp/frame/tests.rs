@@ -496,5 +496,7 @@ fn message(arguments: &Arguments, properties: Properties, body: &[u8]) {
     let message =
         Outgoing { exchange: a.into(), routing_key: b.into(), mandatory: flag, properties, body };
     let expected: Vec<u8> = frames.iter().flat_map(reference).collect();
-    assert_eq!(encoded(|out| encode::publish(out, channel, &message, 128)), expected);
+    let mut out = super::buffer::WriteBuffer::default();
+    encode::publish(&mut out, channel, &message, 128);
+    assert_eq!(out.to_vec(), expected);
 }

@@ -18,14 +18,11 @@ use crate::transport::{
     ConsumeEnd, Delivery, Subscription,
     amqp::{
         channel::close_reason::CloseReason,
-        connection::{
-            handle::Connection,
-            ids::ChannelId,
-            registry::{self, Channel},
-        },
+        connection::{handle::Connection, ids::ChannelId, registry::Channel},
         frame::{
             NOT_AMQP,
             assembly::Assembly,
+            buffer::WriteBuffer,
             decode::{self, Method, Payload},
             encode,
         },
@@ -263,10 +260,10 @@ impl State {
 }
 
 impl Channel for SubscriptionChannel {
-    fn take_outgoing(&self, out: &mut BytesMut) {
+    fn take_outgoing(&self, out: &mut WriteBuffer) {
         let mut state = self.lock();
         state.announced = false;
-        registry::move_frames(&mut state.out, out);
+        out.append_frames(&mut state.out);
     }
 
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {

@@ -11,7 +11,7 @@ use super::*;
 use crate::transport::amqp::{
     connection::{
         ids::{ChannelIds, Lifetime},
-        registry::{Channel, ChannelRegistry, MAX_REUSED, move_frames},
+        registry::{Channel, ChannelRegistry},
         tasks::DriverHandle,
     },
     limits::limits,
@@ -22,8 +22,8 @@ use crate::transport::amqp::{
 struct Kept(Mutex<Vec<(u8, Vec<u8>)>>);
 
 impl Channel for Kept {
-    fn take_outgoing(&self, out: &mut BytesMut) {
-        out.extend_from_slice(b"words");
+    fn take_outgoing(&self, out: &mut WriteBuffer) {
+        out.tail.extend_from_slice(b"words");
     }
 
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {
@@ -102,7 +102,7 @@ async fn frames_reach_only_their_own_open_channel() {
     deliver(2, b"own");
     connection.registry.unregister(2);
     deliver(2, b"late");
-    connection.registry.take_outgoing(&mut BytesMut::new());
+    connection.registry.take_outgoing(&mut WriteBuffer::default());
     deliver(2, b"later");
     assert_eq!(*channel.0.lock().unwrap(), [(3, b"own".to_vec())]);
     assert!(!connection.has_ended());
@@ -129,34 +129,20 @@ fn a_number_is_free_once_the_last_words_are_taken() {
     assert!(take().unwrap().is_err());
     registry.unregister(1);
     assert!(take().is_none());
-    registry.take_outgoing(&mut BytesMut::new());
+    registry.take_outgoing(&mut WriteBuffer::default());
     assert_eq!(take().unwrap().unwrap().number(), 1);
 }
 
 #[test]
 fn the_last_words_of_a_channel_go_out_also_where_their_announcement_comes_late() {
     let (registry, ours, mut out) =
-        (ChannelRegistry::default(), Arc::new(Kept::default()), BytesMut::new());
+        (ChannelRegistry::default(), Arc::new(Kept::default()), WriteBuffer::default());
     connect(&registry, 2, &ours);
     registry.unregister(2);
     registry.announce(2);
     registry.take_outgoing(&mut out);
-    assert_eq!(&out[..], b"words");
+    assert_eq!(out.to_vec(), b"words");
     assert_eq!(Arc::strong_count(&ours), 1);
-}
-
-#[test]
-fn memory_is_used_again_and_that_of_large_messages_given_back() {
-    let room_after = |size: usize| {
-        let (mut from, mut to) = (BytesMut::from(&vec![7; size][..]), BytesMut::new());
-        move_frames(&mut from, &mut to);
-        assert_eq!(to.len(), size);
-        drop(to);
-        from.reserve(1);
-        from.capacity()
-    };
-    assert_eq!(room_after(1000), 1000);
-    assert!(room_after(2 * MAX_REUSED) < 1000);
 }
 
 #[test]

@@ -2,12 +2,17 @@ use bytes::BytesMut;
 use proptest::prelude::*;
 
 use super::*;
-use crate::transport::{Outgoing, amqp::frame::encode, properties_frame_len};
+use crate::transport::{
+    Outgoing,
+    amqp::frame::{buffer::WriteBuffer, encode},
+    properties_frame_len,
+};
 
 /// The frames that a message is written as.
 fn frames(message: &Outgoing, frame_max: usize) -> Vec<(u8, Vec<u8>)> {
-    let mut out = BytesMut::new();
+    let mut out = WriteBuffer::default();
     encode::publish(&mut out, 7, message, frame_max);
+    let mut out = BytesMut::from(&out.to_vec()[..]);
     let mut frames = Vec::new();
     while !out.is_empty() {
         let size = u32::from_be_bytes(out[3..7].try_into().unwrap()) as usize;
@@ -75,7 +80,7 @@ proptest! {
     #[test]
     fn a_message_is_read_as_it_was_written(
         properties in properties(),
-        body in prop::collection::vec(any::<u8>(), 0..600),
+        body in (0..10_000_u32).prop_map(|n| (0..n).map(|i| (i % 251) as u8).collect::<Vec<_>>()),
     ) {
         let mut message =
             Outgoing::new(("".into(), "key".into()), "".into(), "".into(),
