@@ -42,17 +42,17 @@ impl RateLimit {
         Self::new(count, Duration::from_secs(1))
     }
 
-    pub(super) fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.interval.is_some()
     }
 
-    pub(super) fn max_prefetch(&self) -> u16 {
+    pub(crate) fn max_prefetch(&self) -> u16 {
         let interval = self.interval.unwrap_or_default().as_nanos().max(1);
         u16::try_from(PREFETCH_SPAN.as_nanos() / interval).unwrap_or(u16::MAX).max(1)
     }
 
     /// Reserves the next start, and returns how long to wait for it.
-    pub(super) fn reserve(&self) -> Duration {
+    pub(crate) fn reserve(&self) -> Duration {
         let (now, interval) = (Instant::now(), self.interval.unwrap_or_default());
         let slack = TIMER_SLACK.saturating_sub(interval);
         let mut next = self.next.lock();

@@ -1,14 +1,18 @@
 //! The replay builder.
 
-use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
+use std::{collections::HashMap, fmt, future::IntoFuture, sync::Arc, time::Duration};
+
+use bytes::Bytes;
 
 use super::{
     QueuedMessage, Replay, ReplayOutcome,
-    handle::{Filter, Settings},
+    handle::{Filter, Observer, Settings},
 };
 use crate::{
     connection::Client,
+    consume::RateLimit,
     error::{Error, ErrorKind, Result},
+    sync::Mutex,
     topology::{dead_letter_queue, parking_queue},
     transport::BoxFuture,
 };
@@ -59,6 +63,11 @@ pub struct ReplayBuilder {
     limit: Option<u64>,
     deadline: Option<Duration>,
     filter: Option<Filter>,
+    /// How many messages to take, by fingerprint.
+    only: Option<HashMap<String, u64>>,
+    on_moved: Option<Observer>,
+    rate_limit: Option<RateLimit>,
+    body: Option<(Bytes, Option<String>)>,
     keep_attempts: bool,
     dry_run: bool,
     allow_requeue: bool,
@@ -76,6 +85,10 @@ impl Client {
             limit: None,
             deadline: None,
             filter: None,
+            only: None,
+            on_moved: None,
+            rate_limit: None,
+            body: None,
             keep_attempts: false,
             dry_run: false,
             allow_requeue: false,
@@ -145,6 +158,58 @@ impl ReplayBuilder {
         self
     }
 
+    /// Moves only the messages with these [fingerprints](QueuedMessage::fingerprint), which must
+    /// also match the filter. Each fingerprint takes at most one message, so repeat it to take exact
+    /// duplicates too.
+    ///
+    /// The replay ends with [`Limit`](super::ReplayReason::Limit) once it has moved them all, and
+    /// with [`Drained`](super::ReplayReason::Drained) if some are no longer in the queue.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> acemq::Result<()> {
+    /// # let mq = acemq::connect("memory://only-example").await?;
+    /// # mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
+    /// # mq.send_to_queue("orders.dlq", "o-1").await?;
+    /// let seen = mq.peek("orders.dlq").messages().await?;
+    /// let replay = || mq.replay("orders").only([seen[0].fingerprint()]);
+    /// assert_eq!(replay().replace_body(r#""o-2""#, None).await?.moved, 1);
+    /// assert_eq!(replay().await?.moved, 0);
+    /// # mq.close().await
+    /// # }
+    /// ```
+    pub fn only(mut self, fingerprints: impl IntoIterator<Item = String>) -> Self {
+        let counts = self.only.insert(HashMap::new());
+        for fingerprint in fingerprints {
+            *counts.entry(fingerprint).or_default() += 1;
+        }
+        self
+    }
+
+    /// Calls `moved` with each original that the outcome counts as moved. In a replay, its copy is
+    /// confirmed by then. It runs on the reading task, so keep it fast. A panic is ignored.
+    pub fn on_moved(mut self, moved: impl Fn(&QueuedMessage) + Send + Sync + 'static) -> Self {
+        self.on_moved = Some(Box::new(moved));
+        self
+    }
+
+    /// Spaces the replayed messages evenly. No limit by default. Skipped messages, discards and dry
+    /// runs are not slowed.
+    pub fn rate_limit(mut self, limit: RateLimit) -> Self {
+        self.rate_limit = Some(limit);
+        self
+    }
+
+    /// Replays one message with another body, which must not be compressed. The original body is
+    /// not kept. `None` keeps the content type. The id and the other metadata are kept, except for
+    /// labels of compression.
+    ///
+    /// Select the message with [`only`](Self::only), or with a [`limit`](Self::limit) of 1.
+    pub fn replace_body(mut self, body: impl Into<Bytes>, content_type: Option<&str>) -> Self {
+        self.body = Some((body.into(), content_type.map(str::to_owned)));
+        self
+    }
+
     /// Preserves the attempt number and failure reason. A message that exhausted its attempts gets
     /// one more.
     pub fn keep_attempts(mut self) -> Self {
@@ -169,9 +234,10 @@ impl ReplayBuilder {
     /// Starts the replay in the background. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] if source and target are the same, a queue name is empty or the limit
-    /// is 0. [`ErrorKind::Closed`] if the client is closed. Later failures, including a missing
-    /// queue, are reported in the [`ReplayOutcome`].
+    /// [`ErrorKind::Config`] if source and target are the same, a queue name is empty, the limit or
+    /// rate is 0, `only` is empty, or a replacement body is not for the replay of one message.
+    /// [`ErrorKind::Closed`] if the client is closed. Later failures, including a missing queue,
+    /// are reported in the [`ReplayOutcome`].
     pub fn start(self) -> Result<Replay> {
         let from = self.from.unwrap_or_else(|| dead_letter_queue(&self.queue));
         let into = self.into;
@@ -191,21 +257,54 @@ impl ReplayBuilder {
         if self.limit == Some(0) {
             return refuse(ErrorKind::Config, "the limit must be at least 1");
         }
+        let chosen = self.only.as_ref().map_or(u64::MAX, |only| only.values().sum());
+        let limit = self.limit.unwrap_or(u64::MAX).min(chosen);
+        if limit == 0 {
+            return refuse(ErrorKind::Config, "`only` needs at least one fingerprint");
+        }
+        if self.rate_limit.as_ref().is_some_and(|rate| !rate.is_valid()) {
+            return refuse(ErrorKind::Config, "the rate limit must be greater than 0");
+        }
+        if self.body.is_some() && (limit > 1 || into.is_none()) {
+            let why = "a replacement body needs a replay of one message; use `only` or `limit(1)`";
+            return refuse(ErrorKind::Config, why);
+        }
         if self.client.is_closed() {
             return refuse(ErrorKind::Closed, "the client is closed");
         }
         let settings = Settings {
             from: Arc::from(from),
+            rate_limit: self.rate_limit.filter(|_| into.is_some() && !self.dry_run),
             into,
-            limit: self.limit.unwrap_or(u64::MAX),
+            limit,
             deadline: self.deadline,
-            filter: self.filter,
+            filter: match self.only {
+                Some(only) => Some(restrict(self.filter, only)),
+                None => self.filter,
+            },
+            on_moved: self.on_moved,
+            body: self.body,
             keep_attempts: self.keep_attempts,
             dry_run: self.dry_run,
             allow_requeue: self.allow_requeue,
         };
         Ok(Replay::start(self.client, settings))
     }
+}
+
+/// Narrows `filter` to the messages in `only`, and counts each match off.
+fn restrict(filter: Option<Filter>, only: HashMap<String, u64>) -> Filter {
+    let only = Mutex::new(only);
+    Box::new(move |message| {
+        filter.as_ref().is_none_or(|filter| filter(message))
+            && match only.lock().get_mut(&message.fingerprint()) {
+                Some(left @ 1..) => {
+                    *left -= 1;
+                    true
+                }
+                _ => false,
+            }
+    })
 }
 
 /// Runs the replay to completion. Dropping the future is like dropping a [`Replay`].

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
@@ -16,12 +17,14 @@ use tokio_util::sync::DropGuard;
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
 use crate::{
     connection::{Client, Component, Phase, Report},
+    consume::RateLimit,
     error::{Error, ErrorKind, Result},
     lifecycle::Lifecycle,
     transport::BoxFuture,
 };
 
 pub(super) type Filter = Box<dyn Fn(&QueuedMessage) -> bool + Send + Sync>;
+pub(super) type Observer = Box<dyn Fn(&QueuedMessage) + Send + Sync>;
 
 /// A background replay. Created by [`ReplayBuilder::start`](super::ReplayBuilder::start).
 ///
@@ -41,6 +44,10 @@ pub(super) struct Settings {
     pub(super) limit: u64,
     pub(super) deadline: Option<Duration>,
     pub(super) filter: Option<Filter>,
+    pub(super) on_moved: Option<Observer>,
+    pub(super) rate_limit: Option<RateLimit>,
+    /// A replacement body, and its content type if that changes too.
+    pub(super) body: Option<(Bytes, Option<String>)>,
     pub(super) keep_attempts: bool,
     pub(super) dry_run: bool,
     pub(super) allow_requeue: bool,

@@ -21,6 +21,7 @@
 //! ```
 
 mod builder;
+mod export;
 mod handle;
 mod hazard;
 mod keep;

@@ -3,12 +3,13 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt as _, future::join_all};
 use tokio::{
     sync::mpsc,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
@@ -18,13 +19,18 @@ use super::{
     pull::{Pull, ready},
 };
 use crate::{
+    codec::remove_compression_header,
     connection::{InFlight, Patience},
+    consume::RateLimit,
     counted::counted,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::for_queue},
     transport::{Delivery, Outgoing},
 };
+
+/// A rate-limited replay collects its confirms during a wait of this length, to report progress.
+const LONG_WAIT: Duration = Duration::from_millis(20);
 
 /// Receives the messages of a peek. Closing it stops the selection.
 type Viewer = mpsc::Sender<QueuedMessage>;
@@ -88,7 +94,8 @@ async fn open(
     }
     let bound = if keep == Keep::Rotate { total } else { bound };
     let from = Arc::clone(&settings.from);
-    let pull = Pull::open(client, link, from, bound, !settings.dry_run).await?;
+    let max_prefetch = settings.rate_limit.as_ref().map(RateLimit::max_prefetch);
+    let pull = Pull::open(client, link, from, bound, !settings.dry_run, max_prefetch).await?;
     let (patience, unconfirmed) = (Patience::default(), Vec::new());
     Ok(Some(Pass { core, deadline, viewer, pull, keep, patience, unconfirmed, selected: 0 }))
 }
@@ -107,7 +114,7 @@ struct Pass<'a> {
 
 /// Where a copy was published.
 enum Target {
-    Replay,
+    Replay { position: u64 },
     SameQueue,
 }
 
@@ -157,17 +164,29 @@ impl Pass<'_> {
             let shown = async { Ok(viewer.send(message()).await.is_ok()) };
             until_stopped(self.core, self.deadline, shown).await?;
         } else if settings.dry_run {
-            self.count_moved();
+            self.count_moved(position, delivery);
         } else if let Some(into) = &settings.into {
+            self.pace().await?;
             let copy = Arc::new(replayed(self.core, into, delivery));
             let published = client.hand_over(copy, &mut self.patience);
             let in_flight = until_stopped(self.core, self.deadline, published).await?;
-            self.unconfirmed.push((delivery.clone(), Target::Replay, in_flight));
+            self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
         } else {
             self.pull.remove(delivery.tag);
-            self.count_moved();
+            self.count_moved(position, delivery);
         }
         Ok(!settings.dry_run)
+    }
+
+    /// Waits until the rate limit allows the next copy.
+    async fn pace(&mut self) -> Result<(), Stop> {
+        let wait = self.core.settings.rate_limit.as_ref().map(RateLimit::reserve);
+        let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return Ok(()) };
+        let due = sleep_until(Instant::now() + wait);
+        if wait >= LONG_WAIT {
+            self.await_confirms().await?;
+        }
+        until_stopped(self.core, self.deadline, due.map(Ok)).await
     }
 
     /// Leaves a message in the queue. If republishing fails, it is requeued.
@@ -195,12 +214,14 @@ impl Pass<'_> {
                 let is_confirmed = confirmed.is_ok();
                 result = result.and(confirmed);
                 match (is_confirmed, target) {
-                    (true, Target::Replay) => {
+                    (true, Target::Replay { position }) => {
                         self.pull.remove(delivery.tag);
-                        self.count_moved();
+                        self.count_moved(position, &delivery);
                     }
                     (true, Target::SameQueue) => self.pull.remove(delivery.tag),
-                    (false, Target::Replay) => result = result.and(self.keep(delivery).await),
+                    (false, Target::Replay { .. }) => {
+                        result = result.and(self.keep(delivery).await);
+                    }
                     (false, Target::SameQueue) => self.pull.hold(delivery.tag),
                 }
             }
@@ -231,8 +252,15 @@ impl Pass<'_> {
         Ok(())
     }
 
-    fn count_moved(&self) {
-        self.core.progress.send_modify(|progress| progress.moved += 1);
+    fn count_moved(&self, position: u64, delivery: &Delivery) {
+        let Core { settings, progress, .. } = self.core;
+        if let Some(moved) = &settings.on_moved {
+            let message =
+                QueuedMessage::new(Arc::clone(&settings.from), position, delivery.clone());
+            // The message has moved, so the pass must still settle it.
+            let _ = catch_unwind(AssertUnwindSafe(|| moved(&message)));
+        }
+        progress.send_modify(|progress| progress.moved += 1);
     }
 }
 
@@ -276,7 +304,16 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
         keep_attempts: settings.keep_attempts,
     };
     envelope::stamp(&mut properties.headers, replay);
-    for_queue(into, properties, || id, delivery.body.clone())
+    let Some((body, content_type)) = &settings.body else {
+        return for_queue(into, properties, || id, delivery.body.clone());
+    };
+    if let Some(content_type) = content_type {
+        properties.content_type = Some(content_type.as_str().into());
+    }
+    // Celery needs this label, and it is the only one that cannot be wrong for the new body.
+    properties.content_encoding.take_if(|label| !label.eq_ignore_ascii_case("utf-8"));
+    remove_compression_header(properties.headers.others_mut());
+    for_queue(into, properties, || id, body.clone())
 }
 
 fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {

@@ -48,6 +48,7 @@ pub(super) struct Pull {
     /// Messages still to read: in all, and in the current window.
     left: u64,
     left_in_window: u16,
+    widest_window: u16,
     reading: Reading,
 }
 
@@ -80,25 +81,29 @@ pub(super) async fn ready(link: &dyn Link, queue: &str, doing: &str) -> Result<u
 
 impl Pull {
     /// Starts to read at most `bound` messages. `removes` says whether some may be acknowledged
-    /// while others are held.
+    /// while others are held. `max_prefetch` narrows the windows of a slow reader.
     pub(super) async fn open(
         client: &Client,
         link: Arc<dyn Link>,
         queue: Arc<str>,
         bound: u64,
         removes: bool,
+        max_prefetch: Option<u16>,
     ) -> Result<Self> {
         let options = client.options();
+        let widest_window = max_prefetch.map_or(WINDOW, |most| most.min(WINDOW));
+        let first_window = window(bound, widest_window);
         // Half of the free channels are left to the application.
         let channels = if removes { (link.free_channels() as u64 / 2).max(1) } else { 1 };
         Ok(Self {
             is_shared: link.inspect_queue(&queue).await?.is_some_and(|queue| queue.consumers > 0),
-            current: Segment::open(&*link, &queue, window(bound)).await?,
+            current: Segment::open(&*link, &queue, first_window).await?,
             earlier: Vec::new(),
             held_per_channel: bound.div_ceil(channels).max(HELD_PER_CHANNEL),
             patience: LONGEST_SILENCE + options.confirm_timeout + options.blocked_timeout,
             left: bound,
-            left_in_window: window(bound),
+            left_in_window: first_window,
+            widest_window,
             reading: Reading::Subscribed,
             link,
             queue,
@@ -156,7 +161,7 @@ impl Pull {
         if self.left == 0 || self.reading != Reading::Subscribed {
             return Ok(false);
         }
-        self.left_in_window = window(self.left);
+        self.left_in_window = window(self.left, self.widest_window);
         // The new consumer starts first, so an auto-delete queue is never without one.
         let scanned = self.current.delivered.saturating_mul(self.current.held.len() as u64);
         if scanned < self.held_per_channel.saturating_pow(2) {
@@ -262,6 +267,6 @@ async fn wait_until_ready(link: &dyn Link, queue: &str, expected: u64) -> Result
     Ok(())
 }
 
-fn window(bound: u64) -> u16 {
-    u16::try_from(bound).map_or(WINDOW, |bound| bound.clamp(1, WINDOW))
+fn window(bound: u64, widest: u16) -> u16 {
+    u16::try_from(bound).map_or(widest, |bound| bound.clamp(1, widest))
 }

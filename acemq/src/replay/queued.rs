@@ -18,12 +18,15 @@ use crate::{
 
 /// A message returned by a [`Peek`](super::Peek) or passed to a replay
 /// [filter](super::ReplayBuilder::filter).
+///
+/// It serializes with its body, properties and typed headers, in the format of `acemq dlq export`.
+/// [`Client::import`](crate::Client::import) publishes it again.
 #[derive(Clone)]
 pub struct QueuedMessage {
     queue: Arc<str>,
     position: u64,
     envelope: Envelope,
-    delivery: Delivery,
+    pub(super) delivery: Delivery,
 }
 
 /// A body classified for display. Returned by [`QueuedMessage::view`].
