@@ -133,6 +133,8 @@ mod telemetry;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod text_file;
 pub mod topology;
 mod transport;
 

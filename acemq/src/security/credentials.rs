@@ -11,7 +11,10 @@ use std::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::error::{BoxError, Error, ErrorKind, Result};
+use crate::{
+    error::{BoxError, Error, ErrorKind, Result},
+    text_file,
+};
 
 /// A password and an optional user name, which defaults to the URL's user.
 ///
@@ -122,7 +125,7 @@ impl LoginFile {
         let (sender, text) = oneshot::channel();
         let path = Path::to_owned(&self.path);
         thread::Builder::new().name("acemq-login".to_owned()).spawn(move || {
-            let text = std::fs::read_to_string(path);
+            let text = text_file::read_value(&path);
             drop(reading);
             // Whoever asked may have given up.
             let _ = sender.send(text);
@@ -152,10 +155,12 @@ impl CredentialsProvider {
         Self(Source::Environment { user: None, password: password_variable.into() })
     }
 
-    /// Reads a file containing `user:password`, or just `password` for the URL's user. Trailing
-    /// whitespace is ignored. A password containing a colon needs the first form. A read that hangs
-    /// fails the attempt after [`connect_timeout`](crate::Connect::connect_timeout) and occupies
-    /// one thread until it returns.
+    /// Reads a file containing `user:password`, or just `password` for the URL's user. A password
+    /// containing a colon needs the first form. The file is UTF-8, or UTF-16 with a byte order mark.
+    /// Blank lines and trailing whitespace are ignored, and a second line is an error.
+    ///
+    /// A read that hangs fails the attempt after
+    /// [`connect_timeout`](crate::Connect::connect_timeout) and occupies one thread until it returns.
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self(Source::File(LoginFile { path: path.into(), reading: Arc::new(Semaphore::new(1)) }))
     }

@@ -1,6 +1,6 @@
 //! From settings to what rustls wants.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{fs::File, io, sync::Arc};
 
 use rustls::{
     ClientConfig, RootCertStore, SupportedProtocolVersion,
@@ -14,7 +14,10 @@ use rustls::{
 };
 
 use super::{ClientCertificate, DevelopmentCertificate, Pem, Policy, Tls, development, verifier};
-use crate::error::{BoxError, Error, ErrorKind, Result};
+use crate::{
+    error::{BoxError, Error, ErrorKind, Result},
+    text_file::{self, Lines},
+};
 
 const FROM_1_2: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 const ONLY_1_3: &[&SupportedProtocolVersion] = &[&TLS13];
@@ -126,13 +129,23 @@ fn malformed(error: &pem::Error) -> &'static str {
     }
 }
 
-fn read<'a>(pem: &'a Pem, what: &str) -> Result<Cow<'a, [u8]>> {
-    match pem {
-        Pem::Bytes(bytes) => Ok(Cow::Borrowed(bytes)),
-        Pem::File(path) => {
-            std::fs::read(path).map(Cow::Owned).map_err(|error| unreadable(pem, what, &error))
-        }
+fn read(pem: &Pem, what: &str) -> Result<Vec<u8>> {
+    let read = match pem {
+        Pem::Bytes(bytes) => trim_lines(bytes),
+        Pem::File(path) => File::open(path)
+            .and_then(|file| trim_lines(&text_file::read_bytes(file, text_file::LIMIT)?)),
+    };
+    read.map_err(|error| unreadable(pem, what, &error))
+}
+
+/// Pasted PEM is often indented. The comments between its sections may have any encoding.
+fn trim_lines(pem: &[u8]) -> io::Result<Vec<u8>> {
+    let (mut lines, mut trimmed) = (Lines::new(pem, pem.len()), Vec::new());
+    while let Some(line) = lines.next_bytes()? {
+        trimmed.extend(line.trim_ascii());
+        trimmed.push(b'\n');
     }
+    Ok(trimmed)
 }
 
 fn unreadable(pem: &Pem, what: &str, why: &dyn std::fmt::Display) -> Error {
