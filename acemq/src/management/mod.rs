@@ -265,6 +265,15 @@ impl Management {
         self.http.find(&doing, &["queues", &self.vhost, name], &[]).await
     }
 
+    /// Lists the exchanges of the virtual host, including the default and `amq.*` ones.
+    ///
+    /// # Errors
+    /// See [`Management`].
+    pub async fn exchanges(&self) -> Result<Vec<ExchangeDetails>> {
+        let query = [("disable_stats", "true")];
+        self.http.get("read the exchanges", &["exchanges", &self.vhost], &query).await
+    }
+
     /// Returns an exchange, or `None` if it does not exist.
     ///
     /// # Errors

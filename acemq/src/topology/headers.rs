@@ -100,6 +100,36 @@ impl Topology {
             .push(headers.binding(BindTarget::Exchange(destination.into()), source.into()));
         self
     }
+
+    /// Binds a queue with a routing key and raw arguments, as RabbitMQ's definitions list a binding.
+    /// Prefer [`bind`](Self::bind) and [`bind_headers`](Self::bind_headers).
+    pub fn bind_with_arguments(
+        self,
+        queue: impl Into<String>,
+        exchange: impl Into<String>,
+        routing_key: impl Into<String>,
+        arguments: Headers,
+    ) -> Self {
+        self.bind(queue, exchange, routing_key).last_binding_with(arguments)
+    }
+
+    /// Like [`bind_with_arguments`](Self::bind_with_arguments), for an exchange as the destination.
+    pub fn bind_exchange_with_arguments(
+        self,
+        destination: impl Into<String>,
+        source: impl Into<String>,
+        routing_key: impl Into<String>,
+        arguments: Headers,
+    ) -> Self {
+        self.bind_exchange(destination, source, routing_key).last_binding_with(arguments)
+    }
+
+    fn last_binding_with(mut self, arguments: Headers) -> Self {
+        if let Some(binding) = self.bindings.last_mut() {
+            binding.arguments = arguments;
+        }
+        self
+    }
 }
 
 impl Client {

@@ -249,6 +249,8 @@ fn is_same(there: Option<&HeaderValue>, here: Option<&HeaderValue>) -> bool {
             there.len() == here.len()
                 && here.iter().all(|(name, it)| is_same(there.get(name), Some(it)))
         }
+        // The API has no other form for a void value, which `HeaderMatch::present` uses.
+        (HeaderValue::Text(there), HeaderValue::Null) => there == "undefined",
         (HeaderValue::F64(there), HeaderValue::F32(here)) => *there == f64::from(*here),
         (HeaderValue::I64(there), HeaderValue::Timestamp(here)) => {
             u64::try_from(*there) == Ok(*here)
