@@ -1,15 +1,17 @@
 //! The file of settings: what neither a flag nor the environment says.
 
 use std::{
-    env, fs, io,
+    env, io,
     path::{Path, PathBuf},
 };
 
+use acemq::text_file;
 use serde::Deserialize;
 
 use crate::{
     commands::RelayConfig,
     failure::{Failure, Result},
+    input,
     secret::Secret,
 };
 
@@ -50,9 +52,9 @@ impl Config {
         match (named, own_file()) {
             (Some(path), _) => Ok(Self {
                 flag: file.map(|file| file.display().to_string()),
-                ..Self::parse(&path, fs::read_to_string(&path))?
+                ..Self::parse(&path, text_file::read(&path))?
             }),
-            (None, Some(path)) => match fs::read_to_string(&path) {
+            (None, Some(path)) => match text_file::read(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
                 text => Self::parse(&path, text),
             },
@@ -66,11 +68,8 @@ impl Config {
             Failure::usage(format!("read config file {path}: {error}"))
                 .help("choose another file with --config FILE or ACEMQ_CONFIG")
         })?;
-        toml::from_str(&text).map_err(|error| {
-            // Its message alone: the whole error quotes the line, which may hold a password.
-            let line = error.span().map(|span| text[..span.start].lines().count().max(1));
-            let place = line.map(|line| format!(", line {line}")).unwrap_or_default();
-            Failure::usage(format!("read config file {path}{place}: {}", error.message()))
+        input::parse_toml(&text).map_err(|why| {
+            Failure::usage(format!("read config file {path}, {why}"))
                 .help("the settings are listed in docs/reference/cli.md")
         })
     }

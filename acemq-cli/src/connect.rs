@@ -118,7 +118,7 @@ impl BrokerArguments {
             return Ok(url.clone());
         }
         if let Some(file) = &self.url_file {
-            return Secret::read(file);
+            return Secret::read_url(file);
         }
         if let Some(url) = Secret::environment(URL) {
             return Ok(url);
@@ -126,7 +126,7 @@ impl BrokerArguments {
         let config = &context.config;
         match (&config.url, &config.url_file) {
             (Some(url), _) => Ok(url.clone()),
-            (None, Some(file)) => Secret::read(file),
+            (None, Some(file)) => Secret::read_url(file),
             (None, None) => Err(Failure::usage("connect: no broker URL given")
                 .help(format!("set {URL}=amqp://user:password@host, or pass --url or --url-file"))),
         }

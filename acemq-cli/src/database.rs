@@ -140,7 +140,7 @@ impl DatabaseArguments {
             return Ok(url.clone());
         }
         if let Some(file) = &self.database_file {
-            return Secret::read(file);
+            return Secret::read_url(file);
         }
         if let Some(url) = Secret::environment(URL).or_else(|| Secret::environment(USUAL_URL)) {
             return Ok(url);
@@ -148,7 +148,7 @@ impl DatabaseArguments {
         let config = &context.config;
         match (&config.database, &config.database_file) {
             (Some(url), _) => Ok(url.clone()),
-            (None, Some(file)) => Secret::read(file),
+            (None, Some(file)) => Secret::read_url(file),
             (None, None) => Err(Failure::usage("open the database: no URL given").help(format!(
                 "set {URL}=postgres://user:password@host/database, or pass --database or \
                  --database-file"

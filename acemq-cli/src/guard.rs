@@ -1,7 +1,7 @@
 //! What keeps a command from reading a queue that would lose messages by it.
 
 use acemq::{
-    Client, Peek, PeekHazard,
+    Client, Peek, PeekHazard, ReplayBuilder,
     management::{Management, QueueDetails},
 };
 use tokio::sync::OnceCell;
@@ -42,10 +42,25 @@ impl<'a> Guard<'a> {
     /// Prepares a peek, or fails if reading has a cost that the user has not accepted.
     pub(crate) async fn peek(&self, queue: &str) -> Result<Peek> {
         let peek = self.mq.peek(queue);
+        Ok(if self.may_requeue(queue).await? { peek.allow_requeue() } else { peek })
+    }
+
+    /// Like [`peek`](Self::peek), for a replay of chosen messages. Without `to`, it discards them.
+    pub(crate) async fn replay(&self, from: &str, to: Option<&str>) -> Result<ReplayBuilder> {
+        let replay = self.mq.replay(from).out_of(from);
+        let replay = match to {
+            Some(to) => replay.into_queue(to),
+            None => replay.discard(),
+        };
+        Ok(if self.may_requeue(from).await? { replay.allow_requeue() } else { replay })
+    }
+
+    /// Fails unless requeueing is harmless, accepted or unnecessary. Returns `false` for the last.
+    async fn may_requeue(&self, queue: &str) -> Result<bool> {
         match self.hazard(queue).await? {
-            None => Ok(peek.allow_requeue()),
-            Some(hazard) if self.accepts(hazard) => Ok(peek.allow_requeue()),
-            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => Ok(peek),
+            None => Ok(true),
+            Some(hazard) if self.accepts(hazard) => Ok(true),
+            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => Ok(false),
             Some(hazard) => Err(refusal(queue, hazard)),
         }
     }

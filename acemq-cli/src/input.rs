@@ -1,32 +1,133 @@
-//! Bodies of messages from arguments, files and standard input.
+//! Reading files and standard input. Text is decoded by [`text_file`], as in the library.
+
+mod objects;
 
 use std::{
-    fs,
-    io::{self, IsTerminal as _, Read as _},
+    fs::{self, File},
+    io::{self, IsTerminal as _, Read},
     path::{Path, PathBuf},
 };
 
+use acemq::{
+    Decode, Json,
+    codec::{Toml, Xml, Yaml},
+    text_file,
+};
 use bytes::Bytes;
-use serde::de::IgnoredAny;
+use futures_util::FutureExt as _;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
+pub(crate) use self::objects::Objects;
 use crate::failure::{Failure, Result};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 pub(crate) const BYTES: &str = "application/octet-stream";
+const XML: &str = "application/xml";
 
-/// A file, or standard input for `-`.
-pub(crate) fn read(file: &Path) -> Result<Bytes> {
+/// The largest body in bytes: the default `max_message_size` of RabbitMQ 3, which 4 lowers.
+pub(crate) const BODY_LIMIT: usize = 128 << 20;
+/// The largest message as JSON, with room for the largest body in base64.
+const RECORD_LIMIT: usize = 192 << 20;
+
+pub(crate) const SEND_UNCHECKED: &str = "fix it, or pass --content-type to send it unchanged";
+
+/// Opens a file, or standard input for `-`.
+pub(crate) fn open(file: &Path) -> Result<Box<dyn Read>> {
     if is_standard_input(file) {
-        return read_standard_input();
+        return Ok(Box::new(io::stdin()));
     }
-    let read = fs::read(file).map_err(|error| unreadable(file, &error))?;
-    Ok(read.into())
+    Ok(Box::new(File::open(file).map_err(|error| unreadable(file, &error))?))
 }
 
-/// As [`read`], on a thread of its own: Ctrl-C is heard while standard input is waited for.
-pub(crate) async fn read_aside(file: PathBuf) -> Result<Bytes> {
-    tokio::task::spawn_blocking(move || read(&file)).await.map_err(io::Error::from)?
+/// The bytes of a body, unchanged.
+pub(crate) fn read(file: &Path) -> Result<Bytes> {
+    let read = text_file::read_bytes(open(file)?, BODY_LIMIT);
+    Ok(read.map_err(|error| unreadable(file, &error))?.into())
+}
+
+/// The text of a file that is not a message.
+pub(crate) fn read_text(file: &Path) -> Result<String> {
+    let read = text_file::read_bytes(open(file)?, text_file::LIMIT);
+    read.and_then(|bytes| text_file::decode(&bytes)).map_err(|error| unreadable(file, &error))
+}
+
+/// A body and its content type. With an explicit `content_type` the bytes are unchanged. Otherwise
+/// text is converted to UTF-8, and must be valid in the format that the file's name says.
+pub(crate) fn read_body(file: &Path, content_type: Option<&str>) -> Result<(Bytes, String)> {
+    let bytes = read(file)?;
+    if let Some(content_type) = content_type {
+        return Ok((bytes, content_type.to_owned()));
+    }
+    let Some(content_type) = content_type_by_name(file) else {
+        // Binary data may start like a BOM, so only JSON is converted.
+        let json = text_file::decode(&bytes).ok();
+        let json = json.filter(|text| content_type_of(text.as_bytes()) == JSON);
+        let body = json.map_or(bytes, Bytes::from);
+        let content_type = content_type_of(&body).to_owned();
+        return Ok((body, content_type));
+    };
+    let invalid = |why| Failure::usage(format!("{}: {why}", name(file))).help(SEND_UNCHECKED);
+    let body = match content_type {
+        // XML declares its own encoding.
+        XML => bytes,
+        _ => text_file::decode(&bytes).map_err(|error| invalid(error.to_string()))?.into(),
+    };
+    check_syntax(&body, content_type).map_err(invalid)?;
+    Ok((body, content_type.to_owned()))
+}
+
+/// The body and content type of one message, from the argument, the file or standard input.
+pub(crate) async fn body(
+    argument: Option<String>,
+    file: Option<PathBuf>,
+    content_type: Option<String>,
+) -> Result<(Bytes, String)> {
+    if let Some(body) = argument {
+        let guessed = || content_type_of(body.as_bytes()).to_owned();
+        let content_type = content_type.unwrap_or_else(guessed);
+        return Ok((body.into(), content_type));
+    }
+    let file = files_or_standard_input(Vec::from_iter(file))?.remove(0);
+    aside(move || read_body(&file, content_type.as_deref())).await
+}
+
+/// Says why consumers could not decode a JSON, TOML, XML or YAML body.
+pub(crate) fn check_syntax(body: &[u8], content_type: &str) -> std::result::Result<(), String> {
+    fn fault(codec: &impl Decode<IgnoredAny>, body: &[u8], content_type: &str) -> Option<String> {
+        let content_type = Some(content_type);
+        let body = codec.accepts(content_type).then(|| Bytes::copy_from_slice(body))?;
+        // These codecs never wait.
+        Some(codec.decode(body, content_type).now_or_never()?.err()?.to_string())
+    }
+    fault(&Json, body, content_type)
+        .or_else(|| fault(&Toml, body, content_type))
+        .or_else(|| fault(&Xml::default(), body, content_type))
+        .or_else(|| fault(&Yaml, body, content_type))
+        .map_or(Ok(()), Err)
+}
+
+/// Parses TOML. The error names the line but does not quote it, because it may hold a password.
+pub(crate) fn parse_toml<T: DeserializeOwned>(text: &str) -> std::result::Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start));
+        let line = before.map(|before| format!("line {}: ", before.matches('\n').count() + 1));
+        format!("{}{}", line.unwrap_or_default(), error.message())
+    })
+}
+
+/// A JSON error without its line number, for JSON that starts `indent` bytes into a line of a file.
+pub(crate) fn json_fault(error: &serde_json::Error, indent: usize) -> String {
+    let text = error.to_string();
+    let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
+    format!("{cause} at column {}", indent + error.column())
+}
+
+/// Reads on a thread of its own, so that Ctrl-C works while standard input is awaited.
+pub(crate) async fn aside<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(read).await.map_err(io::Error::from)?
 }
 
 /// Whether the files are there, before anything is done with the first of them.
@@ -38,14 +139,26 @@ pub(crate) fn check(files: &[PathBuf]) -> Result {
 }
 
 pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Failure {
-    Failure::usage(format!("read {}: {error}", file.display()))
-        .help("check that the file exists and is readable")
+    let failure = Failure::usage(format!("read {}: {error}", name(file)));
+    match error.kind() {
+        // These errors say what to do.
+        io::ErrorKind::InvalidData => failure,
+        io::ErrorKind::FileTooLarge => failure.help("check that this is the right input"),
+        _ => failure.help("check that the file exists and is readable"),
+    }
 }
 
-pub(crate) fn read_standard_input() -> Result<Bytes> {
-    let mut body = Vec::new();
-    io::stdin().lock().read_to_end(&mut body)?;
-    Ok(body.into())
+/// What errors call a file.
+pub(crate) fn name(file: &Path) -> String {
+    if is_standard_input(file) { "standard input".to_owned() } else { file.display().to_string() }
+}
+
+/// What errors call a line of a file.
+pub(crate) fn place(file: &Path, line: u64) -> String {
+    match is_standard_input(file) {
+        true => format!("line {line}"),
+        false => format!("{} line {line}", file.display()),
+    }
 }
 
 pub(crate) fn is_standard_input(file: &Path) -> bool {
@@ -65,17 +178,19 @@ pub(crate) fn files_or_standard_input(files: Vec<PathBuf>) -> Result<Vec<PathBuf
     Ok(vec![PathBuf::from("-")])
 }
 
-/// The content type of a body of which nobody said it: by the file's name, or else by what it is.
-pub(crate) fn content_type_of(file: Option<&Path>, body: &[u8]) -> &'static str {
-    let extension = file.and_then(Path::extension).and_then(|extension| extension.to_str());
-    match extension.map(str::to_ascii_lowercase).as_deref() {
-        Some("json") => return JSON,
-        Some("xml") => return "application/xml",
-        Some("yaml" | "yml") => return "application/yaml",
-        Some("toml") => return "application/toml",
-        Some("txt") => return TEXT,
-        _ => {}
+fn content_type_by_name(file: &Path) -> Option<&'static str> {
+    match &*file.extension()?.to_str()?.to_ascii_lowercase() {
+        "json" => Some(JSON),
+        "xml" => Some(XML),
+        "yaml" | "yml" => Some("application/yaml"),
+        "toml" => Some("application/toml"),
+        "txt" => Some(TEXT),
+        _ => None,
     }
+}
+
+/// Guesses the content type from the body.
+pub(crate) fn content_type_of(body: &[u8]) -> &'static str {
     match std::str::from_utf8(body) {
         Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => JSON,
         Ok(_) => TEXT,
@@ -90,14 +205,15 @@ mod tests {
     #[test]
     fn a_content_type_is_guessed_by_the_name_and_else_by_the_body() {
         for (file, body, expected) in [
-            (Some("a.xml"), &b"{}"[..], "application/xml"),
-            (Some("a.JSON"), b"{", JSON),
-            (Some("a"), b"{}", JSON),
-            (None, b"12", JSON),
-            (None, b"hello", TEXT),
-            (None, b"\xff\x00", BYTES),
+            ("a.xml", &b"{}"[..], XML),
+            ("a.JSON", b"{", JSON),
+            ("a", b"{}", JSON),
+            ("-", b"12", JSON),
+            ("-", b"hello", TEXT),
+            ("-", b"\xff\x00", BYTES),
         ] {
-            assert_eq!(content_type_of(file.map(Path::new), body), expected, "{file:?}");
+            let by_name = content_type_by_name(Path::new(file));
+            assert_eq!(by_name.unwrap_or_else(|| content_type_of(body)), expected, "{file}");
         }
     }
 }

@@ -101,6 +101,12 @@ async fn guess(broker: &BrokerArguments, context: &Context) -> Result<Management
     }
 }
 
+/// The virtual host that a client is connected to.
+pub(crate) fn vhost_of(mq: &Client) -> String {
+    let address = mq.consuming().address().unwrap_or_default();
+    port_and_vhost(&address).map_or("/", |(_, vhost)| vhost).to_owned()
+}
+
 /// Of a broker's address as the library shows it: `amqp://user@host:port/vhost`.
 fn port_and_vhost(address: &str) -> Option<(&str, &str)> {
     address.match_indices(':').find_map(|(at, _)| {

@@ -1,7 +1,8 @@
 //! Texts that must not be seen: addresses with their passwords.
 
-use std::{convert::Infallible, fmt, fs, path::Path, str::FromStr};
+use std::{convert::Infallible, fmt, path::Path, str::FromStr};
 
+use acemq::text_file;
 use serde::Deserialize;
 
 use crate::failure::{Failure, Result};
@@ -12,13 +13,22 @@ use crate::failure::{Failure, Result};
 pub(crate) struct Secret(String);
 
 impl Secret {
-    /// The text of a file, without the line break at its end.
+    /// The one line of a file, without trailing whitespace.
     pub(crate) fn read(file: &Path) -> Result<Self> {
-        let text = fs::read_to_string(file).map_err(|error| {
+        let text = text_file::read_value(file).map_err(|error| {
             Failure::usage(format!("read {}: {error}", file.display()))
                 .help("the file must be readable and contain one line")
         })?;
-        Ok(Self(text.trim_end_matches(['\r', '\n']).to_owned()))
+        Ok(Self(text))
+    }
+
+    /// Like [`read`](Self::read), and without the leading whitespace that only a password can have.
+    pub(crate) fn read_url(file: &Path) -> Result<Self> {
+        match Self::read(file)?.0.trim_start() {
+            "" => Err(Failure::usage(format!("read {}: it is empty", file.display()))
+                .help("the file must contain the URL")),
+            url => Ok(Self(url.to_owned())),
+        }
     }
 
     /// The text of an environment variable; an empty one counts as not set.

@@ -118,11 +118,16 @@ impl Consume {
 
     async fn peek(&self, mq: &Client, context: &Context) -> Result {
         let limit = self.count.unwrap_or(LOOKED_AT);
-        let messages = match mq.inspect_queue(&self.queue).await? {
-            Some(queue) if queue.messages == 0 => Vec::new(),
+        let mut messages = Vec::new();
+        let ready = match mq.inspect_queue(&self.queue).await? {
+            Some(queue) if queue.messages == 0 => 0,
             _ => {
                 let guard = Guard::new(mq, &self.broker, &self.management, self.force, context);
-                guard.peek(&self.queue).await?.limit(limit).messages().await?
+                let keep = |message| {
+                    messages.push(message);
+                    true
+                };
+                guard.peek(&self.queue).await?.limit(limit).scan(keep).await?
             }
         };
         for message in &messages {
@@ -130,6 +135,9 @@ impl Consume {
         }
         if messages.is_empty() {
             context.output.note("the queue is empty");
+        } else if ready > limit {
+            let shown = messages.len();
+            context.output.warn(format!("showing {shown} of {ready}; increase --count for more"));
         }
         Ok(())
     }

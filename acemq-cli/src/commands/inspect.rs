@@ -139,7 +139,7 @@ fn innermost(body: &[u8], content_type: Option<&str>) -> Layer {
         [b'O', b'b', b'j', 1, ..] => Layer::AvroFile,
         [0x1f, 0x8b, ..] => Layer::Gzip,
         [0x28, 0xb5, 0x2f, 0xfd, ..] => Layer::Zstandard,
-        _ => match input::content_type_of(None, body) {
+        _ => match input::content_type_of(body) {
             input::JSON => Layer::Json { bytes },
             input::TEXT => Layer::Text { bytes },
             _ => Layer::Bytes { bytes },

@@ -51,22 +51,8 @@ Examples:
 impl Request {
     pub(crate) async fn run(self, context: &Context) -> Result {
         let Target { exchange, routing_key } = self.target.required()?;
-        let (file, body) = match (self.body, self.file) {
-            (Some(body), _) => (None, Bytes::from(body)),
-            (None, file) => {
-                let files = input::files_or_standard_input(file.into_iter().collect())?;
-                let file = files.into_iter().next();
-                let body = match &file {
-                    Some(file) => input::read(file)?,
-                    None => input::read_standard_input()?,
-                };
-                (file, body)
-            }
-        };
-        let content_type = match &self.envelope.content_type {
-            Some(content_type) => content_type.as_str(),
-            None => input::content_type_of(file.as_deref(), &body),
-        };
+        let (body, content_type) =
+            input::body(self.body, self.file, self.envelope.content_type.clone()).await?;
         let mq = self.broker.connect(context).await?;
         let mut requester = mq.requester().timeout(self.timeout);
         if self.direct_reply_to {

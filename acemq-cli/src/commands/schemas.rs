@@ -126,8 +126,9 @@ impl Action {
 impl Register {
     async fn run(self, registry: &impl SchemaRegistry, store: &Store<'_>) -> Result {
         let format = self.format()?;
-        let bytes = input::read_aside(self.file.clone()).await?;
-        let definition = definition(&format, &bytes).map_err(|fault| {
+        let file = self.file.clone();
+        let text = input::aside(move || input::read_text(&file)).await?;
+        let definition = definition(&format, &text).map_err(|fault| {
             Failure::usage(format!("register {}: {fault}", self.file.display()))
         })?;
         let before = store.ask(registry.versions(&self.subject)).await?;
@@ -168,9 +169,9 @@ impl Register {
 }
 
 /// The text of a definition, or what is wrong with it: nothing is ever taken out of a registry.
-fn definition<'a>(format: &SchemaFormat, bytes: &'a [u8]) -> std::result::Result<&'a str, String> {
-    let text = str::from_utf8(bytes).map_err(|error| format!("invalid UTF-8: {error}"))?;
+fn definition<'a>(format: &SchemaFormat, text: &'a str) -> std::result::Result<&'a str, String> {
     let fault = match format {
+        _ if text.trim().is_empty() => Some("it is empty".to_owned()),
         SchemaFormat::Avro => Avro::fixed(text).err().map(|error| error.to_string()),
         SchemaFormat::JsonSchema => {
             let error = serde_json::from_str::<IgnoredAny>(text).err();

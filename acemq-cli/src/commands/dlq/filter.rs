@@ -9,7 +9,12 @@ use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
-use crate::output::header_value;
+use super::mask_ids;
+use crate::{
+    exit::Exit,
+    failure::{self, Failure},
+    output::header_value,
+};
 
 // A message has to meet all that is given. No text may be empty: a script's variable that is not set
 // would otherwise choose every message.
@@ -22,7 +27,7 @@ pub(super) struct Filter {
     /// Match this queue position, starting at 1; may be repeated
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     position: Vec<u64>,
-    /// Match reasons that contain this text
+    /// Match reasons that contain this text; * stands for an id, as in a summary
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: Option<String>,
     /// Match this message type
@@ -68,9 +73,12 @@ impl Filter {
             None => false,
         };
         let reason = message.reason().unwrap_or_default();
+        let has_reason = |text: &str| {
+            reason.contains(text) || text.contains('*') && mask_ids(reason).contains(text)
+        };
         (self.id.is_empty() || self.id.iter().any(|id| id == message.id()))
             && (self.position.is_empty() || self.position.contains(&message.position()))
-            && self.reason.as_deref().is_none_or(|text| reason.contains(text))
+            && self.reason.as_deref().is_none_or(has_reason)
             && self.message_type.as_deref().is_none_or(|name| name == envelope.message_type())
             && self.header.iter().all(has_header)
             && (self.died_in.is_none() || self.died_in.as_deref() == message.dead_lettered_from())
@@ -86,8 +94,15 @@ pub(super) struct Named {
 }
 
 impl Named {
-    pub(super) fn is_empty(&self) -> bool {
-        self.ids.is_empty() && self.positions.is_empty()
+    /// Fails if some were not found in `queue`.
+    pub(super) fn require_none(&self, queue: &str) -> failure::Result {
+        if self.ids.is_empty() && self.positions.is_empty() {
+            return Ok(());
+        }
+        let text = format!("there is no such message in \"{queue}\": {self}");
+        Err(Failure::new(Exit::NotFound, text).help(
+            "list the messages with `acemq dlq list QUEUE`; parked messages are in QUEUE.parked",
+        ))
     }
 
     pub(super) fn remove(&mut self, message: &QueuedMessage) {

@@ -17,7 +17,7 @@ use crate::{
     output::{Line, Output, Table},
 };
 
-/// How many messages of each queue a summary reads unless --limit says otherwise.
+/// How many matching messages of each queue a summary counts unless --limit says otherwise.
 const SUMMARISED: u64 = 10_000;
 
 /// List dead letters, or summarize them by reason and age
@@ -34,7 +34,7 @@ pub(super) struct List {
     /// Count by reason instead of listing each message
     #[arg(long, short)]
     summary: bool,
-    /// Maximum messages per queue [default: all; 10000 for a summary]
+    /// Maximum matching messages per queue [default: all; 10000 for a summary]
     #[arg(long, short = 'n', value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     #[command(flatten)]
@@ -107,16 +107,12 @@ impl List {
         let chosen = self.chosen(queues).await?;
         queues.report_held(chosen.iter().map(|queue| &queue.name)).await;
         for queue in chosen {
-            let mut wanted = self.limit.unwrap_or(u64::MAX);
-            let read = if self.filter.is_empty() { wanted } else { u64::MAX };
             let keep = |message| {
-                if self.filter.matches(&message, now) {
-                    rows.push(Row::of(&message, now));
-                    wanted -= 1;
-                }
-                wanted > 0
+                rows.push(Row::of(&message, now));
+                true
             };
-            queues.scan(&queue, read, keep).await?;
+            let unread = queues.matches(&queue, &self.filter, self.limit, keep).await?;
+            queues.report_unread(&queue.name, unread);
         }
         Ok(rows)
     }

@@ -1,18 +1,22 @@
 //! `acemq dlq`: dead letters and parked messages.
 
+pub(super) mod edit;
 mod filter;
 mod list;
 mod pass;
 mod queues;
+mod reason;
 mod show;
 mod summary;
+mod transfer;
 
 use clap::{Args, Subcommand};
 
 pub(super) use self::queues::{DEAD_LETTERS, PARKED, home_of};
+pub(crate) use self::reason::mask_ids;
 use crate::{context::Context, failure::Result};
 
-/// Inspect, replay or discard dead letters and parked messages
+/// Inspect, replay, discard, export or import dead letters and parked messages
 ///
 /// QUEUE.dlq holds messages that exhausted their attempts. QUEUE.parked holds undecodable messages.
 #[derive(Args, Debug)]
@@ -28,6 +32,8 @@ enum Command {
     Show(show::Show),
     Replay(pass::Replay),
     Discard(pass::Discard),
+    Export(transfer::Export),
+    Import(transfer::Import),
 }
 
 const EXAMPLES: &str = "\
@@ -44,6 +50,8 @@ impl Dlq {
             Command::Show(command) => command.run(context).await,
             Command::Replay(command) => command.run(context).await,
             Command::Discard(command) => command.run(context).await,
+            Command::Export(command) => command.run(context).await,
+            Command::Import(command) => command.run(context).await,
         }
     }
 }

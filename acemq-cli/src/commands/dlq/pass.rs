@@ -2,12 +2,15 @@
 
 use std::time::{Duration, SystemTime};
 
-use acemq::{PeekHazard, QueueInfo, ReplayBuilder, ReplayOutcome, ReplayReason};
+use acemq::{
+    PeekHazard, QueueInfo, ReplayBuilder, ReplayOutcome, ReplayReason, consume::RateLimit,
+};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::{
+    edit::{Edit, EditArguments},
     filter::{Filter, Named},
     queues::{QueueArguments, Queues, home_of},
 };
@@ -37,6 +40,11 @@ pub(super) struct Replay {
     /// Keep the attempt count and failure reason
     #[arg(long)]
     keep_attempts: bool,
+    /// Maximum messages per second (50 or 50/s) or per minute (10/m)
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    rate: Option<RateLimit>,
+    #[command(flatten)]
+    edit: EditArguments,
     #[command(flatten)]
     pass: Pass,
 }
@@ -45,7 +53,8 @@ const REPLAY_EXAMPLES: &str = "\
 Examples:
   acemq dlq replay orders --limit 1
   acemq dlq replay orders --reason 'timed out' --newer-than 2h --dry-run
-  acemq dlq replay orders.parked
+  acemq dlq replay orders.parked --rate 50
+  acemq dlq replay orders --id o-17 --body-file fixed.json
   acemq dlq replay graveyard --exact --died-in orders --to orders";
 
 /// Delete dead letters permanently
@@ -94,17 +103,29 @@ struct Plan<'a> {
     to: Option<&'a str>,
     keep_attempts: bool,
     dry_run: bool,
+    rate: Option<RateLimit>,
+    edit: Option<Edit>,
+}
+
+fn rate(text: &str) -> std::result::Result<RateLimit, &'static str> {
+    let (count, unit) = text.split_once('/').unwrap_or((text, "s"));
+    match (count.parse(), unit) {
+        (Ok(count @ 1..), "s") => Ok(RateLimit::per_second(count)),
+        (Ok(count @ 1..), "m" | "min") => Ok(RateLimit::new(count, Duration::from_secs(60))),
+        _ => Err("expected a whole number above 0, such as 50, 50/s or 10/m"),
+    }
 }
 
 impl Replay {
     pub(super) async fn run(self, context: &Context) -> Result {
-        let Self { to, keep_attempts, pass } = self;
+        let Self { to, keep_attempts, rate, edit, pass } = self;
         let from = &pass.queues.dead_letters_of(&pass.queue);
         let to = to.as_deref().or_else(|| home_of(from)).ok_or_else(|| {
             Failure::usage(format!("cannot derive a target queue from the name \"{from}\""))
                 .help("pass --to QUEUE; --died-in QUEUE selects the messages from that queue")
         })?;
-        let plan = Plan { from, to: Some(to), keep_attempts, dry_run: pass.dry_run };
+        let edit = edit.read().await?;
+        let plan = Plan { from, to: Some(to), keep_attempts, dry_run: pass.dry_run, rate, edit };
         pass.run(&plan, context).await.map(drop)
     }
 }
@@ -113,7 +134,8 @@ impl Discard {
     pub(super) async fn run(self, context: &Context) -> Result {
         let Self { yes, pass } = self;
         let from = &pass.queues.dead_letters_of(&pass.queue);
-        let plan = Plan { from, to: None, keep_attempts: false, dry_run: pass.dry_run || !yes };
+        let dry_run = pass.dry_run || !yes;
+        let plan = Plan { from, to: None, keep_attempts: false, dry_run, rate: None, edit: None };
         if pass.run(&plan, context).await? > 0 && !yes && !pass.dry_run {
             return Err(Failure::usage(
                 "nothing was discarded: deletion is permanent and needs confirmation",
@@ -131,12 +153,18 @@ impl Pass {
             let queue = queues.inspect(plan.from).await?;
             let ready = queue.messages;
             self.check_positions(&queue)?;
-            // What arrives from now on is read as well, so an empty queue is no exception.
-            let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
             let missing = watch::Sender::new(self.filter.named());
-            let replay = self.builder(plan, queues, missing.clone());
-            let replay = if may_requeue { replay.allow_requeue() } else { replay };
-            let outcome = self.follow(replay, ready, context).await?;
+            let replay = if let Some(edit) = &plan.edit {
+                let (fingerprint, body) = edit.prepare(&queue, &self.filter, queues).await?;
+                let replay = queues.guard.replay(plan.from, plan.to).await?.only([fingerprint]);
+                replay.replace_body(body, edit.content_type.as_deref())
+            } else {
+                // What arrives from now on is read as well, so an empty queue is no exception.
+                let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
+                let replay = self.builder(plan, queues, missing.clone());
+                if may_requeue { replay.allow_requeue() } else { replay }
+            };
+            let outcome = self.follow(self.configure(replay, plan), ready, context).await?;
             ignore_broken_pipe(plan.print(&outcome, ready, &context.output))?;
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
@@ -202,9 +230,6 @@ impl Pass {
         if let Some(limit) = self.limit {
             replay = replay.limit(limit);
         }
-        if let Some(timeout) = self.timeout {
-            replay = replay.deadline(timeout);
-        }
         if !self.filter.is_empty() {
             let (filter, now) = (self.filter.clone(), SystemTime::now());
             replay = replay.filter(move |message| {
@@ -214,6 +239,16 @@ impl Pass {
                 }
                 matches
             });
+        }
+        replay
+    }
+
+    fn configure(&self, mut replay: ReplayBuilder, plan: &Plan<'_>) -> ReplayBuilder {
+        if let Some(timeout) = self.timeout {
+            replay = replay.deadline(timeout);
+        }
+        if let Some(rate) = &plan.rate {
+            replay = replay.rate_limit(rate.clone());
         }
         if plan.keep_attempts {
             replay = replay.keep_attempts();
@@ -248,13 +283,11 @@ impl Pass {
             (Some(error), _) => Failure::new(Exit::of(error.kind()), error.to_string()),
             (None, ReplayReason::Cancelled) => Failure::interrupted(),
             (None, ReplayReason::Deadline) => Failure::new(Exit::TimedOut, "timed out"),
-            (None, ReplayReason::Drained) if !missing.is_empty() => {
-                let text = format!("there is no such message in \"{}\": {missing}", plan.from);
-                return Err(Failure::new(Exit::NotFound, text).help(
-                    "list the messages with `acemq dlq list QUEUE`; parked messages are in \
-                     QUEUE.parked",
-                ));
+            (None, ReplayReason::Drained) if plan.edit.is_some() => {
+                let text = format!("another reader took the message from \"{}\"", plan.from);
+                return Err(Failure::new(Exit::NotFound, text));
             }
+            (None, ReplayReason::Drained) => return missing.require_none(plan.from),
             _ => return Ok(()),
         };
         let next = match self.filter.has_positions() {

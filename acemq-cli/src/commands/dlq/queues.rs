@@ -1,10 +1,11 @@
 //! Which queues a name stands for, and reading them without harm.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use acemq::{Client, QueueInfo, QueuedMessage};
 use clap::Args;
 
+use super::filter::Filter;
 use crate::{
     connect::BrokerArguments,
     context::Context,
@@ -27,7 +28,7 @@ pub(crate) fn home_of(queue: &str) -> Option<&str> {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Queue")]
 pub(super) struct QueueArguments {
-    /// Read QUEUE itself, although its name does not end in .dlq or .parked
+    /// Use QUEUE itself, although its name does not end in .dlq or .parked
     #[arg(long)]
     exact: bool,
     /// Read even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
@@ -126,6 +127,36 @@ impl Queues<'_> {
         }
         if is_unknown {
             output.note("the unacknowledged count is unknown: no data from the management API");
+        }
+    }
+
+    /// Passes at most `limit` matching messages to `see`, until it returns `false`. Returns how many
+    /// messages that left unread.
+    pub(super) async fn matches(
+        &self,
+        queue: &QueueInfo,
+        filter: &Filter,
+        limit: Option<u64>,
+        mut see: impl FnMut(QueuedMessage) -> bool,
+    ) -> Result<u64> {
+        let (mut wanted, now) = (limit.unwrap_or(u64::MAX), SystemTime::now());
+        let (bound, mut read) = (if filter.is_empty() { wanted } else { u64::MAX }, 0);
+        let select = |message| {
+            read += 1;
+            if filter.matches(&message, now) {
+                wanted = if see(message) { wanted - 1 } else { 0 };
+            }
+            wanted > 0
+        };
+        self.scan(queue, bound, select).await?;
+        Ok(if wanted == 0 { queue.messages.saturating_sub(read) } else { 0 })
+    }
+
+    pub(super) fn report_unread(&self, queue: &str, unread: u64) {
+        if unread > 0 {
+            let messages = counted(unread, "more message");
+            let text = format!("\"{queue}\" has {messages}; increase --limit to read them");
+            self.context.output.warn(text);
         }
     }
 

@@ -6,10 +6,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use acemq::QueuedMessage;
 use serde::Serialize;
 
 use super::{
     filter::{Filter, age},
+    mask_ids,
     queues::Queues,
 };
 use crate::{
@@ -18,7 +20,7 @@ use crate::{
     output::{Output, Table, elapsed},
 };
 
-/// How many reasons of a queue people are shown: they may hold ids, and differ for every message.
+/// How many reasons of a queue people are shown.
 const REASONS_SHOWN: usize = 8;
 
 #[derive(Default, Serialize)]
@@ -33,9 +35,10 @@ pub(super) struct Summary {
     not_read: Option<String>,
 }
 
-/// The messages that have one reason.
+/// The messages whose reasons differ only in ids.
 #[derive(Default, Serialize)]
 struct Group {
+    /// Masked only if the reasons differ.
     reason: Option<String>,
     count: u64,
     oldest_seconds: Option<u64>,
@@ -43,7 +46,7 @@ struct Group {
 }
 
 impl Summary {
-    /// Reads at most `limit` messages. A queue that may not or should not be read says so, and keeps
+    /// Counts at most `limit` matches. A queue that may not or should not be read says so, and keeps
     /// no other from being read.
     pub(super) async fn of(
         queue: String,
@@ -67,17 +70,21 @@ impl Summary {
         let queue = queues.inspect(&self.queue).await?;
         self.messages = Some(queue.messages);
         let (mut groups, now) = (BTreeMap::<_, Group>::new(), SystemTime::now());
-        let count = |message| {
-            self.read += 1;
-            if filter.matches(&message, now) {
-                let age = age(&message, now).map(|age| age.as_secs());
-                groups.entry(message.reason().map(str::to_owned)).or_default().add(1, age, age);
+        let count = |message: QueuedMessage| {
+            let (reason, masked) = (message.reason(), message.reason().map(mask_ids));
+            let first = || Group { reason: reason.map(str::to_owned), ..Group::default() };
+            let group = groups.entry(masked.clone()).or_insert_with(first);
+            if group.reason.as_deref() != reason {
+                group.reason = masked;
             }
+            let age = age(&message, now).map(|age| age.as_secs());
+            group.add(1, age, age);
             true
         };
-        queues.scan(&queue, limit, count).await?;
-        self.reasons =
-            groups.into_iter().map(|(reason, group)| Group { reason, ..group }).collect();
+        let unread = queues.matches(&queue, filter, Some(limit), count).await?;
+        queues.report_unread(&self.queue, unread);
+        self.read = queue.messages - unread;
+        self.reasons = groups.into_values().collect();
         self.reasons.sort_by_key(|group| Reverse(group.count));
         Ok(())
     }

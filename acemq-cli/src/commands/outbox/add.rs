@@ -112,15 +112,9 @@ impl Add {
 
     async fn record(self) -> Result<OutboxRecord> {
         let target = self.target.required()?;
-        let body = match self.body {
-            Some(body) => Bytes::from(body),
-            None => {
-                let mut files = input::files_or_standard_input(Vec::from_iter(self.file.clone()))?;
-                input::read_aside(files.remove(0)).await?
-            }
-        };
-        let guessed = input::content_type_of(self.file.as_deref(), &body);
-        let record = self.envelope.around(&body, guessed, target).await;
+        let given = self.envelope.content_type.clone();
+        let (body, guessed) = input::body(self.body, self.file, given).await?;
+        let record = self.envelope.around(&body, &guessed, target).await;
         record.map_err(|error| Failure::usage(error.to_string()))
     }
 }

@@ -3,16 +3,20 @@
 use acemq::{Headers, SendMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::{Map, Value, value::RawValue};
 
 use super::TraceArguments;
 use crate::{
+    commands::dlq::home_of,
     failure::{Failure, Result},
     input,
     outgoing::{Target, headers},
     property::Property,
 };
+
+pub(super) const FORMAT: &str = "each message must have the format of `acemq consume --json`; \
+                                 `acemq dlq import` reads the output of `acemq dlq export`";
 
 /// A message, and where in the input it stood.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub(super) struct Draft {
     pub(super) place: Option<String>,
     /// Where it says to go itself.
     pub(super) target: Option<Target>,
+    /// Whether `target` leads back to the dead-letter queue that the message was read from.
+    pub(super) is_dead_letter: bool,
     pub(super) content_type: String,
     pub(super) body: Bytes,
     pub(super) fields: Fields,
@@ -82,7 +88,9 @@ impl Fields {
 /// A message as `consume --json` prints it. What else it prints is its past, and no part of a new
 /// message: attempt, origin, error and the rest.
 #[derive(Deserialize)]
-struct Given {
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "the ignored fields tell known keys from misspelled ones")]
+pub(super) struct Given {
     id: Option<String>,
     r#type: Option<String>,
     version: Option<u32>,
@@ -101,11 +109,39 @@ struct Given {
     body: Option<Box<RawValue>>,
     body_text: Option<String>,
     body_base64: Option<String>,
+    queue: Option<String>,
+    error: Option<IgnoredAny>,
+    attempt: Option<IgnoredAny>,
+    first_seen: Option<IgnoredAny>,
+    origin: Option<IgnoredAny>,
+    original_exchange: Option<IgnoredAny>,
+    original_routing_key: Option<IgnoredAny>,
+    redelivered: Option<IgnoredAny>,
+    replayed: Option<IgnoredAny>,
+    route: Option<IgnoredAny>,
+}
+
+impl Given {
+    fn is_dead_letter(&self) -> bool {
+        let holds_failures = |name: &Option<String>| name.as_deref().and_then(home_of).is_some();
+        let has_failed = self.error.is_some() || holds_failures(&self.queue);
+        has_failed
+            && match self.exchange.as_deref().unwrap_or_default() {
+                "" | "acemq.dlx" => holds_failures(&self.routing_key),
+                "acemq.retry" => false,
+                // The broker routed it through a dead-letter exchange of the application.
+                exchange => {
+                    self.headers.get("x-death").is_some_and(|it| it[0]["exchange"] != exchange)
+                }
+            }
+    }
 }
 
 /// The properties that describe the message. Those about its delivery or its sender's login do not
 /// carry over.
 #[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "the ignored fields tell known keys from misspelled ones")]
 struct GivenProperties {
     app_id: Option<String>,
     cluster_id: Option<String>,
@@ -113,6 +149,13 @@ struct GivenProperties {
     correlation_id: Option<String>,
     timestamp: Option<u64>,
     r#type: Option<String>,
+    content_type: Option<IgnoredAny>,
+    delivery_mode: Option<IgnoredAny>,
+    expiration: Option<IgnoredAny>,
+    message_id: Option<IgnoredAny>,
+    priority: Option<IgnoredAny>,
+    reply_to: Option<IgnoredAny>,
+    user_id: Option<IgnoredAny>,
 }
 
 impl From<GivenProperties> for Vec<Property> {
@@ -137,14 +180,10 @@ fn also_null<'de, D: Deserializer<'de>>(
 }
 
 impl Draft {
-    /// From a line of JSON; what the arguments say goes before what it says.
-    pub(super) fn from_json(line: &str, place: String, arguments: &TraceArguments) -> Result<Self> {
-        let refused = |why: String| {
-            Failure::usage(format!("{place}: {why}"))
-                .help("each line must have the format of `acemq consume --json`")
-        };
-        let given: Given =
-            serde_json::from_str(line).map_err(|error| refused(error.to_string()))?;
+    /// The arguments override what the message says.
+    pub(super) fn new(given: Given, place: String, arguments: &TraceArguments) -> Result<Self> {
+        let refused = |why: String| Failure::usage(format!("{place}: {why}")).help(FORMAT);
+        let is_dead_letter = given.is_dead_letter();
         let (content_type, body) = match (given.body, given.body_text, given.body_base64) {
             (Some(json), None, None) => (input::JSON, String::from(Box::<str>::from(json)).into()),
             (None, Some(text), None) => (input::TEXT, text.into()),
@@ -174,6 +213,6 @@ impl Draft {
             routing_key,
         });
         let content_type = given.content_type.unwrap_or_else(|| content_type.to_owned());
-        Ok(Self { place: Some(place), target, content_type, body, fields })
+        Ok(Self { place: Some(place), target, is_dead_letter, content_type, body, fields })
     }
 }

@@ -32,8 +32,8 @@ const READ_AHEAD: usize = 8;
 /// Publish messages with publisher confirms
 ///
 /// The body comes from the argument or standard input. --file sends one message per file; --lines
-/// and --envelopes send one per line. Exits with 0 once every message is in a queue, and stops at
-/// the first failure.
+/// one per line, and --envelopes one per JSON object. Exits with 0 once every message is in a queue,
+/// and stops at the first failure.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Publish {
@@ -46,7 +46,7 @@ pub(crate) struct Publish {
     /// Send each line as a body: JSON, unless --content-type is set
     #[arg(long, conflicts_with_all = ["body", "id"])]
     lines: bool,
-    /// Read each line as a message in the format of `consume --json`
+    /// Read JSON objects as messages in the format of `consume --json`
     #[arg(long, conflicts_with_all = ["body", "id", "lines", "content_type"])]
     envelopes: bool,
     /// Drop unroutable messages instead of failing
@@ -246,12 +246,21 @@ struct Publishers<'a> {
 
 impl Publishers<'_> {
     fn of(&mut self, draft: &Draft) -> Result<Publisher<Bytes, RawBytes>> {
+        let refused = |why, help| {
+            let failure = Failure::usage(why).help(help);
+            draft.place.iter().fold(failure, |failure, place| failure.during(place))
+        };
+        if self.target.is_none() && draft.is_dead_letter {
+            return Err(refused(
+                "this dead letter would return to its dead-letter queue",
+                "pass --queue or --exchange, or move it with `acemq dlq replay`, whose \
+                 --body-file changes the body",
+            ));
+        }
         let target = self.target.clone().or_else(|| draft.target.clone()).ok_or_else(|| {
-            let failure = Failure::usage("no destination given");
-            let failure = draft.place.iter().fold(failure, |failure, place| failure.during(place));
-            failure.help(
-                "pass --queue or --exchange, or set \"exchange\" and \"routing_key\" in each \
-                 line",
+            refused(
+                "no destination given",
+                "pass --queue or --exchange, or set \"exchange\" and \"routing_key\" in each line",
             )
         })?;
         let key = (target, draft.content_type.clone());

@@ -1,19 +1,19 @@
 //! Where the messages come from.
 
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use acemq::text_file::Lines;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc::Sender;
 
-use super::{Draft, Publish, TraceArguments, draft::Fields};
+use super::{
+    Draft, Publish, TraceArguments,
+    draft::{self, Fields},
+};
 use crate::{
     failure::{Failure, Result},
-    input,
+    input::{self, Objects},
 };
 
 /// What is read, and as what.
@@ -57,103 +57,68 @@ impl Source {
         Ok(Self { input, content_type, arguments: publish.trace.clone() })
     }
 
-    /// Reads all of it, for as long as somebody wants it. Blocks.
+    /// Reads until the input ends or fails, or the receiver is gone. Blocks.
     pub(super) fn read(self, sender: &Sender<Result<Draft>>) {
-        let mut send = |draft: Result<Draft>| {
-            let is_good = draft.is_ok();
-            sender.blocking_send(draft).is_ok() && is_good
+        // Nobody receives this error: it only ends the reading.
+        let send = |draft| sender.blocking_send(Ok(draft)).map_err(|_| Failure::interrupted());
+        let read = match &self.input {
+            Input::Body(body) => {
+                let guessed = || input::content_type_of(body).to_owned();
+                let content_type = self.content_type.clone().unwrap_or_else(guessed);
+                send(self.draft(body.clone(), content_type, None))
+            }
+            Input::Files(files) => files.iter().try_for_each(|file| {
+                let (body, content_type) = input::read_body(file, self.content_type.as_deref())?;
+                send(self.draft(body, content_type, (files.len() > 1).then(|| input::name(file))))
+            }),
+            Input::Lines(files) => files.iter().try_for_each(|file| self.lines(file, send)),
+            Input::Envelopes(files) => files.iter().try_for_each(|file| {
+                let mut objects = Objects::open(file)?;
+                while let Some((given, place)) = objects.next(draft::FORMAT)? {
+                    send(Draft::new(given, place, &self.arguments)?)?;
+                }
+                Ok(())
+            }),
         };
-        match &self.input {
-            Input::Body(body) => _ = send(Ok(self.body(None, body.clone(), None))),
-            Input::Files(files) => {
-                for file in files {
-                    let place = (files.len() > 1).then(|| file.display().to_string());
-                    let draft = input::read(file).map(|body| self.body(Some(file), body, place));
-                    if !send(draft) {
-                        return;
-                    }
-                }
-            }
-            Input::Lines(files) => {
-                self.each_line(files, |line, place| self.line(line, place), &mut send)
-            }
-            Input::Envelopes(files) => self.each_line(
-                files,
-                |line, place| Draft::from_json(text(&line, &place)?, place, &self.arguments),
-                &mut send,
-            ),
+        if let Err(failure) = read {
+            _ = sender.blocking_send(Err(failure));
         }
     }
 
-    fn body(&self, file: Option<&Path>, body: Bytes, place: Option<String>) -> Draft {
-        let guessed = || input::content_type_of(file, &body).to_owned();
-        let content_type = self.content_type.clone().unwrap_or_else(guessed);
+    fn draft(&self, body: Bytes, content_type: String, place: Option<String>) -> Draft {
         let fields = Fields::from(&self.arguments);
-        Draft { place, target: None, content_type, body, fields }
+        Draft { place, target: None, is_dead_letter: false, content_type, body, fields }
     }
 
-    fn line(&self, line: Vec<u8>, place: String) -> Result<Draft> {
-        if self.content_type.is_none() {
-            serde_json::from_slice::<IgnoredAny>(&line).map_err(|error| {
-                Failure::usage(format!("{place} is not JSON: {error}"))
-                    .help("set the format, for example --content-type text/plain")
-            })?;
-        }
-        let content_type = self.content_type.clone().unwrap_or_else(|| input::JSON.to_owned());
-        let fields = Fields::from(&self.arguments);
-        Ok(Draft { place: Some(place), target: None, content_type, body: line.into(), fields })
-    }
-
-    /// Reads the lines that are not blank, until one fails or nobody wants more.
-    fn each_line(
-        &self,
-        files: &[PathBuf],
-        draft: impl Fn(Vec<u8>, String) -> Result<Draft>,
-        send: &mut impl FnMut(Result<Draft>) -> bool,
-    ) {
-        for file in files {
-            let mut reader = match open(file) {
-                Ok(reader) => reader,
-                Err(failure) => {
-                    send(Err(failure));
-                    return;
-                }
+    /// Sends each line that is not blank.
+    fn lines(&self, file: &Path, send: impl Fn(Draft) -> Result) -> Result {
+        let mut lines = Lines::new(input::open(file)?, input::BODY_LIMIT);
+        loop {
+            let line = match self.content_type {
+                Some(_) => lines.next_bytes(),
+                None => lines.next_text().map(|line| line.map(String::into_bytes)),
             };
-            let name = if files.len() > 1 { format!("{} ", file.display()) } else { String::new() };
-            for number in 1_u64.. {
-                let mut line = Vec::new();
-                let drafted = match reader.read_until(b'\n', &mut line) {
-                    Ok(0) => break,
-                    Ok(_) => {
-                        if line.trim_ascii().is_empty() {
-                            continue;
-                        }
-                        for end in [b'\n', b'\r'] {
-                            _ = line.pop_if(|last| *last == end);
-                        }
-                        draft(line, format!("{name}line {number}"))
-                    }
-                    Err(error) => Err(input::unreadable(file, &error)),
-                };
-                if !send(drafted) {
-                    return;
-                }
+            let Some(mut line) = line.map_err(|error| input::unreadable(file, &error))? else {
+                return Ok(());
+            };
+            if line.trim_ascii().is_empty() {
+                continue;
             }
+            for end in [b'\n', b'\r'] {
+                _ = line.pop_if(|last| *last == end);
+            }
+            let place = input::place(file, lines.number());
+            if self.content_type.is_none() {
+                serde_json::from_slice::<IgnoredAny>(&line).map_err(|error| {
+                    let fault = input::json_fault(&error, 0);
+                    Failure::usage(format!("{place} is not JSON: {fault}")).help(
+                        "put each value on one line (`jq -c .`), or set another format, such as \
+                         --content-type text/plain",
+                    )
+                })?;
+            }
+            let content_type = self.content_type.as_deref().unwrap_or(input::JSON).to_owned();
+            send(self.draft(line.into(), content_type, Some(place)))?;
         }
     }
-}
-
-fn open(file: &Path) -> Result<Box<dyn BufRead>> {
-    if input::is_standard_input(file) {
-        return Ok(Box::new(BufReader::new(io::stdin())));
-    }
-    match File::open(file) {
-        Ok(file) => Ok(Box::new(BufReader::new(file))),
-        Err(error) => Err(input::unreadable(file, &error)),
-    }
-}
-
-fn text<'a>(line: &'a [u8], place: &str) -> Result<&'a str> {
-    std::str::from_utf8(line)
-        .map_err(|error| Failure::usage(format!("{place} is not valid UTF-8: {error}")))
 }

@@ -164,7 +164,7 @@ impl OutboxConfig {
         match (&self.database, &self.database_file, &self.database_env) {
             (None, None, None) => Ok(None),
             (Some(url), None, None) => Ok(Some(url.clone())),
-            (None, Some(file), None) => Secret::read(file).map(Some),
+            (None, Some(file), None) => Secret::read_url(file).map(Some),
             (None, None, Some(name)) => match Secret::environment(name) {
                 Some(url) => Ok(Some(url)),
                 None => Err(Failure::usage(format!(

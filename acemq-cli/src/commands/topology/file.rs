@@ -1,6 +1,6 @@
-//! A topology as a file says it, in TOML or YAML.
+//! A topology as a file says it, in TOML, YAML or RabbitMQ's definitions format.
 
-use std::{collections::BTreeMap, fs, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use acemq::{
     Exchange, ExchangeKind, HeaderMatch, HeaderValue, Overflow, Queue, RetryPolicy, Stream,
@@ -9,9 +9,11 @@ use acemq::{
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::Value;
 
+use super::{definitions::Definitions, yaml};
 use crate::{
     failure::{Failure, Result},
-    outgoing,
+    input, outgoing,
+    output::Output,
 };
 
 /// A file of a topology.
@@ -27,6 +29,7 @@ struct TopologyFile {
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct ExchangeEntry {
     name: String,
+    #[serde(alias = "type")]
     kind: Kind,
     alternate: Option<String>,
     #[serde(default)]
@@ -169,39 +172,66 @@ impl<'de> Deserialize<'de> for Arguments {
     }
 }
 
-/// Reads a file, whose name says whether it is TOML or YAML.
-pub(super) fn read(file: &Path) -> Result<Topology> {
-    let shown = file.display();
-    let text = fs::read_to_string(file).map_err(|error| {
-        Failure::usage(format!("read the topology in {shown}: {error}"))
-            .help("check that the file exists and is readable")
-    })?;
+/// What a file holds. Definitions may cover several virtual hosts, so they need the connection.
+pub(super) enum Contents {
+    Topology(Topology),
+    Definitions(Definitions),
+}
+
+/// Reads a file, whose name says its format.
+pub(super) fn read(file: &Path) -> Result<Contents> {
     let extension = file.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
-    let parsed = match extension.to_ascii_lowercase().as_str() {
-        "toml" => from_toml(&text),
-        "yaml" | "yml" => serde_saphyr::from_str(&text).map_err(|error| error.to_string()),
+    let parse: fn(&str) -> std::result::Result<_, String> = match &*extension.to_ascii_lowercase() {
+        "toml" => {
+            |text| input::parse_toml::<TopologyFile>(text)?.topology().map(Contents::Topology)
+        }
+        "yaml" | "yml" => {
+            |text| yaml::parse::<TopologyFile>(text)?.topology().map(Contents::Topology)
+        }
+        "json" => |text| {
+            serde_json::from_str(text).map(Contents::Definitions).map_err(|error| error.to_string())
+        },
         _ => {
-            return Err(Failure::usage(format!(
-                "read the topology in {shown}: unsupported file extension"
-            ))
-            .help("rename it to NAME.toml or NAME.yaml"));
+            let text = format!("read the topology in {}: unknown file extension", file.display());
+            return Err(Failure::usage(text).help(
+                "rename it to NAME.toml, NAME.yaml or, for RabbitMQ's definitions, NAME.json",
+            ));
         }
     };
-    let topology = parsed.and_then(|file: TopologyFile| file.topology()).map_err(|why| {
-        Failure::usage(format!("read the topology in {shown}: {why}"))
-            .help("see docs/reference/cli.md for the topology file format")
-    })?;
-    topology.check()?;
+    match parse(&input::read_text(file)?).map_err(|why| invalid(file, &why))? {
+        Contents::Topology(topology) => checked(topology, file).map(Contents::Topology),
+        Contents::Definitions(all) if all.is_empty() => Err(invalid(file, EMPTY)),
+        definitions => Ok(definitions),
+    }
+}
+
+impl Contents {
+    /// The topology for the virtual host `vhost`.
+    pub(super) fn topology(self, file: &Path, vhost: &str, output: &Output) -> Result<Topology> {
+        match self {
+            Self::Topology(topology) => Ok(topology),
+            Self::Definitions(definitions) => {
+                let topology = definitions.topology(vhost, |warning| output.warn(warning));
+                checked(topology.map_err(|why| invalid(file, &why))?, file)
+            }
+        }
+    }
+}
+
+const EMPTY: &str = "it has no exchanges, queues or bindings to declare";
+
+/// An empty topology is refused, or a deployment check would pass on a truncated file.
+fn checked(topology: Topology, file: &Path) -> Result<Topology> {
+    if topology == Topology::new() {
+        return Err(invalid(file, EMPTY));
+    }
+    topology.check().map_err(|error| Failure::from(error).during(input::name(file)))?;
     Ok(topology)
 }
 
-fn from_toml(text: &str) -> std::result::Result<TopologyFile, String> {
-    toml::from_str(text).map_err(|error| {
-        // Counted by line breaks: a place at the beginning of a line is on that line.
-        let line = error.span().map(|span| text[..span.start].matches('\n').count() + 1);
-        let place = line.map(|line| format!("line {line}: ")).unwrap_or_default();
-        format!("{place}{}", error.message())
-    })
+fn invalid(file: &Path, why: &str) -> Failure {
+    Failure::usage(format!("read the topology in {}: {why}", file.display()))
+        .help("see docs/reference/cli.md for the topology file format")
 }
 
 impl TopologyFile {
@@ -403,7 +433,9 @@ impl BindingEntry {
 fn duration<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> std::result::Result<Option<Duration>, D::Error> {
-    let text = String::deserialize(deserializer)?;
+    let Value::String(text) = Value::deserialize(deserializer)? else {
+        return Err(D::Error::custom("expected a duration with a unit, such as \"60s\""));
+    };
     crate::duration::parse(&text)
         .map(Some)
         .map_err(|error| D::Error::custom(format!("invalid duration {text:?}: {error}")))

@@ -1,6 +1,8 @@
 //! `acemq topology`: a topology in a file against a broker.
 
+mod definitions;
 mod file;
+mod yaml;
 
 use std::path::PathBuf;
 
@@ -8,17 +10,18 @@ use acemq::{PlannedStatus, TopologyPlan, management::Management};
 use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 
+use self::definitions::Definitions;
 use crate::{
     connect::BrokerArguments,
     context::Context,
     exit::Exit,
     failure::{Failure, Result, ignore_broken_pipe},
-    management,
-    output::{Line, Table},
+    management::{self, HOW_TO_NAME, ManagementArguments},
+    output::{Line, Table, escape},
     secret::Secret,
 };
 
-/// Plan, apply or validate a file of exchanges, queues and bindings
+/// Plan, apply, validate or export a file of exchanges, queues and bindings
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Topology {
@@ -37,11 +40,22 @@ enum Command {
     /// Check that all exchanges and queues match the file, without changing anything
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate(Asked),
+    /// Print the exchanges, queues and bindings of a virtual host as RabbitMQ definitions (JSON)
+    #[command(after_help = EXPORT_EXAMPLES)]
+    Export(Export),
+}
+
+#[derive(Args, Debug)]
+struct Export {
+    #[command(flatten)]
+    broker: BrokerArguments,
+    #[command(flatten)]
+    management: ManagementArguments,
 }
 
 #[derive(Args, Debug)]
 struct Asked {
-    /// Topology file: NAME.toml or NAME.yaml
+    /// Topology file: NAME.toml, NAME.yaml, or RabbitMQ definitions in NAME.json
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -77,13 +91,37 @@ Examples:
 
 Exits with 1 if an object exists with different settings, and with 5 if one is missing.";
 
+const EXPORT_EXAMPLES: &str = "\
+Examples:
+  acemq topology export > definitions.json
+
+Needs the management API. Policies, users and exclusive queues are not exported.";
+
 impl Topology {
     pub(crate) async fn run(self, context: &Context) -> Result {
         match self.command {
             Command::Plan(asked) => asked.run(Doing::Plan, context).await,
             Command::Apply(asked) => asked.run(Doing::Apply, context).await,
             Command::Validate(asked) => asked.run(Doing::Validate, context).await,
+            Command::Export(export) => export.run(context).await,
         }
+    }
+}
+
+impl Export {
+    async fn run(self, context: &Context) -> Result {
+        let (mq, output) = (self.broker.connect(context).await?, &context.output);
+        let management = self.management.reach(&self.broker, &mq, context).await;
+        mq.close().await?;
+        let management = management.map_err(|failure| {
+            failure.during("exporting a topology needs the management API").help(HOW_TO_NAME)
+        })?;
+        let definitions = Definitions::export(&management, |warning| output.warn(warning)).await?;
+        if output.is_json() {
+            return output.object(&definitions);
+        }
+        let text = serde_json::to_string_pretty(&definitions).map_err(std::io::Error::from)?;
+        text.lines().try_for_each(|line| output.lines(&escape::json(line)))
     }
 }
 
@@ -96,9 +134,11 @@ enum Doing {
 
 impl Asked {
     async fn run(self, doing: Doing, context: &Context) -> Result {
-        let topology = file::read(&self.file)?;
+        let contents = file::read(&self.file)?;
         let management = self.management(context)?;
         let client = self.broker.connect(context).await?;
+        let vhost = management::vhost_of(&client);
+        let topology = contents.topology(&self.file, &vhost, &context.output)?;
         let plan = match &management {
             Some(management) => client.plan_with(management, &topology).await?,
             None => client.plan(&topology).await?,
@@ -109,11 +149,11 @@ impl Asked {
             match doing {
                 Doing::Plan => {}
                 Doing::Apply => {
-                    client.apply(&topology).await?;
+                    client.apply(&topology).await.map_err(without_plan)?;
                     let made = plan.changes().count();
                     context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
-                Doing::Validate => client.validate(&topology).await?,
+                Doing::Validate => client.validate(&topology).await.map_err(without_plan)?,
             }
         }
         client.close().await?;
@@ -123,6 +163,14 @@ impl Asked {
     fn management(&self, context: &Context) -> Result<Option<Management>> {
         let url = management::named(self.management.as_ref(), context);
         Ok(url.map(|url| Management::at(url.expose()).build()).transpose()?)
+    }
+}
+
+/// The library appends the plan to some errors, but it has been printed already.
+fn without_plan(error: acemq::Error) -> Failure {
+    match error.to_string().split_once("\ntopology plan:") {
+        Some((text, _)) => Failure::new(Exit::of(error.kind()), text),
+        None => error.into(),
     }
 }
 

@@ -1,12 +1,11 @@
 use super::*;
 
 fn toml(text: &str) -> std::result::Result<Topology, String> {
-    from_toml(text)?.topology()
+    input::parse_toml::<TopologyFile>(text)?.topology()
 }
 
 fn yaml(text: &str) -> std::result::Result<Topology, String> {
-    let file: TopologyFile = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
-    file.topology()
+    yaml::parse::<TopologyFile>(text)?.topology()
 }
 
 #[test]

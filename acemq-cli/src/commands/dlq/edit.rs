@@ -1,0 +1,121 @@
+//! Replaying one dead letter with an edited body.
+
+use std::path::PathBuf;
+
+use acemq::{BodyView, ClaimCheck, Encrypted, QueueInfo, QueuedMessage, text_file};
+use bytes::Bytes;
+use clap::{Args, builder::NonEmptyStringValueParser};
+
+use super::{filter::Filter, queues::Queues};
+use crate::{
+    exit::Exit,
+    failure::{Failure, Result},
+    input,
+};
+
+#[derive(Args, Debug)]
+pub(super) struct EditArguments {
+    /// Replace the body of the one matching message with this file, or - for standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "limit")]
+    body_file: Option<PathBuf>,
+    /// Content type of the new body, which is then sent unchecked [default: that of the original]
+    #[arg(long, value_name = "TYPE", requires = "body_file", value_parser = NonEmptyStringValueParser::new())]
+    content_type: Option<String>,
+}
+
+/// A new body as it was read.
+pub(super) struct Edit {
+    file: PathBuf,
+    body: Bytes,
+    pub(super) content_type: Option<String>,
+}
+
+impl EditArguments {
+    pub(super) async fn read(self) -> Result<Option<Edit>> {
+        let Self { body_file: Some(file), content_type } = self else { return Ok(None) };
+        input::aside(|| Ok(Some(Edit { body: input::read(&file)?, file, content_type }))).await
+    }
+}
+
+impl Edit {
+    /// Finds the one message that matches, and returns its fingerprint and its new body.
+    pub(super) async fn prepare(
+        &self,
+        queue: &QueueInfo,
+        filter: &Filter,
+        queues: &Queues<'_>,
+    ) -> Result<(String, Bytes)> {
+        let mut found = Vec::new();
+        let keep = |message| {
+            found.push(message);
+            true
+        };
+        queues.matches(queue, filter, Some(2), keep).await?;
+        let name = &queue.name;
+        let original = match &found[..] {
+            [original] => original,
+            [] => {
+                let text = format!("there is no matching message in \"{name}\"");
+                return Err(Failure::new(Exit::NotFound, text)
+                    .help("list the messages with `acemq dlq list QUEUE`"));
+            }
+            _ => {
+                let text =
+                    format!("--body-file needs one message, but several in \"{name}\" match");
+                return Err(Failure::usage(text).help("select it with --id or --position"));
+            }
+        };
+        let content_type = self.content_type.as_deref();
+        let body = match content_type {
+            None => self.decoded_like(original)?,
+            Some(_) => self.body.clone(),
+        };
+        check_edit(original, &body, content_type)
+            .map_err(|failure| failure.during(input::name(&self.file)))?;
+        Ok((original.fingerprint(), body))
+    }
+
+    fn decoded_like(&self, original: &QueuedMessage) -> Result<Bytes> {
+        let is_text = match original.content_type() {
+            // XML declares its own encoding.
+            Some(xml) if xml.contains("xml") => false,
+            Some(content_type) => {
+                !matches!(BodyView::of(Some(content_type), b""), BodyView::Bytes(_))
+            }
+            None => matches!(original.view(), BodyView::Json(_)),
+        };
+        if !is_text {
+            return Ok(self.body.clone());
+        }
+        let text = text_file::decode(&self.body);
+        Ok(text.map_err(|error| input::unreadable(&self.file, &error))?.into())
+    }
+}
+
+/// Refuses a body that the consumers of `original` could not decode, since the replay deletes the
+/// original. An explicit `content_type` accepts any bytes.
+pub(crate) fn check_edit(
+    original: &QueuedMessage,
+    body: &[u8],
+    content_type: Option<&str>,
+) -> Result {
+    if content_type.is_some() {
+        return Ok(());
+    }
+    let is_json = matches!(original.view(), BodyView::Json(_));
+    let old = original.body();
+    let checked = if Encrypted::key_id_of(old).is_some()
+        || ClaimCheck::key_of(old).is_some()
+        || ClaimCheck::inline_payload_of(old).is_some()
+    {
+        Err("the original body is encrypted or a claim check".to_owned())
+    } else if body.trim_ascii().is_empty() {
+        Err("the new body is empty".to_owned())
+    } else if body.starts_with(b"\x1f\x8b") && original.properties().content_encoding().is_some() {
+        Err("the new body must not be compressed".to_owned())
+    } else {
+        let content_type = original.content_type().or_else(|| is_json.then_some(input::JSON));
+        content_type.map_or(Ok(()), |content_type| input::check_syntax(body, content_type))
+    };
+    checked.map_err(|why| Failure::usage(why).help(input::SEND_UNCHECKED))
+}

@@ -1,0 +1,160 @@
+//! `acemq dlq export` and `acemq dlq import`.
+
+use std::path::{Path, PathBuf};
+
+use acemq::QueuedMessage;
+use clap::{Args, builder::NonEmptyStringValueParser};
+use futures_util::future::join_all;
+use serde_json::json;
+use tokio::{
+    sync::mpsc,
+    task::{block_in_place, spawn_blocking},
+};
+
+use super::{
+    filter::Filter,
+    queues::{QueueArguments, Queues},
+};
+use crate::{
+    context::Context,
+    failure::{Failure, Result, ignore_broken_pipe},
+    input::{self, Objects},
+    store::counted,
+};
+
+/// How many imported messages are in flight, and how many more are read ahead.
+const BATCH: usize = 64;
+
+/// Print dead letters with their bodies, properties and typed headers
+///
+/// Prints one JSON object per line, which `acemq dlq import` reads. The messages stay in the queue.
+#[derive(Args, Debug)]
+#[command(after_help = EXPORT_EXAMPLES)]
+pub(super) struct Export {
+    /// Queue whose .dlq to read, or the .dlq or .parked itself
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    queue: String,
+    /// Maximum number of messages [default: all present at the start]
+    #[arg(long, short = 'n', value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    queues: QueueArguments,
+}
+
+const EXPORT_EXAMPLES: &str = "\
+Examples:
+  acemq dlq export orders > orders.jsonl
+  acemq dlq export orders.parked --older-than 30days | gzip > old.jsonl.gz";
+
+/// Add exported messages to a dead-letter queue
+///
+/// A file is checked before anything is published. Importing twice adds the messages twice.
+#[derive(Args, Debug)]
+#[command(after_help = IMPORT_EXAMPLES)]
+pub(super) struct Import {
+    /// Queue whose .dlq to publish to, or the .dlq or .parked itself
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    queue: String,
+    /// Output of `acemq dlq export`, or - for standard input
+    file: PathBuf,
+    #[command(flatten)]
+    queues: QueueArguments,
+}
+
+const IMPORT_EXAMPLES: &str = "\
+Examples:
+  acemq dlq import orders orders.jsonl
+  gunzip < old.jsonl.gz | acemq dlq import orders.parked -";
+
+impl Export {
+    pub(super) async fn run(self, context: &Context) -> Result {
+        let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
+        let work = async |queues: &Queues<'_>| {
+            let queue = queues.inspect(&name).await?;
+            queues.report_held([&name].into_iter()).await;
+            let (mut exported, mut printed) = (0, Ok(()));
+            let mut missing = self.filter.named();
+            let print = |message: QueuedMessage| {
+                // A pipe may be slow, and the connection must not wait for it.
+                printed = block_in_place(|| output.object(&message));
+                exported += 1;
+                missing.remove(&message);
+                printed.is_ok()
+            };
+            let unread = queues.matches(&queue, &self.filter, self.limit, print).await?;
+            printed?;
+            output.note(format!("exported {} from {name}", counted(exported, "message")));
+            queues.report_unread(&name, unread);
+            if unread == 0 { missing.require_none(&name) } else { Ok(()) }
+        };
+        self.queues.with(context, work).await
+    }
+}
+
+impl Import {
+    pub(super) async fn run(self, context: &Context) -> Result {
+        // Otherwise the retry after a bad line would duplicate the messages before it.
+        if !input::is_standard_input(&self.file) {
+            input::check(std::slice::from_ref(&self.file))?;
+            let file = self.file.clone();
+            if file.is_file() {
+                input::aside(move || read(&file, |_| true)).await?;
+            }
+        }
+        let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
+        let work = async |queues: &Queues<'_>| {
+            queues.inspect(&name).await?;
+            let mut imported = 0;
+            let result = self.publish(&name, queues, &mut imported, context).await;
+            let messages = counted(imported, "message");
+            ignore_broken_pipe(match output.is_json() {
+                true => output.object(&json!({ "queue": name, "imported": imported })),
+                false => output.line(format!("imported {messages} into {name}")),
+            })?;
+            result
+        };
+        self.queues.with(context, work).await
+    }
+
+    async fn publish(
+        &self,
+        name: &str,
+        queues: &Queues<'_>,
+        imported: &mut u64,
+        context: &Context,
+    ) -> Result {
+        let (file, (sender, mut messages)) = (self.file.clone(), mpsc::channel(BATCH));
+        let reading = spawn_blocking(move || read(&file, |it| sender.blocking_send(it).is_ok()));
+        let progress = context.output.progress(None, "imported");
+        loop {
+            let mut batch = Vec::new();
+            tokio::select! {
+                biased;
+                () = context.interrupt.requested() => return Err(Failure::interrupted()),
+                _ = messages.recv_many(&mut batch, BATCH) => {}
+            }
+            if batch.is_empty() {
+                return reading.await.map_err(std::io::Error::from)?;
+            }
+            let confirms = batch.iter().map(async |(message, place)| {
+                let confirmed = queues.mq.import(name, message).await;
+                confirmed.map_err(|error| Failure::from(error).during(place))
+            });
+            let confirms = join_all(confirms).await;
+            *imported += confirms.iter().flatten().count() as u64;
+            progress.set(*imported);
+            confirms.into_iter().collect::<Result>()?;
+        }
+    }
+}
+
+/// Passes each message and its place to `take` until that returns `false`. Blocks.
+fn read(file: &Path, mut take: impl FnMut((QueuedMessage, String)) -> bool) -> Result {
+    let mut objects = Objects::open(file)?;
+    let help = "the input must be the output of `acemq dlq export`; publish other messages with \
+                `acemq publish --envelopes`";
+    while objects.next(help)?.is_some_and(&mut take) {}
+    Ok(())
+}

@@ -1,0 +1,314 @@
+//! RabbitMQ's definitions format (`definitions.json`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use acemq::{
+    Exchange, ExchangeKind, HeaderValue, Headers, Queue, Topology, management::Management,
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde_json::Value;
+
+use crate::{failure::Result, outgoing, output::header_value};
+
+const QUEUE_TYPE: &str = "x-queue-type";
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Definitions {
+    exchanges: Vec<ExchangeEntry>,
+    queues: Vec<QueueEntry>,
+    bindings: Vec<BindingEntry>,
+    /// Users, policies, version numbers and so on.
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct ExchangeEntry {
+    name: String,
+    #[serde(skip_serializing)]
+    vhost: Option<String>,
+    r#type: String,
+    #[serde(default = "durable")]
+    durable: bool,
+    #[serde(default)]
+    auto_delete: bool,
+    #[serde(default)]
+    internal: bool,
+    #[serde(default)]
+    arguments: Arguments,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct QueueEntry {
+    name: String,
+    #[serde(skip_serializing)]
+    vhost: Option<String>,
+    #[serde(skip_serializing)]
+    r#type: Option<String>,
+    #[serde(default = "durable")]
+    durable: bool,
+    #[serde(default)]
+    auto_delete: bool,
+    #[serde(default)]
+    arguments: Arguments,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct BindingEntry {
+    source: String,
+    #[serde(skip_serializing)]
+    vhost: Option<String>,
+    destination: String,
+    destination_type: Destination,
+    #[serde(default)]
+    routing_key: String,
+    #[serde(default)]
+    arguments: Arguments,
+    #[serde(skip_serializing, rename = "properties_key")]
+    _properties_key: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Destination {
+    Exchange,
+    Queue,
+}
+
+/// RabbitMQ's default on import.
+fn durable() -> bool {
+    true
+}
+
+#[derive(Debug, Default)]
+struct Arguments(Headers);
+
+impl<'de> Deserialize<'de> for Arguments {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
+        match Value::deserialize(deserializer)? {
+            Value::Object(object) => outgoing::headers(&object).map(Self).map_err(D::Error::custom),
+            // RabbitMQ writes an empty table in these ways too.
+            Value::Null => Ok(Self::default()),
+            Value::Array(values) if values.is_empty() => Ok(Self::default()),
+            _ => Err(D::Error::custom("expected an object of arguments")),
+        }
+    }
+}
+
+impl Serialize for Arguments {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, header_value(value))))
+    }
+}
+
+/// Whether every virtual host has this exchange.
+fn is_built_in(exchange: &str) -> bool {
+    exchange.is_empty() || exchange.starts_with("amq.")
+}
+
+impl Definitions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.exchanges.is_empty() && self.queues.is_empty() && self.bindings.is_empty()
+    }
+
+    /// Reads a virtual host. Exclusive queues belong to their connections and are left out.
+    pub(super) async fn export(management: &Management, warn: impl Fn(String)) -> Result<Self> {
+        let mut all = Self::default();
+        let mut bind = |source, destination, destination_type, routing_key, arguments| {
+            let mut binding = BindingEntry {
+                source,
+                vhost: None,
+                destination,
+                destination_type,
+                routing_key,
+                arguments: Arguments(arguments),
+                _properties_key: None,
+            };
+            binding.restore_void_values(&warn);
+            all.bindings.push(binding);
+        };
+        let mut exchanges = management.exchanges().await?;
+        exchanges.sort_by(|one, other| one.name.cmp(&other.name));
+        for exchange in exchanges.into_iter().filter(|exchange| !exchange.name.is_empty()) {
+            for it in management.exchange_bindings_of(&exchange.name).await? {
+                bind(
+                    it.source,
+                    it.destination,
+                    Destination::Exchange,
+                    it.routing_key,
+                    it.arguments,
+                );
+            }
+            all.exchanges.extend((!is_built_in(&exchange.name)).then_some(ExchangeEntry {
+                name: exchange.name,
+                vhost: None,
+                r#type: exchange.kind,
+                durable: exchange.durable,
+                auto_delete: exchange.auto_delete,
+                internal: exchange.internal,
+                arguments: Arguments(exchange.arguments),
+            }));
+        }
+        for mut queue in management.queues().await?.into_iter().filter(|queue| !queue.exclusive) {
+            for it in management.bindings_of(&queue.name).await? {
+                bind(it.exchange, it.queue, Destination::Queue, it.routing_key, it.arguments);
+            }
+            // Another virtual host may have another default type.
+            queue.arguments.insert(QUEUE_TYPE.to_owned(), queue.kind.into());
+            all.queues.push(QueueEntry {
+                name: queue.name,
+                vhost: None,
+                r#type: None,
+                durable: queue.durable,
+                auto_delete: queue.auto_delete,
+                arguments: Arguments(queue.arguments),
+            });
+        }
+        Ok(all)
+    }
+
+    /// The objects for the virtual host `vhost`. `warn` is told of everything that is left out.
+    pub(super) fn topology(
+        mut self,
+        vhost: &str,
+        warn: impl Fn(String),
+    ) -> std::result::Result<Topology, String> {
+        self.select(vhost, &warn)?;
+        let has_entries = |value: &Value| value.as_array().is_some_and(|list| !list.is_empty());
+        let sections = self.others.iter().filter(|(_, value)| has_entries(value));
+        let sections: Vec<_> = sections.map(|(name, _)| name.as_str()).collect();
+        if !sections.is_empty() {
+            warn(format!("skipped sections: {}", sections.join(", ")));
+        }
+        let (mut topology, mut skipped) = (Topology::new(), BTreeSet::new());
+        for entry in self.exchanges.into_iter().filter(|entry| !is_built_in(&entry.name)) {
+            let name = entry.name.clone();
+            match entry.exchange()? {
+                Some(exchange) => topology = topology.exchange(exchange),
+                None => {
+                    warn(format!(
+                        "skipped exchange \"{name}\" and its bindings: it needs a plugin"
+                    ));
+                    skipped.insert((Destination::Exchange, name));
+                }
+            }
+        }
+        for entry in self.queues {
+            if entry.durable && !entry.name.starts_with("amq.") {
+                topology = topology.queue(entry.queue());
+            } else {
+                let name = entry.name;
+                warn(format!(
+                    "skipped queue \"{name}\" and its bindings: it is transient or server-named"
+                ));
+                skipped.insert((Destination::Queue, name));
+            }
+        }
+        for mut it in self.bindings {
+            let is_skipped = |kind, name: &str| skipped.contains(&(kind, name.to_owned()));
+            if it.source.is_empty()
+                || is_skipped(Destination::Exchange, &it.source)
+                || is_skipped(it.destination_type, &it.destination)
+            {
+                continue;
+            }
+            it.restore_void_values(&warn);
+            let bind = match it.destination_type {
+                Destination::Queue => Topology::bind_with_arguments,
+                Destination::Exchange => Topology::bind_exchange_with_arguments,
+            };
+            topology = bind(topology, it.destination, it.source, it.routing_key, it.arguments.0);
+        }
+        Ok(topology)
+    }
+
+    /// A file of several virtual hosts must have `vhost`. A file of one applies to any.
+    fn select(&mut self, vhost: &str, warn: impl Fn(String)) -> std::result::Result<(), String> {
+        let named = (self.exchanges.iter().map(|it| &it.vhost))
+            .chain(self.queues.iter().map(|it| &it.vhost))
+            .chain(self.bindings.iter().map(|it| &it.vhost));
+        let mut others: BTreeSet<_> = named.flatten().map(|name| format!("{name:?}")).collect();
+        let has_vhost = others.remove(&format!("{vhost:?}"));
+        let (count, others) = (others.len(), Vec::from_iter(others).join(", "));
+        match (has_vhost, count) {
+            (_, 0) => {}
+            (false, 1) => warn(format!("using virtual host {others} of the file for {vhost:?}")),
+            (false, _) => {
+                return Err(format!(
+                    "it has the virtual hosts {others}, but the broker URL names {vhost:?}"
+                ));
+            }
+            (true, _) => {
+                warn(format!("skipped virtual hosts: {others}"));
+                let is_wanted = |of: &Option<String>| of.as_deref().is_none_or(|of| of == vhost);
+                self.exchanges.retain(|it| is_wanted(&it.vhost));
+                self.queues.retain(|it| is_wanted(&it.vhost));
+                self.bindings.retain(|it| is_wanted(&it.vhost));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ExchangeEntry {
+    /// `None` for a plugin's type.
+    fn exchange(self) -> std::result::Result<Option<Exchange>, String> {
+        let kind = match &*self.r#type {
+            "direct" => ExchangeKind::Direct,
+            "fanout" => ExchangeKind::Fanout,
+            "headers" => ExchangeKind::Headers,
+            "topic" => ExchangeKind::Topic,
+            plugin if plugin.starts_with("x-") => return Ok(None),
+            other => {
+                return Err(format!("exchange {:?} has the unknown type {other:?}", self.name));
+            }
+        };
+        let mut exchange = Exchange::new(self.name, kind);
+        if self.internal {
+            exchange = exchange.internal();
+        }
+        if !self.durable {
+            exchange = exchange.transient();
+        }
+        if self.auto_delete {
+            exchange = exchange.auto_delete();
+        }
+        let arguments = self.arguments.0.into_iter();
+        Ok(Some(arguments.fold(exchange, |it, (name, value)| it.argument(name, value))))
+    }
+}
+
+impl QueueEntry {
+    fn queue(self) -> Queue {
+        let mut queue = Queue::new(self.name).untyped();
+        if self.auto_delete {
+            queue = queue.auto_delete();
+        }
+        let arguments = self.r#type.map(|kind| (QUEUE_TYPE.to_owned(), kind.into()));
+        let arguments = arguments.into_iter().chain(self.arguments.0);
+        // Some versions of RabbitMQ export a missing type as "undefined".
+        arguments
+            .filter(|(name, value)| name != QUEUE_TYPE || value.as_str() != Some("undefined"))
+            .fold(queue, |it, (name, value)| it.argument(name, value))
+    }
+}
+
+impl BindingEntry {
+    /// RabbitMQ writes a void value, which matches any value of a header, as "undefined".
+    fn restore_void_values(&mut self, warn: impl Fn(String)) {
+        for (name, value) in &mut self.arguments.0 {
+            if value.as_str() == Some("undefined") {
+                *value = HeaderValue::Null;
+                warn(format!(
+                    "the binding of \"{}\" to \"{}\" has {name} = \"undefined\", which is taken \
+                     to match any value",
+                    self.destination, self.source
+                ));
+            }
+        }
+    }
+}
