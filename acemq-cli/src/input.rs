@@ -25,10 +25,11 @@ pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 pub(crate) const BYTES: &str = "application/octet-stream";
 const XML: &str = "application/xml";
 
-/// The largest body in bytes: the default `max_message_size` of RabbitMQ 3, which 4 lowers.
-pub(crate) const BODY_LIMIT: usize = 128 << 20;
-/// The largest message as JSON, with room for the largest body in base64.
-const RECORD_LIMIT: usize = 192 << 20;
+/// The largest body in bytes: the highest `max_message_size` that RabbitMQ allows.
+const BODY_LIMIT: usize = 512 << 20;
+/// The largest line or JSON object in bytes. It has room for RabbitMQ 3's default maximum of 128 MiB
+/// in base64.
+pub(crate) const RECORD_LIMIT: usize = 192 << 20;
 
 pub(crate) const SEND_UNCHECKED: &str = "fix it, or pass --content-type to send it unchanged";
 
@@ -42,7 +43,11 @@ pub(crate) fn open(file: &Path) -> Result<Box<dyn Read>> {
 
 /// The bytes of a body, unchanged.
 pub(crate) fn read(file: &Path) -> Result<Bytes> {
-    let read = text_file::read_bytes(open(file)?, BODY_LIMIT);
+    let is_too_large = |about: fs::Metadata| about.len() > BODY_LIMIT as u64;
+    let read = match !is_standard_input(file) && fs::metadata(file).is_ok_and(is_too_large) {
+        true => Err(too_large("it", BODY_LIMIT)),
+        false => text_file::read_bytes(open(file)?, BODY_LIMIT),
+    };
     Ok(read.map_err(|error| unreadable(file, &error))?.into())
 }
 
@@ -101,7 +106,12 @@ pub(crate) fn check_syntax(body: &[u8], content_type: &str) -> std::result::Resu
         Some(codec.decode(body, content_type).now_or_never()?.err()?.to_string())
     }
     fault(&Json, body, content_type)
-        .or_else(|| fault(&Toml, body, content_type))
+        .or_else(|| {
+            // The codec's error has no line.
+            let fault = fault(&Toml, body, content_type)?;
+            let placed = str::from_utf8(body).map(parse_toml::<IgnoredAny>);
+            Some(placed.ok().and_then(std::result::Result::err).unwrap_or(fault))
+        })
         .or_else(|| fault(&Xml::default(), body, content_type))
         .or_else(|| fault(&Yaml, body, content_type))
         .map_or(Ok(()), Err)
@@ -146,6 +156,11 @@ pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Failure {
         io::ErrorKind::FileTooLarge => failure.help("check that this is the right input"),
         _ => failure.help("check that the file exists and is readable"),
     }
+}
+
+fn too_large(what: &str, limit: usize) -> io::Error {
+    let text = format!("{what} is larger than the limit of {} MiB", limit >> 20);
+    io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
 
 /// What errors call a file.

@@ -153,7 +153,8 @@ impl Register {
     }
 
     fn format(&self) -> Result<SchemaFormat> {
-        match (&self.format, self.file.extension().and_then(|extension| extension.to_str())) {
+        let extension = self.file.extension().map(|extension| extension.to_ascii_lowercase());
+        match (&self.format, extension.as_ref().and_then(|extension| extension.to_str())) {
             (Some(format), _) => Ok(format.as_str().into()),
             (None, Some("avsc")) => Ok(SchemaFormat::Avro),
             (None, Some("proto")) => Ok(SchemaFormat::Protobuf),

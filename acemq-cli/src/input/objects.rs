@@ -8,7 +8,7 @@ use std::{
 use acemq::text_file::Lines;
 use serde::de::DeserializeOwned;
 
-use super::{RECORD_LIMIT, json_fault, open, place, unreadable};
+use super::{RECORD_LIMIT, json_fault, open, place, too_large, unreadable};
 use crate::failure::{Failure, Result};
 
 /// Reads one object at a time, and never waits for input beyond it.
@@ -78,9 +78,8 @@ impl Read for Objects {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (Some(slot), Some(byte)) = (buffer.first_mut(), self.peek()?) else { return Ok(0) };
         if self.size == RECORD_LIMIT {
-            let (line, limit) = (self.lines.number(), RECORD_LIMIT >> 20);
-            let text = format!("the object at line {line} is larger than the limit of {limit} MiB");
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
+            let what = format!("the object at line {}", self.lines.number());
+            return Err(too_large(&what, RECORD_LIMIT));
         }
         *slot = byte;
         self.parsed += 1;

@@ -111,8 +111,8 @@ impl List {
                 rows.push(Row::of(&message, now));
                 true
             };
-            let unread = queues.matches(&queue, &self.filter, self.limit, keep).await?;
-            queues.report_unread(&queue.name, unread);
+            let coverage = queues.matches(&queue, &self.filter, self.limit, keep).await?;
+            queues.report_unread(&queue.name, &coverage);
         }
         Ok(rows)
     }

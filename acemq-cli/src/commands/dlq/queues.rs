@@ -64,6 +64,14 @@ impl QueueArguments {
     }
 }
 
+/// How much of a queue a search has read.
+pub(super) struct Coverage {
+    pub(super) read: u64,
+    pub(super) unread: u64,
+    /// Whether it stopped at its limit. Otherwise the unread messages had left the queue.
+    is_cut: bool,
+}
+
 /// The dead-letter and parking queues of a broker.
 pub(super) struct Queues<'a> {
     pub(super) mq: &'a Client,
@@ -130,15 +138,14 @@ impl Queues<'_> {
         }
     }
 
-    /// Passes at most `limit` matching messages to `see`, until it returns `false`. Returns how many
-    /// messages that left unread.
+    /// Passes at most `limit` matching messages to `see`, until it returns `false`.
     pub(super) async fn matches(
         &self,
         queue: &QueueInfo,
         filter: &Filter,
         limit: Option<u64>,
         mut see: impl FnMut(QueuedMessage) -> bool,
-    ) -> Result<u64> {
+    ) -> Result<Coverage> {
         let (mut wanted, now) = (limit.unwrap_or(u64::MAX), SystemTime::now());
         let (bound, mut read) = (if filter.is_empty() { wanted } else { u64::MAX }, 0);
         let select = |message| {
@@ -149,15 +156,18 @@ impl Queues<'_> {
             wanted > 0
         };
         self.scan(queue, bound, select).await?;
-        Ok(if wanted == 0 { queue.messages.saturating_sub(read) } else { 0 })
+        Ok(Coverage { read, unread: queue.messages.saturating_sub(read), is_cut: wanted == 0 })
     }
 
-    pub(super) fn report_unread(&self, queue: &str, unread: u64) {
-        if unread > 0 {
-            let messages = counted(unread, "more message");
-            let text = format!("\"{queue}\" has {messages}; increase --limit to read them");
-            self.context.output.warn(text);
-        }
+    pub(super) fn report_unread(&self, queue: &str, coverage: &Coverage) {
+        let messages = counted(coverage.unread, "more message");
+        self.context.output.warn(match coverage {
+            Coverage { unread: 0, .. } => return,
+            Coverage { is_cut: true, .. } => {
+                format!("\"{queue}\" has {messages}; increase --limit to read them")
+            }
+            _ => format!("\"{queue}\" had {messages}, which expired or went to another reader"),
+        });
     }
 
     /// Hands at most `limit` messages to `see`, while it wants more, and leaves them in the queue.

@@ -81,9 +81,9 @@ impl Summary {
             group.add(1, age, age);
             true
         };
-        let unread = queues.matches(&queue, filter, Some(limit), count).await?;
-        queues.report_unread(&self.queue, unread);
-        self.read = queue.messages - unread;
+        let coverage = queues.matches(&queue, filter, Some(limit), count).await?;
+        queues.report_unread(&self.queue, &coverage);
+        self.read = coverage.read;
         self.reasons = groups.into_values().collect();
         self.reasons.sort_by_key(|group| Reverse(group.count));
         Ok(())

@@ -83,11 +83,11 @@ impl Export {
                 missing.remove(&message);
                 printed.is_ok()
             };
-            let unread = queues.matches(&queue, &self.filter, self.limit, print).await?;
+            let coverage = queues.matches(&queue, &self.filter, self.limit, print).await?;
             printed?;
             output.note(format!("exported {} from {name}", counted(exported, "message")));
-            queues.report_unread(&name, unread);
-            if unread == 0 { missing.require_none(&name) } else { Ok(()) }
+            queues.report_unread(&name, &coverage);
+            if coverage.unread == 0 { missing.require_none(&name) } else { Ok(()) }
         };
         self.queues.with(context, work).await
     }

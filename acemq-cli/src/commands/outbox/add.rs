@@ -78,6 +78,11 @@ impl Add {
         store: &Store<'_>,
     ) -> Result {
         let record = self.record().await?;
+        if record.body().len() > 16 << 20 {
+            store.output().warn(
+                "the body is over 16 MiB, so RabbitMQ 4 refuses it unless max_message_size is raised",
+            );
+        }
         let (id, exchange, routing_key) = (record.id(), record.exchange(), record.routing_key());
         let is_new = store.ask(outbox.state_of(id)).await?.is_none();
         let failed = |cause: sqlx::Error| {

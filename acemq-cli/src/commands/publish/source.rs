@@ -92,7 +92,7 @@ impl Source {
 
     /// Sends each line that is not blank.
     fn lines(&self, file: &Path, send: impl Fn(Draft) -> Result) -> Result {
-        let mut lines = Lines::new(input::open(file)?, input::BODY_LIMIT);
+        let mut lines = Lines::new(input::open(file)?, input::RECORD_LIMIT);
         loop {
             let line = match self.content_type {
                 Some(_) => lines.next_bytes(),

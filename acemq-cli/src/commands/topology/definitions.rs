@@ -199,7 +199,7 @@ impl Definitions {
         }
         for entry in self.queues {
             if entry.durable && !entry.name.starts_with("amq.") {
-                topology = topology.queue(entry.queue());
+                topology = topology.queue(entry.queue()?);
             } else {
                 let name = entry.name;
                 warn(format!(
@@ -283,17 +283,23 @@ impl ExchangeEntry {
 }
 
 impl QueueEntry {
-    fn queue(self) -> Queue {
-        let mut queue = Queue::new(self.name).untyped();
+    fn queue(mut self) -> std::result::Result<Queue, String> {
+        let kind = self.arguments.0.remove(QUEUE_TYPE).or_else(|| self.r#type.map(Into::into));
+        let mut queue = Queue::new(&*self.name).untyped();
         if self.auto_delete {
             queue = queue.auto_delete();
         }
-        let arguments = self.r#type.map(|kind| (QUEUE_TYPE.to_owned(), kind.into()));
-        let arguments = arguments.into_iter().chain(self.arguments.0);
-        // Some versions of RabbitMQ export a missing type as "undefined".
-        arguments
-            .filter(|(name, value)| name != QUEUE_TYPE || value.as_str() != Some("undefined"))
-            .fold(queue, |it, (name, value)| it.argument(name, value))
+        match kind.as_ref().map(|kind| kind.as_str().unwrap_or_default()) {
+            // Some versions of RabbitMQ export a missing type as "undefined".
+            None | Some("undefined") => {}
+            Some(kind @ ("classic" | "quorum" | "stream")) => {
+                queue = queue.argument(QUEUE_TYPE, kind);
+            }
+            Some(other) => {
+                return Err(format!("queue {:?} has the unknown type {other:?}", self.name));
+            }
+        }
+        Ok(self.arguments.0.into_iter().fold(queue, |it, (name, value)| it.argument(name, value)))
     }
 }
 

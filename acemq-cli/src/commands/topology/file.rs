@@ -20,9 +20,10 @@ use crate::{
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct TopologyFile {
-    exchanges: Vec<ExchangeEntry>,
-    queues: Vec<QueueEntry>,
-    bindings: Vec<BindingEntry>,
+    // In YAML, a list whose entries are all commented out is null.
+    exchanges: Option<Vec<ExchangeEntry>>,
+    queues: Option<Vec<QueueEntry>>,
+    bindings: Option<Vec<BindingEntry>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -237,13 +238,13 @@ fn invalid(file: &Path, why: &str) -> Failure {
 impl TopologyFile {
     fn topology(self) -> std::result::Result<Topology, String> {
         let mut topology = Topology::new();
-        for exchange in self.exchanges {
+        for exchange in self.exchanges.unwrap_or_default() {
             topology = topology.exchange(exchange.exchange());
         }
-        for queue in self.queues {
+        for queue in self.queues.unwrap_or_default() {
             topology = topology.queue(queue.queue()?);
         }
-        for binding in self.bindings {
+        for binding in self.bindings.unwrap_or_default() {
             topology = binding.bind(topology)?;
         }
         Ok(topology)
