@@ -5,6 +5,7 @@
 mod broker;
 mod database;
 mod environment;
+mod files;
 mod help;
 mod messages;
 mod offline;

@@ -12,6 +12,14 @@ use crate::{
 
 const DOCUMENT: &str = include_str!("../../../docs/reference/cli.md");
 
+const MORE_BINDINGS: &str = "
+[[bindings]]
+destination-exchange = 'lost'
+exchange = 'amq.headers'
+match = 'any'
+headers = { a = 1.0, b = true, c = [1, 'x'], d = { '$timestamp' = 60 } }
+";
+
 /// A file in a folder of the test's own.
 fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().expect("a folder");
@@ -48,6 +56,7 @@ async fn a_topology_is_planned_applied_and_validated() {
         }
         let ended = topology("validate").ended();
         assert_eq!(ended.code, Some(5), "{ended:?}");
+        assert!(!ended.stderr.contains("\\n"), "{ended:?}");
         topology("apply").ended().done();
         topology("validate").ended().done();
         let plan = &topology("plan").arg("--json").ended().done().objects()[0];
@@ -99,11 +108,43 @@ async fn the_management_interface_tells_of_bindings() {
     let (_, example) = DOCUMENT.split_once("```toml\n[[exchanges]]").unwrap();
     let (example, _) = example.split_once("```").unwrap();
     let text = format!("[[exchanges]]{example}");
-    let other = OwnBroker::start().await.unwrap();
+    let text = text + MORE_BINDINGS;
     let (_folder, file) = self::file("topology.toml", &text);
-    for doing in ["apply", "validate"] {
-        acemq(["topology", doing, &file]).env("ACEMQ_URL", other.url()).ended().done();
+    let run = |vhost: &str, arguments: &[&str]| {
+        let at = |url: &str| {
+            let mut url = url::Url::parse(url).unwrap();
+            url.set_path(vhost);
+            String::from(url)
+        };
+        let mut command = acemq(["topology"]);
+        command.env("ACEMQ_URL", at(&own.url()));
+        command.env("ACEMQ_MANAGEMENT_URL", at(&own.management_url()));
+        command.args(arguments).ended().done()
+    };
+    let has_nothing_to_do = |vhost: &str, file: &str| {
+        let plan = &run(vhost, &["plan", file, "--json"]).objects()[0];
+        let objects = plan["objects"].as_array().unwrap();
+        assert!(objects.iter().all(|object| object["status"] == "present"), "{plan:#}");
+        assert!(plan["other_bindings"].as_array().is_none_or(Vec::is_empty), "{plan:#}");
+    };
+    for vhost in ["first", "second"] {
+        own.ctl(&["add_vhost", vhost]).await;
+        own.ctl(&["set_permissions", "-p", vhost, "guest", ".*", ".*", ".*"]).await;
     }
+    run("first", &["apply", &file]);
+    run("first", &["validate", &file]);
+    has_nothing_to_do("first", &file);
+
+    // An export recreates the topology elsewhere.
+    let (_folder, exported) = self::file("exported.json", &run("first", &["export"]).text());
+    run("second", &["apply", &exported]);
+    has_nothing_to_do("second", &exported);
+    has_nothing_to_do("second", &file);
+
+    // RabbitMQ's own export has every virtual host.
+    let all = own.folder().join("definitions.json");
+    own.ctl(&["export_definitions", all.to_str().unwrap()]).await;
+    has_nothing_to_do("second", all.to_str().unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,7 +179,7 @@ fn a_file_that_says_what_nobody_reads_is_refused_by_name_and_place() {
             assert!(ended.stderr.contains(part), "{part}: {ended:?}");
         }
     }
-    let (_folder, file) = file("topology.json", "{}");
+    let (_folder, file) = file("topology.ini", "{}");
     let ended = acemq(["topology", "plan", &file]).ended();
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.stderr.contains("NAME.toml"), "{ended:?}");

@@ -198,8 +198,8 @@ noise = '\x1b]0;owned\x07\u202e'
 send(queue + '.dlq', bytes(range(256)), message_id=noise, headers={
     'x-acemq-error': noise * 20, 'x-acemq-type': noise, noise: noise, 'x-acemq-first-seen': 2 ** 62})
 send(queue + '.dlq', b'\xae\x01\x02k1' + bytes(40), message_id='secret', timestamp=2 ** 40)
-for number in range(10):
-    send(queue + '.dlq', '', headers={'x-acemq-error': f'no customer {number}'})";
+for name in 'abcdefghij':
+    send(queue + '.dlq', '', headers={'x-acemq-error': f'no field {name}'})";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn noise_reaches_no_terminal_and_tables_fit_40_columns() {

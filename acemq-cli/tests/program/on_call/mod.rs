@@ -6,6 +6,7 @@ mod incident;
 mod interrupted;
 mod managed;
 mod policies;
+mod workflow;
 
 use std::{process::Command, time::Duration};
 
