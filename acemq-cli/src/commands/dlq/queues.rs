@@ -1,10 +1,11 @@
 //! Which queues a name stands for, and reading them without harm.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use acemq::{Client, QueueInfo, QueuedMessage};
 use clap::Args;
 
+use super::filter::Filter;
 use crate::{
     connect::BrokerArguments,
     context::Context,
@@ -27,7 +28,7 @@ pub(crate) fn home_of(queue: &str) -> Option<&str> {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Queue")]
 pub(super) struct QueueArguments {
-    /// Read QUEUE itself, although its name does not end in .dlq or .parked
+    /// Use QUEUE itself, although its name does not end in .dlq or .parked
     #[arg(long)]
     exact: bool,
     /// Read even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
@@ -61,6 +62,14 @@ impl QueueArguments {
         closed?;
         Ok(done)
     }
+}
+
+/// How much of a queue a search has read.
+pub(super) struct Coverage {
+    pub(super) read: u64,
+    pub(super) unread: u64,
+    /// Whether it stopped at its limit. Otherwise the unread messages had left the queue.
+    is_cut: bool,
 }
 
 /// The dead-letter and parking queues of a broker.
@@ -127,6 +136,38 @@ impl Queues<'_> {
         if is_unknown {
             output.note("the unacknowledged count is unknown: no data from the management API");
         }
+    }
+
+    /// Passes at most `limit` matching messages to `see`, until it returns `false`.
+    pub(super) async fn matches(
+        &self,
+        queue: &QueueInfo,
+        filter: &Filter,
+        limit: Option<u64>,
+        mut see: impl FnMut(QueuedMessage) -> bool,
+    ) -> Result<Coverage> {
+        let (mut wanted, now) = (limit.unwrap_or(u64::MAX), SystemTime::now());
+        let (bound, mut read) = (if filter.is_empty() { wanted } else { u64::MAX }, 0);
+        let select = |message| {
+            read += 1;
+            if filter.matches(&message, now) {
+                wanted = if see(message) { wanted - 1 } else { 0 };
+            }
+            wanted > 0
+        };
+        self.scan(queue, bound, select).await?;
+        Ok(Coverage { read, unread: queue.messages.saturating_sub(read), is_cut: wanted == 0 })
+    }
+
+    pub(super) fn report_unread(&self, queue: &str, coverage: &Coverage) {
+        let messages = counted(coverage.unread, "more message");
+        self.context.output.warn(match coverage {
+            Coverage { unread: 0, .. } => return,
+            Coverage { is_cut: true, .. } => {
+                format!("\"{queue}\" has {messages}; increase --limit to read them")
+            }
+            _ => format!("\"{queue}\" had {messages}, which expired or went to another reader"),
+        });
     }
 
     /// Hands at most `limit` messages to `see`, while it wants more, and leaves them in the queue.

@@ -78,6 +78,11 @@ impl Add {
         store: &Store<'_>,
     ) -> Result {
         let record = self.record().await?;
+        if record.body().len() > 16 << 20 {
+            store.output().warn(
+                "the body is over 16 MiB, so RabbitMQ 4 refuses it unless max_message_size is raised",
+            );
+        }
         let (id, exchange, routing_key) = (record.id(), record.exchange(), record.routing_key());
         let is_new = store.ask(outbox.state_of(id)).await?.is_none();
         let failed = |cause: sqlx::Error| {
@@ -112,15 +117,9 @@ impl Add {
 
     async fn record(self) -> Result<OutboxRecord> {
         let target = self.target.required()?;
-        let body = match self.body {
-            Some(body) => Bytes::from(body),
-            None => {
-                let mut files = input::files_or_standard_input(Vec::from_iter(self.file.clone()))?;
-                input::read_aside(files.remove(0)).await?
-            }
-        };
-        let guessed = input::content_type_of(self.file.as_deref(), &body);
-        let record = self.envelope.around(&body, guessed, target).await;
+        let given = self.envelope.content_type.clone();
+        let (body, guessed) = input::body(self.body, self.file, given).await?;
+        let record = self.envelope.around(&body, &guessed, target).await;
         record.map_err(|error| Failure::usage(error.to_string()))
     }
 }
