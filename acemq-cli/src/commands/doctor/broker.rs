@@ -13,7 +13,7 @@ const OLDEST: [u32; 2] = [3, 10];
 const NOWHERE: &str = "amq.acemq-doctor";
 const GRANT: &str = "grant access with `rabbitmqctl set_permissions`, or connect as another user";
 
-pub(super) fn version(mq: &Client) -> Finding {
+pub(crate) fn version(mq: &Client) -> Finding {
     let address = mq.consuming().address().unwrap_or_default();
     let Some(version) = mq.broker_version() else {
         return Status::Unknown.of("broker", format!("{address} reports no version"));

@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Status {
+pub(crate) enum Status {
     /// Work is stuck, or a check failed.
     Problem,
     /// It may be meant so, or pass by itself.
@@ -23,17 +23,17 @@ pub(super) enum Status {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Finding {
-    pub(super) status: Status,
-    check: &'static str,
+pub(crate) struct Finding {
+    pub(crate) status: Status,
+    pub(crate) check: &'static str,
     /// The queue, table, saga or node.
     subject: Option<String>,
     /// Of messages, records or instances.
     count: Option<u64>,
-    message: String,
-    advice: Option<String>,
+    pub(crate) message: String,
+    pub(crate) advice: Option<String>,
     /// For a POSIX shell, in the order in which they are run.
-    commands: Vec<String>,
+    pub(crate) commands: Vec<String>,
     /// What the program ends with, where the check itself failed.
     #[serde(skip)]
     pub(super) exit: Option<Exit>,
@@ -53,7 +53,7 @@ impl Status {
         }
     }
 
-    fn label(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Problem => "PROBLEM",
             Self::Warning => "warning",
@@ -64,7 +64,7 @@ impl Status {
 }
 
 impl Finding {
-    pub(super) fn failed(check: &'static str, failure: impl Into<Failure>) -> Self {
+    pub(crate) fn failed(check: &'static str, failure: impl Into<Failure>) -> Self {
         let failure = failure.into();
         // Other commands send people here.
         let advice = failure.advice().and_then(|advice| advice.split("; `acemq doctor`").next());
@@ -88,7 +88,7 @@ impl Finding {
     }
 
     /// Has its commands read that file of settings, which may name other servers than the usual ones.
-    pub(super) fn use_config(&mut self, file: &str) {
+    pub(crate) fn use_config(&mut self, file: &str) {
         let start = format!("acemq --config {}", quoted(file));
         for command in &mut self.commands {
             *command = command.replacen("acemq", &start, 1);

@@ -11,10 +11,12 @@ mod stores;
 
 use std::time::Duration;
 
+use acemq::{Client, management::Management};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use tokio::time::timeout;
 
-use self::{
+pub(super) use self::{
+    broker::version,
     finding::{Finding, Status},
     stores::Stores,
 };
@@ -98,32 +100,11 @@ impl Doctor {
 
     async fn check_broker(&self, findings: &mut Vec<Finding>, context: &Context) -> Result {
         let mq = self.broker.connect(context).await?;
-        findings.push(broker::version(&mq));
-        let management = match self.management.reach(&self.broker, &mq, context).await {
-            Ok(management) => Some(management),
-            Err(failure) if self.management.is_named() => {
-                findings.push(Finding::failed("management", failure));
-                None
-            }
-            Err(failure) => {
-                let text = format!(
-                    "{}; skipped nodes, permission patterns, policies, the broker clock and \
-                     unnamed queues",
-                    failure.text()
-                );
-                findings.push(Status::Unknown.of("management", text).advise(HOW_TO_NAME));
-                None
-            }
-        };
-        let management = management.as_ref();
-        findings.extend(broker::alarms_and_permissions(&mq, management).await);
-        if let Some(management) = management {
-            findings.push(clock::of_broker(management).await);
-        }
-        // The address may hold a password. Left out, a command would run on another broker.
-        let flags: &[&str] = if self.broker.is_given() { &["--url", "…"] } else { &[] };
-        let checked = queues::check(&mq, management, &self.queue, flags).await;
-        findings.extend(checked.unwrap_or_else(|failure| vec![Finding::failed("queues", failure)]));
+        findings.push(version(&mq));
+        let reached = self.management.reach(&self.broker, &mq, context).await;
+        let management =
+            reached.map_err(|failure| findings.push(no_management(failure, &self.management))).ok();
+        check_connected(&mq, management.as_ref(), &self.queue, &self.broker, findings).await;
         // Nothing is in hand that a connection cut short could lose.
         timeout(CLOSE_TIMEOUT, mq.close()).await.ok();
         Ok(())
@@ -139,4 +120,34 @@ impl Doctor {
         let exit = findings.iter().find_map(|finding| finding.exit).unwrap_or(Exit::Failed);
         Err(Failure::new(exit, format!("found {found}")))
     }
+}
+
+/// The finding for a management API that cannot be used. It is a problem only if the user named one.
+pub(super) fn no_management(failure: Failure, arguments: &ManagementArguments) -> Finding {
+    if arguments.is_named() {
+        return Finding::failed("management", failure);
+    }
+    let text = format!(
+        "{}; skipped nodes, permission patterns, policies, the broker clock and unnamed queues",
+        failure.text()
+    );
+    Status::Unknown.of("management", text).advise(HOW_TO_NAME)
+}
+
+/// Checks a connected broker and the named queues, or all of them.
+pub(super) async fn check_connected(
+    mq: &Client,
+    management: Option<&Management>,
+    names: &[String],
+    arguments: &BrokerArguments,
+    findings: &mut Vec<Finding>,
+) {
+    findings.extend(broker::alarms_and_permissions(mq, management).await);
+    if let Some(management) = management {
+        findings.push(clock::of_broker(management).await);
+    }
+    // The address may hold a password. Left out, a command would run on another broker.
+    let flags: &[&str] = if arguments.is_given() { &["--url", "…"] } else { &[] };
+    let checked = queues::check(mq, management, names, flags).await;
+    findings.extend(checked.unwrap_or_else(|failure| vec![Finding::failed("queues", failure)]));
 }

@@ -18,6 +18,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     output::elapsed,
+    secret::Secret,
     store::{BEFORE_THE_SQL, counted},
 };
 
@@ -31,7 +32,7 @@ const COUNTED: usize = 1_000;
 // Which tables are checked.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
-pub(super) struct Stores {
+pub(crate) struct Stores {
     #[command(flatten)]
     database: DatabaseArguments,
     /// Outbox table to check; may be repeated [default: acemq_outbox, if it exists]
@@ -46,8 +47,8 @@ pub(super) struct Stores {
 }
 
 /// A table to check.
-struct Table<'a> {
-    name: &'a str,
+pub(crate) struct Table<'a> {
+    pub(crate) name: &'a str,
     /// Whether the user named it, so that it has to be there.
     is_named: bool,
     /// What another command needs to work on it.
@@ -56,30 +57,57 @@ struct Table<'a> {
 
 impl Stores {
     pub(super) async fn check(&self, findings: &mut Vec<Finding>, context: &Context) -> Result {
+        let Some(address) = self.address(context)? else {
+            let text = "not configured; skipped the outbox and sagas";
+            let advice = "set ACEMQ_DATABASE_URL to check a database";
+            findings.push(Status::Unknown.of("database", text).advise(advice));
+            return Ok(());
+        };
+        let database = Database::at(&address).await?;
+        self.check_open(&database, findings, context).await;
+        on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
+        Ok(())
+    }
+
+    /// The database URL; `None` if there is none and no argument needs one.
+    pub(crate) fn address(&self, context: &Context) -> Result<Option<Secret>> {
         let is_asked_for = self.database.is_given()
             || context.config.database_file.is_some()
             || !(self.outbox_table.is_empty() && self.saga_table.is_empty());
-        let database = match self.database.address(context) {
-            Err(_) if !is_asked_for => {
-                let text = "not configured; skipped the outbox and sagas";
-                let advice = "set ACEMQ_DATABASE_URL to check a database";
-                findings.push(Status::Unknown.of("database", text).advise(advice));
-                return Ok(());
-            }
-            address => Database::at(&address?).await?,
-        };
-        findings.extend(clock::of_database(&database).await);
-        let max_attempts = self.max_attempts.or(context.config.relay.max_attempts);
-        for table in self.tables(&self.outbox_table, "acemq_outbox") {
-            let checked = on_database!(&database, pool => outbox(pool, &table, max_attempts).await);
+        match self.database.address(context) {
+            Err(_) if !is_asked_for => Ok(None),
+            address => address.map(Some),
+        }
+    }
+
+    pub(crate) async fn check_open(
+        &self,
+        database: &Database,
+        findings: &mut Vec<Finding>,
+        context: &Context,
+    ) {
+        findings.extend(clock::of_database(database).await);
+        let max_attempts = self.max_attempts(context);
+        for table in self.outbox_tables() {
+            let checked = on_database!(database, pool => outbox(pool, &table, max_attempts).await);
             findings.extend(checked.unwrap_or_else(|error| vec![table.failed("outbox", error)]));
         }
-        for table in self.tables(&self.saga_table, "acemq_saga") {
-            let checked = on_database!(&database, pool => sagas(pool, &table).await);
+        for table in self.saga_tables() {
+            let checked = on_database!(database, pool => sagas(pool, &table).await);
             findings.extend(checked.unwrap_or_else(|error| vec![table.failed("sagas", error)]));
         }
-        on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
-        Ok(())
+    }
+
+    pub(crate) fn max_attempts(&self, context: &Context) -> Option<u32> {
+        self.max_attempts.or(context.config.relay.max_attempts)
+    }
+
+    pub(crate) fn outbox_tables(&self) -> Vec<Table<'_>> {
+        self.tables(&self.outbox_table, "acemq_outbox")
+    }
+
+    pub(crate) fn saga_tables(&self) -> Vec<Table<'_>> {
+        self.tables(&self.saga_table, "acemq_saga")
     }
 
     fn tables<'a>(&self, named: &'a [String], usual: &'a str) -> Vec<Table<'a>> {
@@ -94,7 +122,7 @@ impl Stores {
 }
 
 impl Table<'_> {
-    fn place(&self) -> TableArguments {
+    pub(crate) fn place(&self) -> TableArguments {
         match self.name.split_once('.') {
             Some((schema, name)) => {
                 TableArguments { table: Some(name.into()), schema: Some(schema.into()) }

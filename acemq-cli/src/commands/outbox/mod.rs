@@ -136,7 +136,7 @@ async fn checked(
 }
 
 /// Where a record goes, for people.
-fn destination(exchange: &str, routing_key: &str) -> String {
+pub(super) fn destination(exchange: &str, routing_key: &str) -> String {
     match (exchange, routing_key) {
         ("", queue) => format!("queue {queue}"),
         (exchange, "") => exchange.to_owned(),

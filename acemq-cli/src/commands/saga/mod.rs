@@ -3,7 +3,7 @@
 mod list;
 mod resolve;
 mod show;
-mod view;
+pub(super) mod view;
 
 use acemq::{SagaInstance, SagaInstances, SagaStore};
 use acemq_sql::{SqlDatabase, SqlSagaStore};

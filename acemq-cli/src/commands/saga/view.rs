@@ -10,7 +10,7 @@ use crate::output::{size, timestamp};
 const SHOWN: usize = 1_000;
 
 /// `SAGA/ID`.
-pub(super) fn name(instance: &SagaInstance) -> String {
+pub(crate) fn name(instance: &SagaInstance) -> String {
     format!("{}/{}", instance.saga, instance.id)
 }
 
@@ -22,12 +22,12 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
-pub(super) fn status(step: &SagaStep) -> String {
+pub(crate) fn status(step: &SagaStep) -> String {
     format!("{:?}", step.status).to_lowercase()
 }
 
 /// The step that an instance is at, or that keeps it unresolved, or that made it fail.
-pub(super) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
+pub(crate) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
     let mut steps = instance.steps.iter();
     let being_undone = steps.clone().rfind(|step| {
         step.compensation.begun > 0
