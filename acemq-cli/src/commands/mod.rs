@@ -6,6 +6,7 @@
 
 mod certs;
 mod completions;
+mod console;
 mod consume;
 mod dlq;
 mod doctor;
@@ -47,6 +48,7 @@ commands! {
     Request(request),
     Doctor(doctor),
     Dlq(dlq),
+    Console(console),
     Relay(relay),
     Outbox(outbox),
     Idempotency(idempotency),

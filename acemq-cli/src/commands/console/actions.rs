@@ -1,0 +1,307 @@
+//! Previewed, running and finished actions, and the rules that keep one from acting twice.
+//!
+//! An action starts at most once. Only one runs on a [`Subject`] at a time, and starting it
+//! invalidates every other preview of that subject.
+
+use std::{
+    net::SocketAddr,
+    num::NonZeroU32,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant, SystemTime},
+};
+
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    app::{Shared, random_id},
+    snapshot::Selection,
+    stores::Resolution,
+};
+use crate::failure::{Failure, Result};
+
+const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// How many previews, and how many finished actions, stay in memory.
+const KEPT: usize = 32;
+
+/// What an action works on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    Queue(String),
+    Outbox(String),
+    Saga(String),
+}
+
+pub(super) enum Task {
+    /// Reads a queue into a snapshot. It needs no preview and is not audited.
+    Read {
+        queue: String,
+        is_automatic: bool,
+    },
+    Move(Move),
+    Retry {
+        table: String,
+        ids: Vec<String>,
+    },
+    Resolve(Resolution),
+}
+
+/// Replays or discards dead letters of a snapshot.
+pub(super) struct Move {
+    pub(super) queue: String,
+    /// `None` discards.
+    pub(super) to: Option<String>,
+    pub(super) snapshot: String,
+    pub(super) selection: Selection,
+    pub(super) body: Option<String>,
+}
+
+impl Task {
+    fn subject(&self) -> Subject {
+        match self {
+            Self::Read { queue, .. } | Self::Move(Move { queue, .. }) => {
+                Subject::Queue(queue.clone())
+            }
+            Self::Retry { table, .. } => Subject::Outbox(table.clone()),
+            Self::Resolve(it) => Subject::Saga(format!("{}/{}/{}", it.table, it.saga, it.id)),
+        }
+    }
+
+    /// The name in the audit log.
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Read { .. } => "read",
+            Self::Move(Move { to: None, .. }) => "discard",
+            Self::Move(Move { body: None, .. }) => "replay",
+            Self::Move(_) => "edit-and-replay",
+            Self::Retry { .. } => "retry-outbox",
+            Self::Resolve(Resolution { note: None, .. }) => "retry-compensation",
+            Self::Resolve(_) => "resolve-saga",
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) enum State {
+    #[default]
+    Previewed,
+    /// Expired, or overtaken by another action on the same subject.
+    Outdated,
+    Running,
+    Done,
+    Stopped,
+    Failed(Arc<Failure>),
+}
+
+impl State {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Previewed => "preview",
+            Self::Outdated => "outdated",
+            Self::Running => "running",
+            Self::Done => "done",
+            Self::Stopped => "stopped",
+            Self::Failed(_) => "failed",
+        }
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        !matches!(self, Self::Previewed | Self::Outdated)
+    }
+}
+
+/// What the operator is shown before confirming.
+#[derive(Default)]
+pub(super) struct Preview {
+    pub(super) title: String,
+    /// Also written to the audit log, so they never hold a message body.
+    pub(super) details: Vec<(&'static str, String)>,
+    pub(super) count: u64,
+    /// The page to return to.
+    pub(super) back: String,
+}
+
+pub(super) struct Action {
+    pub(super) id: String,
+    pub(super) task: Task,
+    pub(super) preview: Preview,
+    pub(super) created_at: SystemTime,
+    pub(super) stop: CancellationToken,
+    expires: Instant,
+    state: Shared<State>,
+    done: AtomicU64,
+    total: AtomicU64,
+}
+
+impl Action {
+    pub(super) fn state(&self) -> State {
+        match self.state.lock().clone() {
+            State::Previewed if self.expires < Instant::now() => State::Outdated,
+            state => state,
+        }
+    }
+
+    /// How many are done, and of how many.
+    pub(super) fn progress(&self) -> (u64, u64) {
+        (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_done(&self, done: u64) {
+        self.done.store(done, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_total(&self, total: u64) {
+        self.total.store(total, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.task, Task::Read { .. })
+    }
+
+    fn runs_on(&self, subject: &Subject) -> bool {
+        matches!(self.state(), State::Running) && self.task.subject() == *subject
+    }
+}
+
+/// A confirmed action on its way to the worker.
+pub(super) struct Order {
+    pub(super) action: Arc<Action>,
+    pub(super) peer: Option<SocketAddr>,
+    pub(super) per_second: Option<NonZeroU32>,
+}
+
+pub(super) struct Actions {
+    /// Oldest first. Holding this lock makes a start atomic.
+    all: Shared<Vec<Arc<Action>>>,
+    /// Holds at most one order per subject.
+    orders: mpsc::UnboundedSender<Order>,
+    /// Stops every action, including later ones.
+    pub(super) closing: CancellationToken,
+}
+
+impl Actions {
+    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<Order>) {
+        let (orders, received) = mpsc::unbounded_channel();
+        (Self { all: Shared::default(), orders, closing: CancellationToken::new() }, received)
+    }
+
+    /// Registers a preview. If the subject is busy, the preview is outdated from the start.
+    pub(super) fn preview(&self, task: Task, preview: Preview) -> Result<Arc<Action>> {
+        let action = Arc::new(Action {
+            id: random_id()?,
+            task,
+            created_at: SystemTime::now(),
+            stop: self.closing.child_token(),
+            expires: Instant::now() + PREVIEW_LIFETIME,
+            state: Shared::default(),
+            done: AtomicU64::new(0),
+            total: AtomicU64::new(preview.count),
+            preview,
+        });
+        let (mut all, subject) = (self.all.lock(), action.task.subject());
+        if all.iter().any(|other| other.runs_on(&subject)) {
+            *action.state.lock() = State::Outdated;
+        }
+        all.push(Arc::clone(&action));
+        forget_oldest(&mut all, |state| !state.has_started());
+        Ok(action)
+    }
+
+    /// Starts a previewed action. Does nothing in any other state, so a repeated request is harmless.
+    pub(super) fn confirm(&self, order: Order) {
+        let (all, subject) = (self.all.lock(), order.action.task.subject());
+        let is_known = all.iter().any(|action| Arc::ptr_eq(action, &order.action));
+        if !is_known || !matches!(order.action.state(), State::Previewed) {
+            return;
+        }
+        for other in all.iter().filter(|it| it.task.subject() == subject) {
+            if !other.state().has_started() {
+                *other.state.lock() = State::Outdated;
+            }
+        }
+        *order.action.state.lock() = State::Running;
+        // The worker is gone only when the process is about to exit.
+        self.orders.send(order).ok();
+    }
+
+    /// Starts to read a queue, unless it is busy.
+    pub(super) fn read(&self, queue: &str, is_automatic: bool) -> Result {
+        let task = Task::Read { queue: queue.to_owned(), is_automatic };
+        let action = self.preview(task, Preview::default())?;
+        self.confirm(Order { action, peer: None, per_second: None });
+        Ok(())
+    }
+
+    pub(super) fn finish(&self, action: &Action, state: State) {
+        let mut all = self.all.lock();
+        *action.state.lock() = state;
+        all.retain(|other| !(other.is_read() && other.id == action.id));
+        forget_oldest(&mut all, |state| state.has_started() && !matches!(state, State::Running));
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<Arc<Action>> {
+        self.all.lock().iter().find(|action| action.id == id && !action.is_read()).cloned()
+    }
+
+    pub(super) fn running_on(&self, queue: &str) -> Option<Arc<Action>> {
+        let subject = Subject::Queue(queue.to_owned());
+        self.all.lock().iter().find(|action| action.runs_on(&subject)).cloned()
+    }
+
+    /// The actions that were started, newest first.
+    pub(super) fn started(&self) -> Vec<Arc<Action>> {
+        self.all.lock().iter().rev().filter(|it| it.state().has_started()).cloned().collect()
+    }
+}
+
+fn forget_oldest(all: &mut Vec<Arc<Action>>, among: impl Fn(&State) -> bool) {
+    let mut excess = all.iter().filter(|it| among(&it.state())).count().saturating_sub(KEPT);
+    all.retain(|action| {
+        let is_forgotten = excess > 0 && among(&action.state());
+        excess -= usize::from(is_forgotten);
+        !is_forgotten
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn preview(actions: &Actions, table: &str) -> Arc<Action> {
+        let task = Task::Retry { table: table.into(), ids: Vec::new() };
+        actions.preview(task, Preview::default()).unwrap()
+    }
+
+    fn confirm(actions: &Actions, action: &Arc<Action>) {
+        actions.confirm(Order { action: Arc::clone(action), peer: None, per_second: None });
+    }
+
+    #[test]
+    fn an_action_starts_once_and_outdates_the_other_previews_of_its_subject() {
+        let (actions, orders) = Actions::new();
+        let [first, rival, unrelated] = ["a", "a", "b"].map(|table| preview(&actions, table));
+        confirm(&actions, &first);
+        let meanwhile = preview(&actions, "a");
+        actions.finish(&first, State::Done);
+        for action in [&first, &rival, &meanwhile] {
+            confirm(&actions, action);
+        }
+        assert_eq!(orders.len(), 1);
+        let states = [&first, &rival, &meanwhile, &unrelated].map(|it| it.state().name());
+        assert_eq!(states, ["done", "outdated", "outdated", "preview"]);
+    }
+
+    #[test]
+    fn old_previews_are_forgotten_and_running_actions_are_not() {
+        let (actions, orders) = Actions::new();
+        let [running, old] = ["a", "b"].map(|table| preview(&actions, table));
+        confirm(&actions, &running);
+        (0..KEPT).for_each(|_| drop(preview(&actions, "c")));
+        assert!(actions.find(&running.id).is_some());
+        confirm(&actions, &old);
+        assert_eq!(orders.len(), 1);
+    }
+}

@@ -1,0 +1,90 @@
+//! The state that the pages, the monitor and the worker share.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use acemq::{Client, ConnectionState};
+use tokio::sync::watch;
+
+use super::{
+    access::Access, actions::Actions, audit::Audit, monitor::Readings, snapshot::Snapshot,
+    stores::Stores,
+};
+use crate::{
+    exit::Exit,
+    failure::{Failure, Result},
+};
+
+pub(super) struct App {
+    pub(super) access: Access,
+    /// `None` in read-only mode, so that nothing can act without a log.
+    pub(super) audit: Option<Audit>,
+    pub(super) stores: Option<Stores>,
+    pub(super) is_demo: bool,
+    pub(super) mq: Client,
+    pub(super) actions: Actions,
+    pub(super) readings: Shared<Readings>,
+    pub(super) snapshots: Shared<BTreeMap<String, Indexed>>,
+    /// Wakes the monitor after an action.
+    pub(super) changed: watch::Sender<()>,
+}
+
+/// What reading a dead-letter queue has left. A failed refresh keeps the previous snapshot.
+#[derive(Clone, Default)]
+pub(super) struct Indexed {
+    pub(super) snapshot: Option<Arc<Snapshot>>,
+    pub(super) failure: Option<Arc<Failure>>,
+}
+
+impl App {
+    pub(super) fn may_act(&self) -> bool {
+        self.audit.is_some()
+    }
+
+    pub(super) fn indexed(&self, queue: &str) -> Indexed {
+        self.snapshots.lock().get(queue).cloned().unwrap_or_default()
+    }
+
+    /// The queue's snapshot, if it is still the one that a page was made from.
+    pub(super) fn snapshot(&self, queue: &str, id: &str) -> Option<Arc<Snapshot>> {
+        self.indexed(queue).snapshot.filter(|snapshot| snapshot.id == id)
+    }
+
+    pub(super) fn stores(&self) -> Result<&Stores> {
+        self.stores.as_ref().ok_or_else(|| {
+            Failure::new(Exit::NotFound, "no database is configured")
+                .help("set ACEMQ_DATABASE_URL and start the console again")
+        })
+    }
+
+    /// Fails while the client is reconnecting, instead of waiting for a timeout.
+    pub(super) fn check_connection(&self) -> Result {
+        match self.mq.consuming().current() {
+            ConnectionState::Lost(reason) | ConnectionState::Recovering { reason, .. } => {
+                Err(Failure::new(Exit::Unreachable, format!("the broker is unavailable: {reason}"))
+                    .help("check that RabbitMQ is running; the console reconnects automatically"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A mutex that ignores poisoning: a panic in one request must not disable the console.
+#[derive(Default)]
+pub(super) struct Shared<T>(Mutex<T>);
+
+impl<T> Shared<T> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// 128 bits from the system's secure generator, in hexadecimal.
+pub(super) fn random_id() -> Result<String> {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| Failure::new(Exit::Failed, "generate a token: no source of randomness"))?;
+    Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
+}

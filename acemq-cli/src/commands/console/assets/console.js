@@ -1,0 +1,106 @@
+// Live updates, keyboard shortcuts and the theme switch. Every page also works without this script.
+"use strict";
+
+const THEME = "acemq-theme";
+const REQUEST_TIMEOUT = 60_000;
+const root = document.documentElement;
+
+// Set before the first paint, so that the other theme does not flash.
+root.dataset.theme = localStorage.getItem(THEME) ?? "";
+
+/** @returns {void} */
+function switchTheme() {
+  const isDark = root.dataset.theme
+    ? root.dataset.theme === "dark"
+    : matchMedia("(prefers-color-scheme: dark)").matches;
+  root.dataset.theme = isDark ? "light" : "dark";
+  localStorage.setItem(THEME, root.dataset.theme);
+}
+
+/**
+ * Changes only what differs, which keeps the focus, the selection and typed text.
+ * @param {Element} current
+ * @param {Element} fresh
+ * @returns {void}
+ */
+function update(current, fresh) {
+  for (const name of current.getAttributeNames()) {
+    if (name !== "open" && !fresh.hasAttribute(name)) current.removeAttribute(name);
+  }
+  for (const { name, value } of fresh.attributes) {
+    if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+  }
+  const [before, after] = [[...current.childNodes], [...fresh.childNodes]];
+  before.slice(after.length).forEach((node) => node.remove());
+  after.forEach((node, at) => {
+    const old = before[at];
+    if (!old) current.append(node);
+    else if (old.isEqualNode(node)) return;
+    else if (old instanceof Element && node instanceof Element && isSame(old, node)) update(old, node);
+    else old.replaceWith(node);
+  });
+}
+
+/**
+ * A form with another target is replaced, so that a focused button never changes its meaning.
+ * @param {Element} old
+ * @param {Element} fresh
+ * @returns {boolean}
+ */
+function isSame(old, fresh) {
+  return old.tagName === fresh.tagName && old.getAttribute("action") === fresh.getAttribute("action");
+}
+
+/**
+ * Loads the page again after the time that the server asks for.
+ * @returns {void}
+ */
+function keepFresh() {
+  const main = document.querySelector("main");
+  const offline = document.getElementById("offline");
+  const delay = Number(main?.dataset.refresh);
+  if (!main || !offline || !delay) return;
+  setTimeout(() => {
+    if (document.hidden) return keepFresh();
+    // Unlike fetch with DOMParser, this needs no exception from the Trusted Types policy.
+    const request = new XMLHttpRequest();
+    request.open("GET", location.href);
+    request.responseType = "document";
+    request.timeout = REQUEST_TIMEOUT;
+    request.onloadend = () => {
+      const fresh = request.responseXML?.querySelector("main");
+      offline.hidden = Boolean(fresh);
+      if (fresh) update(main, document.importNode(fresh, true));
+      keepFresh();
+    };
+    request.send();
+  }, delay);
+}
+
+/**
+ * @param {KeyboardEvent} event
+ * @returns {void}
+ */
+function onKey(event) {
+  const { key, target } = event;
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  if (target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement) {
+    if (key === "Escape") target.blur();
+    return;
+  }
+  const rows = [...document.querySelectorAll("[data-row]")];
+  const step = key === "j" ? 1 : key === "k" ? -1 : 0;
+  const element = step
+    ? rows[Math.max(0, rows.findIndex((row) => row === target) + step)]
+    : document.querySelector(`[data-key="${CSS.escape(key)}"]`);
+  if (!(element instanceof HTMLElement)) return;
+  event.preventDefault();
+  if (step || element instanceof HTMLInputElement) element.focus();
+  else element.click();
+}
+
+addEventListener("keydown", onKey);
+addEventListener("DOMContentLoaded", () => {
+  document.getElementById("theme")?.addEventListener("click", switchTheme);
+  keepFresh();
+});

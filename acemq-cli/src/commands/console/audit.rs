@@ -1,0 +1,77 @@
+//! The audit log: a JSON line before and after each action.
+
+use std::{
+    env,
+    fs::{self, File},
+    io::{self, Write as _},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use serde_json::Value;
+use tokio::{task::spawn_blocking, time::timeout};
+
+use crate::{
+    exit::Exit,
+    failure::{Failure, Result},
+    output::escape,
+};
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Audit {
+    path: String,
+    file: Arc<File>,
+}
+
+impl Audit {
+    /// Opens the file, or the default one, for appending.
+    pub(super) fn open(path: Option<PathBuf>) -> Result<Self> {
+        const HELP: &str = "choose a writable file with --audit-log, or pass --read-only";
+        let path = path.or_else(default_path).ok_or_else(|| {
+            Failure::usage("open the audit log: there is no home directory").help(HELP)
+        })?;
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let opened = path
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .and_then(|()| options.create(true).append(true).open(&path));
+        let path = path.display().to_string();
+        let file = opened.map_err(|error| {
+            Failure::usage(format!("open the audit log {path}: {error}")).help(HELP)
+        })?;
+        Ok(Self { path, file: Arc::new(file) })
+    }
+
+    pub(super) fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Appends an entry and waits until it is on disk.
+    pub(super) async fn write(&self, entry: &Value) -> Result {
+        let (file, line) =
+            (Arc::clone(&self.file), format!("{}\n", escape::json(&entry.to_string())));
+        let write = spawn_blocking(move || {
+            (&*file).write_all(line.as_bytes())?;
+            // A pipe or a terminal cannot be synced.
+            if file.metadata()?.is_file() { file.sync_data() } else { Ok(()) }
+        });
+        let written = match timeout(WRITE_TIMEOUT, write).await {
+            Ok(joined) => joined.map_err(io::Error::from).flatten(),
+            Err(elapsed) => Err(elapsed.into()),
+        };
+        written.map_err(|error| {
+            Failure::new(Exit::Failed, format!("write the audit log {}: {error}", self.path))
+                .help("free disk space, or restart the console with another --audit-log")
+        })
+    }
+}
+
+fn default_path() -> Option<PathBuf> {
+    let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
+    let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")))?;
+    Some(state.join("acemq").join("console-audit.jsonl"))
+}

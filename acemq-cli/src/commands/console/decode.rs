@@ -1,0 +1,149 @@
+//! A message's body and headers as text, for pages and for search.
+
+use std::{borrow::Cow, io::Read as _};
+
+use acemq::{AvroReader, BodyView, ClaimCheck, Encrypted, QueuedMessage};
+use flate2::read::MultiGzDecoder;
+use serde_json::Value;
+
+use crate::output::{escape, header_value};
+
+/// The most bytes of text that are shown, edited or decompressed.
+pub(super) const LARGEST: usize = 256 * 1024;
+/// Deeper levels of JSON are not indented further, which bounds the output.
+const DEEPEST: usize = 16;
+
+/// A body without its compression and claim-check frame.
+pub(super) struct Decoded<'a> {
+    pub(super) bytes: Cow<'a, [u8]>,
+    /// What was removed, or why the body cannot be read.
+    pub(super) note: Option<String>,
+    content_type: Option<&'a str>,
+    /// Whether a consumer expects a frame or encryption that an edit would remove.
+    is_framed: bool,
+}
+
+pub(super) fn decode(message: &QueuedMessage) -> Decoded<'_> {
+    let (body, content_type) = (&message.body()[..], message.content_type());
+    let inline = ClaimCheck::inline_payload_of(body);
+    let body = inline.unwrap_or(body);
+    let is_avro = content_type.is_some_and(|it| it.starts_with("application/vnd.acemq.avro"));
+    let opaque = if let Some(key) = ClaimCheck::key_of(body) {
+        Some(format!("claim check: the payload is stored under the key {key}"))
+    } else if let Some(key) = Encrypted::key_id_of(body) {
+        Some(format!("encrypted with the key {key}"))
+    } else {
+        AvroReader::schema_id_of(body)
+            .filter(|_| is_avro)
+            .map(|id| format!("Avro, schema {}", id.get()))
+    };
+    let is_framed = inline.is_some() || opaque.is_some();
+    let (bytes, note) = match gunzip(body) {
+        Some(bytes) => (bytes.into(), Some("decompressed from gzip".to_owned())),
+        None => (body.into(), opaque.or_else(|| inline.map(|_| "inline claim check".to_owned()))),
+    };
+    Decoded { bytes, note, content_type, is_framed }
+}
+
+impl Decoded<'_> {
+    pub(super) fn text(&self) -> Option<&str> {
+        match BodyView::of(self.content_type, &self.bytes) {
+            BodyView::Json(text) | BodyView::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The text, with JSON indented.
+    pub(super) fn formatted(&self) -> Option<Cow<'_, str>> {
+        match BodyView::of(self.content_type, &self.bytes) {
+            BodyView::Json(text) if text.len() <= LARGEST => Some(indented(text).into()),
+            _ => self.text().map(Cow::from),
+        }
+    }
+
+    /// The text for an editor, if it survives a browser's text field unchanged.
+    pub(super) fn editable(&self) -> Option<Cow<'_, str>> {
+        self.formatted().filter(|text| {
+            let line_breaks = text.matches("\r\n").count();
+            let is_mixed = line_breaks > 0 && line_breaks != text.matches('\n').count();
+            let is_plain = escape::lines(text) == text.replace("\r\n", "\n");
+            !self.is_framed && text.len() <= LARGEST && is_plain && !is_mixed
+        })
+    }
+}
+
+fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
+    if !body.starts_with(&[0x1f, 0x8b]) {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    MultiGzDecoder::new(body).take(LARGEST as u64 + 1).read_to_end(&mut bytes).ok()?;
+    (bytes.len() <= LARGEST).then_some(bytes)
+}
+
+/// Indents valid JSON. Parsing it would round large numbers, reorder keys and drop duplicates.
+pub(super) fn indented(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    let (mut depth, mut is_in_string, mut is_escaped, mut previous) = (0_usize, false, false, ' ');
+    for c in json.chars() {
+        if is_in_string {
+            is_in_string = is_escaped || c != '"';
+            is_escaped = !is_escaped && c == '\\';
+        } else if c.is_ascii_whitespace() {
+            continue;
+        } else {
+            let (opened, closes) = (matches!(previous, '{' | '['), matches!(c, '}' | ']'));
+            depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
+            if previous == ',' || opened != closes {
+                text.push('\n');
+                text.push_str(&"  ".repeat(depth.min(DEEPEST)));
+            } else if previous == ':' {
+                text.push(' ');
+            }
+            (is_in_string, previous) = (c == '"', c);
+        }
+        text.push(c);
+    }
+    text
+}
+
+/// The application's headers.
+pub(super) fn headers(message: &QueuedMessage) -> impl Iterator<Item = (&str, String)> {
+    message.envelope().headers().iter().map(|(name, value)| match header_value(value) {
+        Value::String(text) => (name.as_str(), text),
+        value => (name.as_str(), value.to_string()),
+    })
+}
+
+/// At most the first `bytes` bytes.
+pub(super) fn cut(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use flate2::{Compression, write::GzEncoder};
+
+    use super::{LARGEST, gunzip, indented};
+
+    #[test]
+    fn indenting_changes_only_the_space_between_tokens() {
+        let json = r#" {"z":12345678901234567890123.0,"a":[ ],"s":"a, \"{\\" ,"l":[1,{}]}"#;
+        let expected = "{\n  \"z\": 12345678901234567890123.0,\n  \"a\": [],\n  \
+                        \"s\": \"a, \\\"{\\\\\",\n  \"l\": [\n    1,\n    {}\n  ]\n}";
+        assert_eq!(indented(json), expected);
+    }
+
+    #[test]
+    fn decompression_is_bounded() {
+        let unpacked = |size| {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            encoder.write_all(&vec![b'a'; size]).unwrap();
+            gunzip(&encoder.finish().unwrap()).map(|bytes| bytes.len())
+        };
+        assert_eq!(unpacked(LARGEST), Some(LARGEST));
+        assert_eq!(unpacked(LARGEST + 1), None);
+    }
+}

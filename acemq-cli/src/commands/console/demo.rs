@@ -1,0 +1,179 @@
+//! The sample system of `--demo`: a shop whose dependencies have just had an outage.
+
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{Client, HandlerError, Message, OutboxRelay, Queue, RetryPolicy, Saga, StepContext};
+use acemq_sql::{SqliteOutbox, SqliteSagaStore};
+use serde_json::{Value, json};
+use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
+use tempfile::TempDir;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    database::Database,
+    exit::Exit,
+    failure::{Failure, Result},
+};
+
+pub(super) const QUEUES: [&str; 3] = ["orders", "payments", "emails"];
+/// Orders below this number were placed during the outage.
+const FIRST_LIVE_ORDER: u64 = 1_180;
+
+pub(super) struct Demo {
+    pub(super) mq: Client,
+    pool: SqlitePool,
+    /// Dropping a handle stops its part of the system.
+    _running: Vec<Box<dyn Send>>,
+    folder: TempDir,
+}
+
+impl Demo {
+    pub(super) async fn start() -> Result<Self> {
+        let folder = tempfile::Builder::new().prefix("acemq-demo-").tempdir()?;
+        let file = SqliteConnectOptions::new().filename(folder.path().join("shop.db"));
+        let options =
+            file.create_if_missing(true).pragma("journal_mode", "WAL").pragma("synchronous", "OFF");
+        let pool = SqlitePool::connect_with(options).await.map_err(failed)?;
+        let mq = acemq::connect("memory://demo").await?;
+        let mut running: Vec<Box<dyn Send>> = Vec::new();
+        for queue in QUEUES {
+            mq.declare_queue(&Queue::new(queue).classic().dead_letters()).await?;
+            let retry = RetryPolicy::fixed(3, Duration::from_millis(10));
+            running.push(Box::new(mq.consumer::<Value>(queue).retry(retry).start(handle).await?));
+        }
+        for number in 1_000..FIRST_LIVE_ORDER {
+            send(&mq, if number % 4 == 0 { "payments" } else { "orders" }, number).await?;
+        }
+        let outbox = stuck_outbox(&mq, &pool).await?;
+        running.push(Box::new(OutboxRelay::builder(&mq, outbox.clone()).start()));
+        running.push(Box::new(unresolved_sagas(&pool).await?));
+        let traffic = tokio::spawn(traffic(mq.clone(), pool.clone(), outbox));
+        running.push(Box::new(AbortOnDropHandle::new(traffic)));
+        Ok(Self { mq, pool, _running: running, folder })
+    }
+
+    pub(super) fn database(&self) -> Database {
+        Database::Sqlite(self.pool.clone())
+    }
+
+    pub(super) fn audit_log(&self) -> PathBuf {
+        self.folder.path().join("audit.jsonl")
+    }
+}
+
+fn order(number: u64) -> Value {
+    json!({
+        "order": number,
+        "cents": 995 + number * 37 % 9_000,
+        "currency": if number.is_multiple_of(41) { "EURO" } else { "EUR" },
+        "items": [{ "sku": format!("SKU-{}", 100 + number % 17), "quantity": 1 + number % 3 }],
+    })
+}
+
+async fn send(mq: &Client, queue: &str, number: u64) -> Result {
+    let kind = if queue == "orders" { "order.placed" } else { "payment.requested" };
+    let (publisher, order) = (mq.publisher::<Value>("", queue), order(number));
+    let send = publisher.send(&order).id(format!("o-{number}")).message_type(kind);
+    send.header("region", if number.is_multiple_of(3) { "eu-north" } else { "eu-west" }).await?;
+    Ok(())
+}
+
+/// A replay succeeds, except that a wrong currency has to be edited first.
+async fn handle(message: Message<Value>) -> std::result::Result<(), HandlerError> {
+    let (order, queue) = (message.payload(), message.queue());
+    let number = order["order"].as_u64().unwrap_or_default();
+    if queue == "emails" {
+        sleep(Duration::from_millis(180)).await;
+    } else if order["currency"] != "EUR" {
+        let currency = &order["currency"];
+        return Err(HandlerError::fatal(format!(
+            "order o-{number} has an unknown currency {currency}"
+        )));
+    } else if number < FIRST_LIVE_ORDER && message.envelope().replayed().count == 0 {
+        return Err(HandlerError::transient(match (queue, number % 5) {
+            ("payments", _) => format!("payment gateway timed out for order o-{number}"),
+            (_, 0) => format!("stock for order o-{number} is locked by another transaction"),
+            _ => format!("inventory service refused the connection for order o-{number}"),
+        }));
+    }
+    Ok(())
+}
+
+async fn stuck_outbox(mq: &Client, pool: &SqlitePool) -> Result<SqliteOutbox> {
+    const EXHAUST: &str = "UPDATE acemq_outbox SET attempts = 10, \
+                           last_error = 'unroutable: there is no queue emails'";
+    let outbox = SqliteOutbox::new(pool.clone());
+    outbox.create_table_if_absent().await?;
+    add_emails(mq, pool, &outbox, 1_000..1_004).await?;
+    // A relay would take nine minutes to use up the attempts.
+    sqlx::raw_sql(EXHAUST).execute(pool).await.map_err(failed)?;
+    Ok(outbox)
+}
+
+async fn add_emails(
+    mq: &Client,
+    pool: &SqlitePool,
+    outbox: &SqliteOutbox,
+    numbers: std::ops::Range<u64>,
+) -> Result {
+    let (publisher, mut records) = (mq.publisher::<Value>("", "emails"), Vec::new());
+    for number in numbers {
+        records.push(publisher.record(&order(number)).id(format!("receipt-{number}")).await?);
+    }
+    let mut transaction = pool.begin().await.map_err(failed)?;
+    outbox.add_all(&mut transaction, &records).await?;
+    transaction.commit().await.map_err(failed)
+}
+
+/// Leaves two instances with a failed refund, and returns a worker on which refunds succeed.
+async fn unresolved_sagas(pool: &SqlitePool) -> Result<impl Send + use<>> {
+    let store = SqliteSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    let bank_is_up = Arc::new(AtomicBool::new(false));
+    let is_up = Arc::clone(&bank_is_up);
+    let refund = move |_: String, _: StepContext| {
+        let refunded = is_up.load(Ordering::Relaxed).then_some(());
+        async move { refunded.ok_or_else(|| HandlerError::fatal("the bank refused the refund")) }
+    };
+    let charge =
+        |order: Value, _: StepContext| async move { Ok(format!("payment-{}", order["order"])) };
+    let ship = |_: String, _: StepContext| async {
+        Err::<(), _>(HandlerError::fatal("no courier serves this address"))
+    };
+    let checkout = Saga::durable("checkout", store)
+        .step("charge", charge)
+        .compensate_with(refund)
+        .step("ship", ship)
+        .build()?;
+    for number in [1_017, 1_093] {
+        _ = checkout.run(&format!("o-{number}"), &order(number)).await?;
+    }
+    bank_is_up.store(true, Ordering::Relaxed);
+    Ok(checkout.worker().start())
+}
+
+/// Orders arrive steadily, and emails in bursts that their consumer works off.
+async fn traffic(mq: Client, pool: SqlitePool, outbox: SqliteOutbox) -> Result {
+    for number in FIRST_LIVE_ORDER.. {
+        send(&mq, "orders", number).await?;
+        send(&mq, "payments", number).await?;
+        if number.is_multiple_of(20) {
+            add_emails(&mq, &pool, &outbox, number * 100..number * 100 + 50).await?;
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+    Ok(())
+}
+
+fn failed(error: sqlx::Error) -> Failure {
+    Failure::new(Exit::Failed, format!("use the demo's database: {error}"))
+        .help("check the free space in TMPDIR")
+}

@@ -1,0 +1,260 @@
+//! Samples the broker and the database in the background, so that the overview never waits.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use acemq::{
+    ConnectionState, OutboxCounts, OutboxStore as _, SagaInstance, SagaStatus,
+    management::Management,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    Console,
+    app::App,
+    stores::{Stores, ask},
+};
+use crate::{
+    commands::{
+        dlq::{DEAD_LETTERS, PARKED, home_of},
+        doctor::{self, Finding},
+    },
+    context::Context,
+    exit::Exit,
+    failure::{Failure, Result},
+};
+
+/// How many samples a chart shows.
+pub(super) const SAMPLES: usize = 60;
+/// How many unresolved instances are counted per table.
+pub(super) const UNRESOLVED: usize = 100;
+/// Doctor's checks cost more than a sample, so they run at every so many.
+const SAMPLES_PER_CHECK: u32 = 6;
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How many queues are read automatically at once.
+const AUTOMATIC_READS: usize = 2;
+
+pub(super) type Reading<T> = std::result::Result<T, Arc<Failure>>;
+
+/// The latest that is known. `None` and empty maps mean that the first answer is pending.
+#[derive(Default)]
+pub(super) struct Readings {
+    pub(super) queues: Option<Reading<BTreeMap<String, Series>>>,
+    pub(super) outboxes: BTreeMap<String, Reading<(OutboxCounts, Series)>>,
+    pub(super) unresolved: BTreeMap<String, Reading<Vec<SagaInstance>>>,
+    pub(super) broker_findings: Vec<Finding>,
+    pub(super) database_findings: Vec<Finding>,
+}
+
+impl Readings {
+    pub(super) fn depths(&self) -> impl Iterator<Item = (&String, &Series)> {
+        self.queues.iter().flatten().flatten()
+    }
+}
+
+/// Recent samples, oldest first.
+#[derive(Clone, Default)]
+pub(super) struct Series(pub(super) VecDeque<u64>);
+
+impl Series {
+    pub(super) fn latest(&self) -> u64 {
+        self.0.back().copied().unwrap_or_default()
+    }
+
+    fn with(mut self, sample: u64) -> Self {
+        if self.0.len() == SAMPLES {
+            self.0.pop_front();
+        }
+        self.0.push_back(sample);
+        self
+    }
+}
+
+pub(super) struct Monitor<'a> {
+    pub(super) app: &'a App,
+    pub(super) arguments: &'a Console,
+    pub(super) context: &'a Context,
+}
+
+impl Monitor<'_> {
+    /// Runs until it is dropped.
+    pub(super) async fn run(&self) {
+        let (mut management, mut absent) = (None, BTreeSet::new());
+        let broker = self.repeat(async |is_check_due| {
+            let is_down = matches!(self.app.readings.lock().queues, Some(Err(_)));
+            let sampled = self.sample_broker(is_check_due || is_down, &mut management, &mut absent);
+            if let Err(failure) = bounded("broker", sampled).await {
+                let mut readings = self.app.readings.lock();
+                readings.broker_findings = vec![finding("broker", &failure)];
+                readings.queues = Some(Err(Arc::new(failure)));
+            }
+        });
+        let database = async {
+            if let Some(stores) = &self.app.stores {
+                self.repeat(async |is_check_due| self.sample_stores(stores, is_check_due).await)
+                    .await;
+            }
+        };
+        tokio::join!(broker, database);
+    }
+
+    /// Samples at each interval and after each action.
+    async fn repeat(&self, mut sample: impl AsyncFnMut(bool)) {
+        let usual = Duration::from_secs(if self.app.is_demo { 1 } else { 5 });
+        let interval = self.arguments.refresh.unwrap_or(usual);
+        let (mut changed, mut next_check) = (self.app.changed.subscribe(), Instant::now());
+        loop {
+            let is_check_due = next_check <= Instant::now();
+            sample(is_check_due).await;
+            if is_check_due {
+                next_check = Instant::now() + interval * SAMPLES_PER_CHECK;
+            }
+            tokio::select! {
+                () = sleep(interval) => {}
+                Ok(()) = changed.changed() => next_check = Instant::now(),
+            }
+        }
+    }
+
+    async fn sample_broker(
+        &self,
+        is_check_due: bool,
+        management: &mut Option<Management>,
+        absent: &mut BTreeSet<String>,
+    ) -> Result {
+        let (Self { app, arguments, context }, mq) = (self, &self.app.mq);
+        if mq.consuming().current() == ConnectionState::Idle {
+            // A lazy client connects on first use.
+            mq.inspect_queue("amq.acemq-console").await?;
+        }
+        app.check_connection()?;
+        let mut findings = Vec::new();
+        if is_check_due && !app.is_demo {
+            findings.push(doctor::version(mq));
+            if management.is_none() {
+                match arguments.management.reach(&arguments.broker, mq, context).await {
+                    Ok(reached) => *management = Some(reached),
+                    Err(it) => findings.push(doctor::no_management(it, &arguments.management)),
+                }
+            }
+        }
+        if is_check_due {
+            absent.clear();
+        }
+        let depths = match management.as_ref().filter(|_| arguments.queue.is_empty()) {
+            Some(management) => all_depths(management).await?,
+            None => self.named_depths(absent).await?,
+        };
+        self.record_depths(&depths);
+        self.read_new_queues(&depths)?;
+        if is_check_due {
+            let Console { queue, broker, .. } = arguments;
+            doctor::check_connected(mq, management.as_ref(), queue, broker, &mut findings).await;
+            app.readings.lock().broker_findings = self.with_config(findings);
+        }
+        Ok(())
+    }
+
+    /// The broker logs an error for each question about a missing queue, so those in `absent` are
+    /// skipped.
+    async fn named_depths(&self, absent: &mut BTreeSet<String>) -> Result<Vec<(String, u64)>> {
+        let mut names: BTreeSet<_> = self.app.snapshots.lock().keys().cloned().collect();
+        for name in &self.arguments.queue {
+            names.insert(name.clone());
+            if home_of(name).is_none() {
+                names.extend([DEAD_LETTERS, PARKED].map(|suffix| format!("{name}{suffix}")));
+            }
+        }
+        let mut depths = Vec::new();
+        for name in &names - absent {
+            match self.app.mq.inspect_queue(&name).await {
+                Ok(Some(queue)) => depths.push((name, queue.messages)),
+                Err(error) if error.is_transient() => return Err(error.into()),
+                // Doctor reports missing and refused queues.
+                _ => _ = absent.insert(name),
+            }
+        }
+        Ok(depths)
+    }
+
+    fn record_depths(&self, depths: &[(String, u64)]) {
+        let mut readings = self.app.readings.lock();
+        let mut before = readings.queues.take().and_then(Reading::ok).unwrap_or_default();
+        let series = depths.iter().map(|(name, depth)| {
+            (name.clone(), before.remove(name).unwrap_or_default().with(*depth))
+        });
+        readings.queues = Some(Ok(series.collect()));
+    }
+
+    /// Reads each dead-letter queue once, when it first holds messages.
+    fn read_new_queues(&self, depths: &[(String, u64)]) -> Result {
+        let actions = &self.app.actions;
+        let reading = actions.started().iter().filter(|action| action.is_read()).count();
+        let new = depths.iter().filter(|(name, depth)| {
+            *depth > 0
+                && home_of(name).is_some()
+                && actions.running_on(name).is_none()
+                && !self.app.snapshots.lock().contains_key(name)
+        });
+        new.take(AUTOMATIC_READS.saturating_sub(reading))
+            .try_for_each(|(it, _)| actions.read(it, true))
+    }
+
+    async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {
+        for (table, outbox) in &stores.outboxes {
+            let counts = ask(outbox.counts()).await.map_err(Arc::new);
+            let mut readings = self.app.readings.lock();
+            let (_, before) = readings.outboxes.remove(table).and_then(Reading::ok).unzip();
+            let reading = counts.map(|it| (it, before.unwrap_or_default().with(it.pending())));
+            readings.outboxes.insert(table.clone(), reading);
+        }
+        if !is_check_due {
+            return;
+        }
+        for table in stores.saga_tables() {
+            let found = stores.instances(&table, SagaStatus::Unresolved, UNRESOLVED).await;
+            self.app.readings.lock().unresolved.insert(table, found.map_err(Arc::new));
+        }
+        let mut findings = Vec::new();
+        let check = async {
+            self.arguments.stores.check_open(&stores.database, &mut findings, self.context).await;
+            Ok(())
+        };
+        if let Err(failure) = bounded("database", check).await {
+            findings.push(Finding::failed("database", failure));
+        }
+        self.app.readings.lock().database_findings = self.with_config(findings);
+    }
+
+    fn with_config(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+        if let Some(file) = &self.context.config.flag {
+            findings.iter_mut().for_each(|finding| finding.use_config(file));
+        }
+        findings
+    }
+}
+
+async fn all_depths(management: &Management) -> Result<Vec<(String, u64)>> {
+    let queues = management.queue_totals().await?.into_iter().filter(|queue| !queue.exclusive);
+    let depths = queues.filter_map(|queue| {
+        let depth =
+            queue.messages_ready?.saturating_add(queue.messages_unacknowledged.unwrap_or(0));
+        Some((queue.name, depth))
+    });
+    Ok(depths.collect())
+}
+
+async fn bounded(server: &str, work: impl Future<Output = Result>) -> Result {
+    timeout(TIMEOUT, work).await.map_err(|_elapsed| {
+        Failure::new(Exit::TimedOut, format!("the {server} did not respond within {TIMEOUT:?}"))
+            .help("check the server load")
+    })?
+}
+
+fn finding(check: &'static str, failure: &Failure) -> Finding {
+    let copy = Failure::new(failure.exit(), failure.text());
+    Finding::failed(check, failure.advice().into_iter().fold(copy, Failure::help))
+}

@@ -1,0 +1,158 @@
+//! An action from its preview to its outcome, and the list of recent ones.
+
+use std::{net::SocketAddr, num::NonZeroU32, sync::Arc};
+
+use axum::{
+    Extension,
+    body::Bytes,
+    extract::{ConnectInfo, Path},
+    http::StatusCode,
+    response::Redirect,
+};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::{
+    Page, State, View, form,
+    parts::{ago, block, empty, failure, field, number, post, progress},
+};
+use crate::{
+    commands::console::{
+        actions::{self, Action, Move, Order, Task},
+        app::App,
+        stores::Resolution,
+    },
+    failure::Failure,
+};
+
+pub(super) async fn list(app: State) -> View {
+    let mut started = app.actions.started();
+    started.retain(|action| !action.is_read());
+    let content = html! {
+        h1 { "Activity" }
+        p.muted {
+            @if let Some(audit) = &app.audit {
+                "Recent actions of this console. The full record is in " code { (audit.path()) } "."
+            } @else { "The console is read-only." }
+        }
+        section.card {
+            @if started.is_empty() {
+                (empty("No actions yet", "Replays, discards, retries and resolutions appear here."))
+            } @else {
+                table {
+                    thead { tr { th { "Action" } th.wide { "On" } th { "State" } th.number { "Done" } th { "When" } } }
+                    tbody { @for action in &started { tr {
+                        td { a href={ "/actions/" (action.id) } data-row { (action.preview.title) } }
+                        td { @if let Some((_, subject)) = action.preview.details.first() { (subject) } }
+                        td { (badge(&action.state())) }
+                        td.number data-label="Done" { (number(action.progress().0)) }
+                        td.muted { (ago(action.created_at)) }
+                    } } }
+                }
+            }
+        }
+    };
+    View::new("Activity", content).live()
+}
+
+fn find(app: &App, id: &str) -> Page<Arc<Action>> {
+    app.actions.find(id).ok_or_else(|| {
+        let advice =
+            "the console keeps only recent actions; the audit log has all that were started";
+        View::problem(StatusCode::NOT_FOUND, "there is no such action", advice)
+    })
+}
+
+fn badge(state: &actions::State) -> Markup {
+    html! { span.badge.(state.name()) { (state.name()) } }
+}
+
+pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
+    use actions::State::{Done, Failed, Outdated, Previewed, Running, Stopped};
+    let action = find(&app, &id)?;
+    let (state, preview) = (action.state(), &action.preview);
+    let content = html! {
+        section.card.action {
+            div.title { h1 { (preview.title) } span #state { (badge(&state)) } }
+            dl { @for (name, value) in &preview.details { (field(name, Some(value))) } }
+            @if let Task::Move(Move { body: Some(body), .. }) = &action.task { (block(body)) }
+            @if state.has_started() { (progress(&action)) }
+            @match &state {
+                Previewed => (confirmation(&app, &action)),
+                Running if action.stop.is_cancelled() => p.muted { "Stopping…" },
+                Running => (post(&app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
+                Outdated => div.notice.warning role="alert" {
+                    strong { "This preview is out of date, so nothing was changed." }
+                    p { "It expired, or something else ran on the same queue, table or instance. Preview it again." }
+                },
+                Stopped => p { "Stopped. The rest is unchanged." },
+                Failed(error) => (failure(error)),
+                Done => {}
+            }
+            @if !matches!(state, Previewed | Running) {
+                div.buttons { a.button href=(preview.back) autofocus { "Back" } }
+            }
+        }
+    };
+    let view = View::new(&*preview.title, content);
+    Ok(match state {
+        Running => view.refresh(500),
+        Previewed => view.live(),
+        _ => view,
+    })
+}
+
+fn confirmation(app: &App, action: &Action) -> Markup {
+    let (effect, is_final) = match &action.task {
+        Task::Move(Move { to: None, .. }) => ("Discarded messages cannot be recovered.", true),
+        Task::Move(Move { body: Some(_), .. }) => ("The original body cannot be recovered.", false),
+        Task::Move(_) | Task::Read { .. } => (
+            "Attempts are reset. Each dead letter is removed once the broker confirms its copy.",
+            false,
+        ),
+        Task::Retry { .. } => {
+            ("Attempts are reset, and a running relay publishes the records.", false)
+        }
+        Task::Resolve(Resolution { note: None, .. }) => {
+            ("A worker runs the compensation again.", false)
+        }
+        Task::Resolve(_) => {
+            ("Nothing is run, and the compensation cannot be retried afterwards.", true)
+        }
+    };
+    let has_rate =
+        matches!(action.task, Task::Move(Move { to: Some(_), .. })) && action.preview.count > 1;
+    let fields = html! {
+        p.notice.warning[is_final] { (effect) }
+        @if has_rate { label { "Messages per second" input type="number" name="rate" min="1" placeholder="No limit"; } }
+        div.buttons {
+            button #confirm class=(if is_final { "danger solid" } else { "primary" }) { (action.preview.title) }
+            a.button href=(action.preview.back) { "Cancel" }
+        }
+    };
+    post(app, &format!("/actions/{}/confirm", action.id), fields)
+}
+
+#[derive(Deserialize)]
+struct Confirmation {
+    rate: Option<String>,
+}
+
+pub(super) async fn confirm(
+    app: State,
+    Path(id): Path<String>,
+    Extension(ConnectInfo(peer)): Extension<ConnectInfo<SocketAddr>>,
+    fields: Bytes,
+) -> Page<Redirect> {
+    let rate = form::<Confirmation>(&fields)?.rate.filter(|rate| !rate.is_empty());
+    let per_second = rate.map(|rate| rate.parse::<NonZeroU32>()).transpose().map_err(|error| {
+        Failure::usage(format!("invalid rate: {error}")).help("enter a whole number of at least 1")
+    })?;
+    app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), per_second });
+    Ok(Redirect::to(&format!("/actions/{id}")))
+}
+
+pub(super) async fn stop(app: State, Path(id): Path<String>) -> Page<Redirect> {
+    find(&app, &id)?.stop.cancel();
+    Ok(Redirect::to(&format!("/actions/{id}")))
+}

@@ -1,0 +1,116 @@
+//! Stuck outbox records, and the preview of retrying them.
+
+use acemq::{OutboxStore as _, SharedOutboxStore};
+use axum::{http::Uri, response::Redirect};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::{
+    Page, State, View, conflict, link,
+    parts::{act, ago, amount, empty, failure, field, no_database, number},
+    propose, query,
+};
+use crate::{
+    commands::{
+        console::{
+            actions::{Preview, Task},
+            app::App,
+            snapshot::PAGE,
+            stores::ask,
+        },
+        outbox::destination,
+    },
+    failure::Result,
+    output::elapsed,
+};
+
+/// How many of the oldest stuck records can be listed, or retried in one action.
+const REACHED: usize = 10_000;
+
+#[derive(Deserialize)]
+struct Parameters {
+    table: Option<String>,
+    page: Option<usize>,
+    id: Option<String>,
+}
+
+pub(super) async fn list(app: State, uri: Uri) -> Page {
+    let Parameters { table: paged, page, .. } = query(&uri)?;
+    let mut sections = Vec::new();
+    for (table, outbox) in app.stores.iter().flat_map(|stores| &stores.outboxes) {
+        let page = page.filter(|_| paged.as_ref() == Some(table)).unwrap_or(1);
+        let records = records(&app, table, outbox, page.clamp(1, REACHED / PAGE)).await;
+        sections.push((table, records.unwrap_or_else(|error| failure(&error))));
+    }
+    let content = html! {
+        h1 { "Outbox" }
+        @if sections.is_empty() { section.card { (no_database()) } }
+        @for (table, records) in sections { section.card { h2 { (table) } (records) } }
+    };
+    Ok(View::new("Outbox", content).refresh(5_000))
+}
+
+async fn records(
+    app: &App,
+    table: &str,
+    outbox: &SharedOutboxStore,
+    page: usize,
+) -> Result<Markup> {
+    let counts = ask(outbox.counts()).await?;
+    let stuck = ask(outbox.stuck(page * PAGE)).await?;
+    let shown = stuck.get((page - 1) * PAGE..).unwrap_or_default();
+    let has_more = counts.exhausted > (page * PAGE) as u64;
+    let turn = |page: usize| link("/outbox", &[("table", table), ("page", &page.to_string())]);
+    Ok(html! {
+        div.toolbar {
+            dl.facts {
+                (field("Waiting", Some(number(counts.waiting))))
+                (field("Claimed", Some(number(counts.claimed))))
+                (field("Stuck", Some(number(counts.exhausted))))
+                (field("Oldest", counts.oldest.map(elapsed)))
+            }
+            @if !stuck.is_empty() { (act(app, &link("/outbox/retry", &[("table", table)]), "primary", "Retry all…")) }
+        }
+        @if stuck.is_empty() {
+            (empty("No stuck records", "A record is stuck when it has used all its attempts."))
+        } @else {
+            table {
+                thead { tr { th { "Record" } th { "Destination" } th.wide { "Last error" } th.number { "Attempts" } th { "Added" } th {} } }
+                tbody { @for record in shown { tr {
+                    td { span.id tabindex="-1" data-row { (record.id) } }
+                    td data-label="To" { (destination(&record.exchange, &record.routing_key)) }
+                    td { (record.last_error.as_deref().unwrap_or("none was recorded")) }
+                    td.number data-label="Attempts" { (record.attempts) }
+                    td.muted { @if let Some(at) = record.created_at { (ago(at)) } }
+                    td.number { (act(app, &link("/outbox/retry", &[("table", table), ("id", &record.id)]), "small", "Retry…")) }
+                } } }
+            }
+        }
+        nav.pages aria-label="Pages" {
+            @if page > 1 { a.button rel="prev" data-key="p" href=(turn(page - 1)) { "Previous" } }
+            @if has_more && page * PAGE < REACHED { a.button rel="next" data-key="n" href=(turn(page + 1)) { "Next" } }
+            @else if has_more { span.muted { "Only the oldest " (number(REACHED as u64)) " are listed." } }
+        }
+    })
+}
+
+pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
+    let Parameters { table, id, .. } = query(&uri)?;
+    let table = table.unwrap_or_default();
+    let stuck = ask(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
+    let mut ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
+    ids.retain(|stuck| id.as_ref().is_none_or(|id| id == stuck));
+    if ids.is_empty() {
+        return Err(conflict("these records are no longer stuck"));
+    }
+    let count = ids.len() as u64;
+    let mut details = vec![("table", table.clone())];
+    details.extend(id.map(|id| ("record", id)));
+    let oldest = if ids.len() == REACHED { "the oldest " } else { "" };
+    let title = format!("Retry {oldest}{}", amount(count, "outbox record"));
+    propose(
+        &app,
+        Task::Retry { table, ids },
+        Preview { title, details, count, back: "/outbox".into() },
+    )
+}

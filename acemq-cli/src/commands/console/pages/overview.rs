@@ -1,0 +1,172 @@
+//! The first page: what is wrong, and how much is waiting.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+
+use super::{
+    State, View, dead_letters,
+    parts::{amount, chart, empty, failure, no_database, number, sentence},
+    sagas,
+};
+use crate::{
+    commands::{
+        console::{
+            app::App,
+            monitor::{Readings, UNRESOLVED},
+        },
+        dlq::home_of,
+        doctor::{Finding, Status},
+    },
+    output::elapsed,
+    store::age,
+};
+
+const QUEUES_SHOWN: usize = 20;
+const SAGAS_SHOWN: usize = 5;
+const UNKNOWN: &str = "–";
+
+pub(super) async fn show(app: State) -> View {
+    let dead_letters = dead_letters::summaries(&app, 4);
+    let readings = app.readings.lock();
+    let content = html! {
+        h1 { "Overview" }
+        (tiles(&readings))
+        div.columns {
+            div {
+                section.card #dead-letters { h2 { "Dead letters" } (dead_letters) }
+                section.card #findings { h2 { "Findings" } (findings(&readings)) }
+            }
+            div {
+                section.card #queues { h2 { "Queue depths" } (queues(&readings)) }
+                section.card #outbox { h2 { "Outbox" } (outboxes(&app, &readings)) }
+                section.card #sagas { h2 { "Unresolved sagas" } (unresolved(&app, &readings)) }
+            }
+        }
+    };
+    View::new("Overview", content).live()
+}
+
+/// A total is shown only if every part of it is known.
+fn tiles(readings: &Readings) -> Markup {
+    let depths = readings.depths().filter(|(name, _)| home_of(name).is_some());
+    let dead = readings.depths().next().map(|_| depths.map(|(_, it)| it.latest()).sum());
+    let outboxes: Option<Vec<_>> =
+        readings.outboxes.values().map(|it| Some(it.as_ref().ok()?.0)).collect();
+    let outboxes = outboxes.filter(|all| !all.is_empty());
+    let backlog = outboxes.as_ref().map(|all| all.iter().map(|it| it.pending()).sum());
+    let stuck = outboxes.as_ref().map(|all| all.iter().map(|it| it.exhausted).sum());
+    let counts = readings.unresolved.values().map(|it| Some(it.as_ref().ok()?.len() as u64));
+    let sagas = counts.sum::<Option<u64>>().filter(|_| !readings.unresolved.is_empty());
+    let is_cut = readings.unresolved.values().flatten().any(|it| it.len() == UNRESOLVED);
+    let tile = |href: &str, name: &str, count: Option<u64>, is_bad: bool, suffix: &str| {
+        html! {
+            a.tile.bad[is_bad && count > Some(0)] href=(href) {
+                span { (name) }
+                strong { @if let Some(count) = count { (number(count)) (suffix) } @else { (UNKNOWN) } }
+            }
+        }
+    };
+    html! {
+        div.tiles {
+            (tile("/dead-letters", "Dead letters", dead, true, ""))
+            (tile("/outbox", "Outbox backlog", backlog, false, ""))
+            (tile("/outbox", "Stuck records", stuck, true, ""))
+            (tile("/sagas", "Unresolved sagas", sagas, true, if is_cut { "+" } else { "" }))
+        }
+    }
+}
+
+fn findings(readings: &Readings) -> Markup {
+    let mut all: Vec<_> =
+        readings.broker_findings.iter().chain(&readings.database_findings).collect();
+    all.sort_by_key(|finding| finding.status);
+    let (open, passed) = all.split_at(all.partition_point(|finding| finding.status != Status::Ok));
+    html! {
+        @if readings.broker_findings.is_empty() { p.muted { "Checking…" } }
+        ul.findings { @for it in open { (finding(it)) } }
+        @if !passed.is_empty() {
+            details {
+                summary { (amount(passed.len() as u64, "check")) " passed" }
+                ul.findings { @for it in passed { (finding(it)) } }
+            }
+        }
+    }
+}
+
+fn finding(finding: &Finding) -> Markup {
+    let status = finding.status.label().to_lowercase();
+    html! {
+        li {
+            span.badge.(status) { (status) }
+            div {
+                span.muted { (finding.check) ": " } (finding.message)
+                @if let Some(advice) = &finding.advice { p.muted { (sentence(advice)) } }
+            }
+        }
+    }
+}
+
+fn queues(readings: &Readings) -> Markup {
+    let mut shown: Vec<_> = readings.depths().filter(|(name, _)| home_of(name).is_none()).collect();
+    let all = shown.len();
+    shown.sort_by_key(|(_, series)| Reverse(series.0.iter().max().copied()));
+    shown.truncate(QUEUES_SHOWN);
+    // By name, so that rows do not move as depths change.
+    shown.sort_by_key(|(name, _)| *name);
+    html! {
+        @match &readings.queues {
+            None => p.muted { "Connecting…" },
+            Some(Err(error)) => (failure(error)),
+            Some(Ok(_)) if all == 0 => (empty("No queues", "Without the management API, name them: acemq console QUEUE…")),
+            Some(Ok(_)) => {
+                @for (name, series) in &shown {
+                    div.gauge { span.name { (name) } (chart(series)) b { (number(series.latest())) } }
+                }
+                @if all > shown.len() { p.muted { "Showing the " (shown.len()) " deepest of " (all) " queues." } }
+            }
+        }
+    }
+}
+
+fn outboxes(app: &App, readings: &Readings) -> Markup {
+    html! {
+        @if app.stores.is_none() { (no_database()) }
+        @else if readings.outboxes.is_empty() { p.muted { "Connecting…" } }
+        @for (table, reading) in &readings.outboxes {
+            @match reading {
+                Err(error) => (failure(error)),
+                Ok((counts, series)) => {
+                    div.gauge { a.name href="/outbox" { (table) } (chart(series)) b { (number(counts.pending())) } }
+                    p.muted {
+                        @if let Some(oldest) = counts.oldest {
+                            (number(counts.exhausted)) " stuck; the oldest record is " (elapsed(oldest)) " old."
+                        } @else { "Every record is published." }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn unresolved(app: &App, readings: &Readings) -> Markup {
+    html! {
+        @if app.stores.is_none() { (no_database()) }
+        @else if readings.unresolved.is_empty() { p.muted { "Connecting…" } }
+        @for (table, reading) in &readings.unresolved {
+            @match reading {
+                Err(error) => (failure(error)),
+                Ok(instances) => {
+                    @if instances.is_empty() { p.muted { "None in " (table) "." } }
+                    @for instance in instances.iter().take(SAGAS_SHOWN) {
+                        div.gauge {
+                            span.name { (sagas::anchor(table, instance)) }
+                            span.muted { "for " (age(instance.updated_at)) }
+                        }
+                    }
+                    @if instances.len() > SAGAS_SHOWN { p { a href="/sagas" { "Show all" } } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Fragments that several pages use.
+
+use std::time::SystemTime;
+
+use maud::{Markup, html};
+
+use crate::{
+    commands::console::{
+        actions::Action,
+        app::App,
+        decode::{LARGEST, cut},
+        monitor::{SAMPLES, Series},
+    },
+    failure::Failure,
+    output::{size, timestamp},
+    store::age,
+};
+
+/// An error text of the CLI as a sentence.
+pub(super) fn sentence(text: &str) -> String {
+    let mut rest = text.chars();
+    rest.next()
+        .map_or_else(String::new, |first| format!("{}{}.", first.to_uppercase(), rest.as_str()))
+}
+
+/// `12,345`.
+pub(super) fn number(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", self::number(number / 1_000), number % 1_000),
+    }
+}
+
+/// `1 message`, `1,000 messages`.
+pub(super) fn amount(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+}
+
+pub(super) fn ago(at: SystemTime) -> Markup {
+    let exact = timestamp(at);
+    html! { time datetime=(exact) title=(exact) { (age(at)) " ago" } }
+}
+
+pub(super) fn failure(failure: &Failure) -> Markup {
+    html! {
+        div.notice.bad role="alert" {
+            strong { (sentence(failure.text())) }
+            @if let Some(advice) = failure.advice() { p { (sentence(advice)) } }
+        }
+    }
+}
+
+pub(super) fn empty(title: &str, text: &str) -> Markup {
+    html! { div.empty { strong { (title) } p { (text) } } }
+}
+
+pub(super) fn no_database() -> Markup {
+    empty("No database", "Set ACEMQ_DATABASE_URL and start the console again.")
+}
+
+/// A POST form. What it acts on is in `action`, where any character survives.
+pub(super) fn post(app: &App, action: &str, content: Markup) -> Markup {
+    html! {
+        form method="post" action=(action) {
+            input type="hidden" name="csrf" value=(app.access.csrf);
+            (content)
+        }
+    }
+}
+
+/// A button that leads to a preview. Left out in read-only mode.
+pub(super) fn act(app: &App, action: &str, class: &str, label: &str) -> Markup {
+    html! { @if app.may_act() { (post(app, action, html! { button class=(class) { (label) } })) } }
+}
+
+/// A labelled value in a `dl`. Left out if there is none.
+pub(super) fn field(name: &str, value: Option<impl maud::Render>) -> Markup {
+    html! { @if let Some(value) = value { div { dt { (name) } dd { (value) } } } }
+}
+
+/// Preformatted text, which says so if it is cut.
+pub(super) fn block(text: &str) -> Markup {
+    html! {
+        pre tabindex="0" { code { (cut(text, LARGEST)) } }
+        @if text.len() > LARGEST {
+            p.muted { "Showing the first " (size(LARGEST)) " of " (size(text.len())) "." }
+        }
+    }
+}
+
+pub(super) fn progress(action: &Action) -> Markup {
+    let (done, total) = action.progress();
+    html! {
+        div.progress role="status" {
+            progress value=(done) max=(total.max(1)) aria-label="Progress" {}
+            span { (number(done)) " of " (number(total)) }
+        }
+    }
+}
+
+/// A line chart of recent samples, from zero to their maximum.
+pub(super) fn chart(series: &Series) -> Markup {
+    let peak = series.0.iter().copied().max().unwrap_or_default();
+    // A few samples are stretched over the whole width.
+    let step = (2 * SAMPLES) as f64 / series.0.len().saturating_sub(1).max(1) as f64;
+    let point = |(at, sample): (usize, &u64)| {
+        format!("{:.1},{:.1}", at as f64 * step, 26.0 - 22.0 * *sample as f64 / peak.max(1) as f64)
+    };
+    let points = series.0.iter().enumerate().map(point).collect::<Vec<_>>().join(" ");
+    let (width, label) = (2 * SAMPLES, format!("Recent peak: {}", number(peak)));
+    html! {
+        svg.chart viewBox={ "0 0 " (width) " 28" } preserveAspectRatio="none" role="img" {
+            title { (label) }
+            @if series.0.len() > 1 { polygon points={ "0,27 " (points) " " (width) ",27" } {} }
+            polyline points=(points) {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::number;
+
+    #[test]
+    fn numbers_are_grouped_by_thousands() {
+        assert_eq!([0, 999, 1_000, 1_002_030].map(number), ["0", "999", "1,000", "1,002,030"]);
+    }
+}

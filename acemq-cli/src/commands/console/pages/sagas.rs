@@ -1,0 +1,193 @@
+//! Saga instances, their steps, and the preview of resolving one.
+
+use acemq::{SagaInstance, SagaStatus, SagaStep, StepAttempts};
+use axum::{body::Bytes, http::Uri, response::Redirect};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::{
+    Page, State, View, conflict, form, link,
+    parts::{act, ago, amount, block, empty, failure, field, no_database, post},
+    propose, query,
+};
+use crate::{
+    commands::{
+        console::{
+            actions::{Preview, Task},
+            app::App,
+            decode::cut,
+            stores::Resolution,
+        },
+        saga::view::{decisive, name, status},
+    },
+    failure::Failure,
+    output::timestamp,
+};
+
+const LISTED: usize = 200;
+
+#[derive(Deserialize)]
+struct Filter {
+    status: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Which {
+    table: String,
+    saga: String,
+    id: String,
+    step: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct How {
+    note: Option<String>,
+}
+
+fn href(table: &str, instance: &SagaInstance) -> String {
+    link("/sagas/instance", &[("table", table), ("saga", &instance.saga), ("id", &instance.id)])
+}
+
+pub(super) fn anchor(table: &str, instance: &SagaInstance) -> Markup {
+    html! { a.id href=(href(table, instance)) data-row { (name(instance)) } }
+}
+
+pub(super) async fn list(app: State, uri: Uri) -> Page {
+    let wanted = match query::<Filter>(&uri)?.status {
+        None => SagaStatus::Unresolved,
+        Some(text) => SagaStatus::from_stored(&text.to_ascii_uppercase())
+            .ok_or_else(|| Failure::usage(format!("there is no saga status {text}")))?,
+    };
+    let mut sections = Vec::new();
+    if let Some(stores) = &app.stores {
+        for table in stores.saga_tables() {
+            // One more tells whether there are more.
+            let found = stores.instances(&table, wanted, LISTED + 1).await;
+            sections.push((table, found));
+        }
+    }
+    let content = html! {
+        div.title {
+            h1 { "Sagas" }
+            nav.tabs aria-label="Status" { @for it in SagaStatus::ALL {
+                a href={ "/sagas?status=" (it.to_string()) } aria-current=[(it == wanted).then_some("true")] { (it.to_string()) }
+            } }
+        }
+        @if sections.is_empty() { section.card { (no_database()) } }
+        @for (table, found) in &sections { section.card {
+            h2 { (table) }
+            @match found {
+                Err(error) => (failure(error)),
+                Ok(found) if found.is_empty() => (empty(&format!("No {wanted} instances"), "Choose another status to see the others.")),
+                Ok(found) => (instances(table, found)),
+            }
+        } }
+    };
+    Ok(View::new("Sagas", content).refresh(5_000))
+}
+
+fn instances(table: &str, found: &[SagaInstance]) -> Markup {
+    html! {
+        table {
+            thead { tr { th { "Instance" } th { "Step" } th.wide { "Reason" } th { "Changed" } } }
+            tbody { @for instance in found.iter().take(LISTED) {
+                @let step = decisive(instance);
+                @let reason = step.and_then(|it| it.compensation.failure.as_deref().or(it.attempts.failure.as_deref()));
+                tr {
+                    td { (anchor(table, instance)) }
+                    td data-label="Step" { @if let Some(step) = step { (step.name) } }
+                    td { (cut(instance.fault.as_deref().or(reason).unwrap_or_default(), 200)) }
+                    td.muted { (ago(instance.updated_at)) }
+                }
+            } }
+        }
+        @if found.len() > LISTED { p.muted { "Showing the " (LISTED) " least recently changed." } }
+    }
+}
+
+pub(super) async fn show(app: State, uri: Uri) -> Page {
+    let Which { table, saga, id, .. } = query(&uri)?;
+    let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let state = instance.status.to_string();
+    let content = html! {
+        p.crumb { a href="/sagas" { "Sagas" } }
+        div.title { h1 { (name(&instance)) } span #status .badge.(state) { (state) } }
+        @if let Some(fault) = &instance.fault { div.notice.bad { (fault) } }
+        div.columns {
+            div { @for it in &instance.steps { (step(&app, &table, &instance, it)) } }
+            div {
+                section.card { h2 { "Instance" } dl {
+                    (field("Begun", Some(ago(instance.created_at))))
+                    (field("Changed", Some(ago(instance.updated_at))))
+                    (field(if instance.is_held { "Held until" } else { "Due" }, instance.due_at.map(timestamp)))
+                    (field("Deadline", instance.deadline_at.map(timestamp)))
+                } }
+                section.card { h2 { "Input" } (block(&instance.input)) }
+            }
+        }
+    };
+    Ok(View::new(name(&instance), content).refresh(5_000))
+}
+
+/// Whether `acemq saga resolve` would offer this step.
+fn is_open(instance: &SagaInstance, step: &SagaStep) -> bool {
+    let mut open = instance.unresolved().chain(decisive(instance));
+    instance.status == SagaStatus::Unresolved && open.any(|open| open.name == step.name)
+}
+
+fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
+    let which =
+        [("table", table), ("saga", &instance.saga), ("id", &instance.id), ("step", &step.name)];
+    let (resolve, state) = (link("/sagas/resolve", &which), status(step));
+    html! {
+        section.card {
+            div.title { h2 { (step.name) } span.badge.(state) { (state) } }
+            dl {
+                (field("Action", attempts(&step.attempts)))
+                (field("In doubt", step.is_in_doubt.then_some("it may have taken effect")))
+                (field("Output", step.made.as_deref().map(block)))
+                (field("Compensation", attempts(&step.compensation)))
+                (field("Note", step.note.as_deref()))
+            }
+            @if app.may_act() && is_open(instance, step) {
+                div.toolbar.resolve {
+                    @if step.compensation.begun > 0 { (act(app, &resolve, "primary", "Retry compensation…")) }
+                    (post(app, &resolve, html! {
+                        input type="text" name="note" placeholder="How it was fixed" aria-label="How it was fixed" required;
+                        button { "Mark resolved…" }
+                    }))
+                }
+            }
+        }
+    }
+}
+
+fn attempts(attempts: &StepAttempts) -> Option<Markup> {
+    (attempts.begun > 0).then(|| {
+        html! {
+            (amount(attempts.begun.into(), "attempt"))
+            @if attempts.crashed > 0 { ", " (attempts.crashed) " crashed" }
+            @if attempts.is_under_way { ", in progress" }
+            @if let Some(reason) = &attempts.failure { ": " (reason) }
+        }
+    })
+}
+
+pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirect> {
+    let (Which { table, saga, id, step }, How { note }) = (query(&uri)?, form(&fields)?);
+    if note.as_ref().is_some_and(|note| note.trim().is_empty()) {
+        return Err(Failure::usage("the note is empty").help("say how the step was fixed").into());
+    }
+    let (instance, step) =
+        (app.stores()?.instance(&table, &saga, &id).await?, step.unwrap_or_default());
+    if !instance.step(&step).is_some_and(|step| is_open(&instance, step)) {
+        return Err(conflict("this step is no longer unresolved"));
+    }
+    let mut details =
+        vec![("table", table.clone()), ("instance", name(&instance)), ("step", step.clone())];
+    details.extend(note.clone().map(|note| ("note", note)));
+    let title = if note.is_some() { "Mark 1 step as resolved" } else { "Retry 1 compensation" };
+    let preview = Preview { title: title.into(), details, count: 1, back: href(&table, &instance) };
+    let resolution = Resolution { table, saga, id, step, note, seen: instance.updated_at };
+    propose(&app, Task::Resolve(resolution), preview)
+}

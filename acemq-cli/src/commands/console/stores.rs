@@ -1,0 +1,150 @@
+//! The outbox and saga tables, on whichever database is configured.
+
+use std::time::{Duration, SystemTime};
+
+use acemq::{
+    SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SharedOutboxStore,
+};
+use acemq_sql::{SqlOutbox, SqlSagaStore};
+use tokio::time::timeout;
+
+use crate::{
+    commands::doctor,
+    context::Context,
+    database::{Database, TableArguments, at_table, on_database},
+    exit::Exit,
+    failure::{Failure, Result},
+    store::BEFORE_THE_SQL,
+};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Stores {
+    pub(super) database: Database,
+    pub(super) outboxes: Vec<(String, SharedOutboxStore)>,
+    sagas: Vec<(String, TableArguments)>,
+}
+
+/// How to settle a saga's step.
+pub(super) struct Resolution {
+    pub(super) table: String,
+    pub(super) saga: String,
+    pub(super) id: String,
+    pub(super) step: String,
+    /// `None` retries the compensation.
+    pub(super) note: Option<String>,
+    /// The instance's `updated_at` in the preview.
+    pub(super) seen: SystemTime,
+}
+
+impl Stores {
+    pub(super) fn new(
+        database: Database,
+        arguments: &doctor::Stores,
+        context: &Context,
+    ) -> Result<Self> {
+        let mut outboxes = Vec::new();
+        for table in arguments.outbox_tables() {
+            let outbox = on_database!(&database, pool => {
+                let outbox = at_table!(SqlOutbox::new(pool.clone()), table.place());
+                SharedOutboxStore::new(match arguments.max_attempts(context) {
+                    Some(max_attempts) => outbox.max_attempts(max_attempts),
+                    None => outbox,
+                })
+            });
+            outboxes.push((table.name.to_owned(), outbox));
+        }
+        let sagas =
+            arguments.saga_tables().iter().map(|it| (it.name.to_owned(), it.place())).collect();
+        Ok(Self { database, outboxes, sagas })
+    }
+
+    pub(super) fn outbox(&self, table: &str) -> Result<&SharedOutboxStore> {
+        named(&self.outboxes, table)
+    }
+
+    pub(super) fn saga_tables(&self) -> Vec<String> {
+        self.sagas.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The least recently updated instances of all sagas that have this status.
+    pub(super) async fn instances(
+        &self,
+        table: &str,
+        status: SagaStatus,
+        limit: usize,
+    ) -> Result<Vec<SagaInstance>> {
+        let (place, filter) =
+            (named(&self.sagas, table)?, SagaFilter::new().status(status).limit(limit));
+        let mut found = Vec::new();
+        on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            for saga in ask(store.sagas_with(status)).await? {
+                found.extend(ask(SagaInstances::of(saga, &store).list(&filter)).await?);
+            }
+        });
+        found.sort_by_key(|instance| instance.updated_at);
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    pub(super) async fn instance(&self, table: &str, saga: &str, id: &str) -> Result<SagaInstance> {
+        let place = named(&self.sagas, table)?;
+        let found = on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            ask(SagaInstances::of(saga, &store).find(id)).await?
+        });
+        found.ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("saga {saga} has no instance {id}"))
+        })
+    }
+
+    pub(super) async fn resolve(&self, resolution: &Resolution) -> Result {
+        let Resolution { table, saga, id, step, note, seen } = resolution;
+        let changed = || {
+            Failure::new(Exit::Failed, format!("{saga}/{id} has changed since the preview"))
+                .help("nothing was changed; look at the instance again")
+        };
+        if self.instance(table, saga, id).await?.updated_at != *seen {
+            return Err(changed());
+        }
+        let place = named(&self.sagas, table)?;
+        let outcome = on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            let instances = SagaInstances::of(saga, &store);
+            match note {
+                Some(note) => ask(instances.resolve(id, step, note)).await?,
+                None => ask(instances.retry_compensation(id, step)).await?,
+            }
+        });
+        if outcome == SagaResolution::Done { Ok(()) } else { Err(changed()) }
+    }
+}
+
+fn named<'a, T>(tables: &'a [(String, T)], name: &str) -> Result<&'a T> {
+    let found = tables.iter().find(|(table, _)| table == name).map(|(_, table)| table);
+    found.ok_or_else(|| {
+        Failure::new(Exit::NotFound, format!("the console does not watch a table {name}"))
+            .help("name it with --outbox-table or --saga-table")
+    })
+}
+
+/// Bounds a database call, and leaves the `CREATE TABLE` statement out of its error.
+pub(super) async fn ask<T>(call: impl Future<Output = acemq::Result<T>>) -> Result<T> {
+    let answer = timeout(CALL_TIMEOUT, call).await.map_err(|_elapsed| {
+        Failure::new(
+            Exit::TimedOut,
+            format!("the database did not respond within {CALL_TIMEOUT:?}"),
+        )
+        .help("check for a transaction that locks the table; a change may still take effect")
+    })?;
+    answer.map_err(|error| {
+        let text = error.to_string();
+        match BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end)) {
+            Some((fault, _sql)) => Failure::new(Exit::of(error.kind()), fault).help(
+                "check the database URL, or name the table with --outbox-table or --saga-table",
+            ),
+            None => error.into(),
+        }
+    })
+}

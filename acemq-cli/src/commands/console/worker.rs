@@ -1,0 +1,281 @@
+//! Runs confirmed actions, between their two entries in the audit log.
+
+use std::{
+    num::NonZeroU32,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use acemq::{OutboxStore as _, Peek, ReplayOutcome, ReplayReason, consume::RateLimit};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use serde_json::{Map, Value, json};
+use tokio::{
+    runtime::Handle,
+    sync::mpsc,
+    task::block_in_place,
+    time::{sleep, timeout},
+};
+
+use super::{
+    Console,
+    actions::{Action, Move, Order, State, Task},
+    app::{App, Indexed, Shared},
+    snapshot::{Snapshot, id_of},
+    stores::ask,
+};
+use crate::{
+    context::Context,
+    exit::Exit,
+    failure::{Failure, Result},
+    guard::Guard,
+    output::timestamp,
+    store::counted,
+};
+
+/// How long stopped actions may take to settle their messages at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// A batch for the index is full at this many messages, or bytes of bodies.
+const BATCH: (usize, usize) = (200, 1024 * 1024);
+/// How many ids an audit entry lists.
+const AUDITED_IDS: usize = 1_000;
+
+/// The ids of what an action has changed.
+#[derive(Clone, Default)]
+struct Changed(Arc<Shared<Vec<String>>>);
+
+impl Changed {
+    fn add(&self, id: &str) {
+        let mut ids = self.0.lock();
+        if ids.len() < AUDITED_IDS {
+            ids.push(id.to_owned());
+        }
+    }
+}
+
+pub(super) struct Worker<'a> {
+    pub(super) app: &'a App,
+    pub(super) arguments: &'a Console,
+    pub(super) context: &'a Context,
+}
+
+impl Worker<'_> {
+    /// Runs until Ctrl-C, then stops the actions and waits for them.
+    pub(super) async fn run(&self, mut orders: mpsc::UnboundedReceiver<Order>) -> Result {
+        let mut running = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                () = self.context.interrupt.requested() => break,
+                Some(order) = orders.recv() => running.push(self.perform(order)),
+                Some(()) = running.next() => {}
+            }
+        }
+        self.app.actions.closing.cancel();
+        timeout(DRAIN_TIMEOUT, running.count()).await.map(drop).map_err(|_elapsed| {
+            Failure::new(Exit::TimedOut, format!("an action did not stop within {DRAIN_TIMEOUT:?}"))
+                .help(
+                    "nothing is lost, but replayed messages may also be in their dead-letter queue",
+                )
+        })
+    }
+
+    async fn perform(&self, order: Order) {
+        let action = &order.action;
+        let ended = match &action.task {
+            Task::Read { queue, is_automatic } => {
+                let read = self.read(action, queue, *is_automatic).await;
+                let mut snapshots = self.app.snapshots.lock();
+                let indexed = snapshots.entry(queue.clone()).or_default();
+                match read {
+                    Ok(it) => *indexed = Indexed { snapshot: Some(Arc::new(it)), failure: None },
+                    Err(failure) => indexed.failure = Some(Arc::new(failure)),
+                }
+                Ok(State::Done)
+            }
+            _ => self.audited(&order).await,
+        };
+        self.app.actions.finish(action, ended.unwrap_or_else(failed));
+        self.app.changed.send_replace(());
+    }
+
+    async fn audited(&self, order: &Order) -> Result<State> {
+        let Order { action, peer, per_second } = order;
+        let audit =
+            self.app.audit.as_ref().ok_or_else(|| Failure::usage("the console is read-only"))?;
+        let details: Map<_, _> = action
+            .preview
+            .details
+            .iter()
+            .map(|(name, it)| (name.replace(' ', "_"), json!(it)))
+            .collect();
+        let entry = |event: &str| {
+            json!({
+                "time": timestamp(SystemTime::now()),
+                "event": event,
+                "id": action.id,
+                "action": action.task.name(),
+                "peer": peer,
+                "broker": self.app.mq.consuming().address(),
+                "details": details,
+                "count": action.preview.count,
+            })
+        };
+        audit.write(&entry("started")).await.map_err(|it| it.during("nothing was changed"))?;
+        let changed = Changed::default();
+        let ended = match &action.task {
+            _ if action.stop.is_cancelled() => Ok(State::Stopped),
+            Task::Move(task) => self.replay(action, task, *per_second, &changed).await,
+            Task::Retry { table, ids } => self.retry(action, table, ids, &changed).await,
+            Task::Resolve(resolution) => self.app.stores()?.resolve(resolution).await.map(|()| {
+                action.set_done(1);
+                State::Done
+            }),
+            Task::Read { .. } => Ok(State::Done),
+        };
+        let state = ended.unwrap_or_else(failed);
+        let mut entry = entry(state.name());
+        entry["done"] = action.progress().0.into();
+        entry["ids"] = Value::from(changed.0.lock().clone());
+        if let State::Failed(failure) = &state {
+            entry["error"] = failure.text().into();
+        }
+        let ended = format!("the action ended as \"{}\"", state.name());
+        audit.write(&entry).await.map(|()| state).map_err(|failure| failure.during(ended))
+    }
+
+    fn guard(&self) -> Guard<'_> {
+        let Console { broker, management, force, .. } = self.arguments;
+        Guard::new(&self.app.mq, broker, management, *force, self.context)
+    }
+
+    async fn read(&self, action: &Action, queue: &str, is_automatic: bool) -> Result<Snapshot> {
+        self.app.check_connection()?;
+        let guard = self.guard();
+        // Reading such a queue republishes its messages or puts them at risk.
+        if (is_automatic || !self.app.may_act())
+            && let Some(hazard) = guard.hazard(queue).await?
+        {
+            let text = format!("\"{queue}\" was not read: {hazard}");
+            return Err(Failure::usage(text).help(match self.app.may_act() {
+                true => "choose \"Read queue\" to read it with the checks of `acemq dlq list`",
+                false => "start the console without --read-only to read it",
+            }));
+        }
+        let limit = self.arguments.index_limit;
+        let peek = guard.peek(queue).await?.limit(limit);
+        let ready = self.app.mq.inspect_queue(queue).await?.map_or(0, |queue| queue.messages);
+        action.set_total(ready.min(limit));
+        index(peek, action).await
+    }
+
+    async fn replay(
+        &self,
+        action: &Action,
+        task: &Move,
+        per_second: Option<NonZeroU32>,
+        changed: &Changed,
+    ) -> Result<State> {
+        let outdated = || {
+            Failure::new(Exit::Failed, "the snapshot has changed since the preview")
+                .help("nothing was changed; preview the action again")
+        };
+        let snapshot = self.app.snapshot(&task.queue, &task.snapshot).ok_or_else(outdated)?;
+        let chosen = snapshot.fingerprints(&task.selection).await?;
+        if chosen.len() as u64 != action.preview.count {
+            return Err(outdated());
+        }
+        self.app.check_connection()?;
+        let changed = changed.clone();
+        let mut replay = self.guard().replay(&task.queue, task.to.as_deref()).await?;
+        replay = replay.only(chosen).on_moved(move |message| changed.add(id_of(message)));
+        if let Some(rate) = per_second {
+            replay = replay.rate_limit(RateLimit::per_second(rate.get()));
+        }
+        if let Some(body) = &task.body {
+            replay = replay.replace_body(body.clone(), None);
+        }
+        let replay = replay.start()?;
+        let outcome = loop {
+            tokio::select! {
+                outcome = replay.outcome() => break outcome,
+                () = action.stop.cancelled() => break replay.close().await,
+                () = sleep(PROGRESS_INTERVAL) => action.set_done(replay.progress().moved),
+            }
+        };
+        action.set_done(outcome.moved);
+        let verdict = verdict(&outcome, action.preview.count);
+        if !matches!(verdict, Ok(State::Done)) || snapshot.remove(&task.selection).await.is_err() {
+            // Only the queue knows what is left. The monitor reads it again.
+            self.app.snapshots.lock().remove(&task.queue);
+        }
+        verdict
+    }
+
+    async fn retry(
+        &self,
+        action: &Action,
+        table: &str,
+        ids: &[String],
+        changed: &Changed,
+    ) -> Result<State> {
+        let (outbox, mut retried) = (self.app.stores()?.outbox(table)?, 0);
+        for id in ids {
+            if action.stop.is_cancelled() {
+                return Ok(State::Stopped);
+            }
+            if ask(outbox.retry(id)).await? {
+                retried += 1;
+                changed.add(id);
+                action.set_done(retried);
+            }
+        }
+        match ids.len() as u64 - retried {
+            0 => Ok(State::Done),
+            rest => Err(Failure::new(
+                Exit::NotFound,
+                format!("skipped {}: no longer stuck", counted(rest, "record")),
+            )
+            .help("another operator may have retried or discarded them")),
+        }
+    }
+}
+
+async fn index(peek: Peek, action: &Action) -> Result<Snapshot> {
+    let snapshot = Snapshot::create().await?;
+    let (mut batch, mut bytes, mut read, mut stored) = (Vec::new(), 0, 0, Ok(()));
+    let scan = peek.scan(|message| {
+        (bytes, read) = (bytes + message.body().len(), read + 1);
+        batch.push(message);
+        if batch.len() >= BATCH.0 || bytes >= BATCH.1 {
+            // The callback is synchronous. Blocking it is the backpressure that bounds memory.
+            stored = block_in_place(|| Handle::current().block_on(snapshot.insert(&batch)));
+            batch.clear();
+            bytes = 0;
+        }
+        action.set_done(read);
+        stored.is_ok() && !action.stop.is_cancelled()
+    });
+    let ready = scan.await?;
+    stored?;
+    snapshot.insert(&batch).await?;
+    snapshot.complete(ready.saturating_sub(read)).await?;
+    Ok(snapshot)
+}
+
+fn verdict(outcome: &ReplayOutcome, chosen: u64) -> Result<State> {
+    match (outcome.error(), chosen.saturating_sub(outcome.moved)) {
+        (Some(error), _) => Err(Failure::new(Exit::of(error.kind()), error.to_string())
+            .help("the rest is still in the dead-letter queue")),
+        (None, 0) => Ok(State::Done),
+        (None, _) if outcome.reason == ReplayReason::Cancelled => Ok(State::Stopped),
+        (None, missing) => {
+            let text = format!("skipped {}: no longer in the queue", counted(missing, "message"));
+            Err(Failure::new(Exit::NotFound, text)
+                .help("another operator took or holds them; no other message was changed"))
+        }
+    }
+}
+
+fn failed(failure: Failure) -> State {
+    State::Failed(Arc::new(failure))
+}
