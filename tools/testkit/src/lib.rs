@@ -19,6 +19,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 mod broker;
+mod browser;
 mod causes;
 mod database;
 mod eventually;
@@ -40,6 +41,7 @@ pub use broker::{
     Authority, BrokerOptions, BrokerVersion, Host, Identity, OwnBroker, TlsFiles,
     namespaces_and_faketime,
 };
+pub use browser::ChromeDriver;
 pub use causes::said_once;
 pub use database::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 pub use eventually::eventually;

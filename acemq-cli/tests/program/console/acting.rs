@@ -1,0 +1,134 @@
+//! An action happens once, to the previewed messages, and loses none.
+
+use std::collections::BTreeSet;
+
+use acemq::Queue;
+use futures_util::future::join_all;
+use serde_json::json;
+use testkit::eventually;
+
+use super::{
+    PATIENCE,
+    running::Console,
+    scene::{Scene, letter},
+};
+use crate::support::Finish as _;
+
+/// The form that replays or discards the message in a row of the list.
+async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> String {
+    let rows = console.get(&scene.page).await.attributes("href", "?position=");
+    console.get(&rows[row]).await.form(verb)
+}
+
+#[tokio::test]
+async fn repeated_clicks_and_a_second_operator_do_not_take_an_identical_message() {
+    let Some(scene) = Scene::new("twins").await else { return };
+    scene.fail([1, 1, 2].map(letter)).await;
+    let console = scene.console(&[]).await;
+    let form = form_of(&console, &scene, 0, "/replay").await;
+    let (first, second) = (console.preview(&form).await, console.preview(&form).await);
+    join_all([(); 4].map(|()| console.confirm(&first, "", "done"))).await;
+    console.confirm(&first, "", "done").await;
+    console.confirm(&second, "", "outdated").await;
+    assert_eq!(console.post(&form, "").await.status, 409, "a page from before the replay");
+
+    // After a new read, the twin is where the replayed message was.
+    let read = console.get(&scene.page).await.form("/read");
+    console.post(&read, "").await;
+    console.until(&scene.page, "Read queue").await;
+    assert_eq!(console.post(&form, "").await.status, 409, "a page of the old snapshot");
+
+    assert_eq!(scene.ids(&scene.queue).await, ["o-1"]);
+    assert_eq!(scene.ids(&scene.dlq).await, ["o-1", "o-2"]);
+    assert_eq!(console.events(), ["replay started", "replay done"]);
+    let entry = &console.audit()[1];
+    assert_eq!((&entry["ids"], &entry["details"]["queue"]), (&json!(["o-1"]), &json!(scene.dlq)));
+    assert!(!entry.to_string().contains("Customer"), "{entry}");
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn a_stale_snapshot_touches_neither_a_successor_nor_a_newer_match() {
+    let Some(scene) = Scene::new("stale").await else { return };
+    scene.fail([1, 2].map(letter)).await;
+    let (stale, other) = (scene.console(&[]).await, scene.console(&[]).await);
+    let discard_all = stale.preview(&stale.get(&scene.page).await.form("/discard")).await;
+    let replay = other.preview(&form_of(&other, &scene, 0, "/replay").await).await;
+    other.confirm(&replay, "", "done").await;
+    let (same_id, _) = letter(1);
+    scene.fail([(same_id, b"{}".into()), letter(4)]).await;
+
+    let outcome = stale.confirm(&discard_all, "", "failed").await.body;
+    assert!(outcome.contains("1 of 2") && outcome.contains("no longer in the queue"), "{outcome}");
+    stale.until(&scene.page, "o-4").await;
+    assert_eq!(scene.ids(&scene.dlq).await, ["o-1", "o-4"]);
+    assert_eq!(stale.audit()[1]["ids"], json!(["o-2"]));
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn stopping_or_killing_the_console_during_a_replay_loses_nothing() {
+    const COUNT: u64 = 600;
+    for signal in ["TERM", "KILL"] {
+        let Some(scene) = Scene::new("killed").await else { return };
+        scene.fail((0..COUNT).map(letter)).await;
+        let mut console = scene.console(&[]).await;
+        let replay = console.preview(&console.get(&scene.page).await.form("/replay")).await;
+        console.confirm(&replay, "rate=1", "running").await;
+        eventually("one is replayed", PATIENCE, async || scene.ready(&scene.queue).await > 0).await;
+        console.process.signal(signal);
+        let has_ended = async || console.process.try_wait().unwrap().is_some();
+        eventually("the console has ended", PATIENCE, has_ended).await;
+
+        eventually("every message is in a queue", PATIENCE, async || {
+            let ids = [scene.ids(&scene.queue).await, scene.ids(&scene.dlq).await].concat();
+            BTreeSet::from_iter(ids).len() as u64 == COUNT
+        })
+        .await;
+        if signal == "TERM" {
+            assert!(console.process.wait().unwrap().success());
+            assert_eq!(console.events(), ["replay started", "replay stopped"]);
+            let done = console.audit()[1]["done"].as_u64().unwrap();
+            scene.holds(&scene.queue, done).await;
+            scene.holds(&scene.dlq, COUNT - done).await;
+        } else {
+            assert_eq!(console.events(), ["replay started"]);
+        }
+        scene.close().await;
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn nothing_is_changed_if_the_audit_log_cannot_be_written() {
+    let Some(scene) = Scene::new("unaudited").await else { return };
+    scene.fail([letter(1)]).await;
+    let console = scene.console(&["--audit-log", "/dev/full"]).await;
+    let discard = console.preview(&console.get(&scene.page).await.form("/discard")).await;
+    assert!(console.confirm(&discard, "", "failed").await.body.contains("write the audit log"));
+    assert_eq!(scene.ids(&scene.dlq).await, ["o-1"]);
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn a_quorum_queue_is_read_only_on_request_and_a_partial_snapshot_says_so() {
+    let Some(scene) = Scene::new("quorum").await else { return };
+    scene.mq.delete_queue(&scene.dlq).await.unwrap();
+    scene.mq.declare_queue(&Queue::new(&*scene.dlq)).await.unwrap();
+    scene.fail([1, 2, 3].map(letter)).await;
+    for arguments in [&["--read-only"][..], &["--index-limit", "2"]] {
+        let console = Console::start(&mut scene.command(arguments)).await;
+        let read = console.until(&scene.page, "it is a quorum queue").await.form("/read");
+        console.post(&read, "").await;
+        let page = console.until(&scene.page, "Read queue").await;
+        if arguments == ["--read-only"] {
+            assert!(page.body.contains("Not read yet"), "{}", page.body);
+            continue;
+        }
+        let page = console.until(&scene.page, "1 more were not read").await;
+        console.confirm(&console.preview(&page.form("/replay")).await, "", "done").await;
+    }
+    assert_eq!(scene.ids(&scene.queue).await, ["o-1", "o-2"]);
+    scene.holds(&scene.dlq, 1).await;
+    scene.close().await;
+}

@@ -1,0 +1,14 @@
+//! `acemq console`, over HTTP and in a browser.
+
+mod access;
+mod acting;
+mod benchmark;
+mod browser;
+mod http;
+mod running;
+mod scene;
+mod webdriver;
+
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(120);

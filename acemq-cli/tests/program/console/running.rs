@@ -1,0 +1,126 @@
+//! A console process, and an operator who uses it over HTTP.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    net::SocketAddr,
+    process::{Child, Command, Stdio},
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
+use url::Url;
+
+use super::{
+    PATIENCE,
+    http::{Answer, send},
+};
+use crate::support::acemq;
+
+pub(super) struct Console {
+    pub(super) process: Child,
+    pub(super) address: SocketAddr,
+    pub(super) token: String,
+    pub(super) cookie: String,
+    audit_log: Option<String>,
+    _state: TempDir,
+}
+
+pub(super) fn command(arguments: &[&str]) -> Command {
+    let mut command = acemq(["console", "--json", "--listen", "0", "--refresh", "300ms"]);
+    command.arg("--no-management").args(arguments);
+    command
+}
+
+impl Console {
+    pub(super) async fn start(command: &mut Command) -> Self {
+        let state = tempfile::tempdir().expect("a folder");
+        command.env("XDG_STATE_HOME", state.path()).env("TMPDIR", state.path());
+        let mut process = command.stderr(Stdio::inherit()).spawn().expect("the console");
+        let mut lines = BufReader::new(process.stdout.take().expect("its output")).lines();
+        let address = ([127, 0, 0, 1], 0).into();
+        let (token, cookie) = Default::default();
+        // From here on, a failure kills the process.
+        let mut this = Self { process, address, token, cookie, audit_log: None, _state: state };
+        let line = timeout(PATIENCE, spawn_blocking(move || lines.next())).await.expect("in time");
+        let line = line.expect("a thread").expect("a line").expect("text");
+        let said: Value = serde_json::from_str(&line).expect(&line);
+        let url = Url::parse(said["url"].as_str().expect("a URL")).expect("a URL");
+        this.address = url.socket_addrs(|| None).expect("an address")[0];
+        this.token = url.query_pairs().next().expect("a token").1.into_owned();
+        this.audit_log = said["audit_log"].as_str().map(str::to_owned);
+        let answer = send(this.address, &format!("GET /?token={}", this.token), &[], "").await;
+        let cookie = answer.header("set-cookie").and_then(|it| it.split(';').next());
+        this.cookie = cookie.expect("a cookie").to_owned();
+        this
+    }
+
+    pub(super) fn url(&self, path: &str) -> String {
+        format!("http://{}{path}", self.address)
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Answer {
+        send(self.address, &format!("GET {path}"), &[("cookie", &self.cookie)], "").await
+    }
+
+    /// Loads a page until it contains `text`.
+    pub(super) async fn until(&self, path: &str, text: &str) -> Answer {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let answer = self.get(path).await;
+            if answer.body.contains(text) {
+                return answer;
+            }
+            assert!(Instant::now() < deadline, "{path} never showed {text:?}: {}", answer.body);
+            sleep(std::time::Duration::from_millis(50)).await;
+        }
+    }
+
+    pub(super) async fn csrf(&self) -> String {
+        let page = self.until("/dead-letters/unused.dlq", "csrf").await;
+        format!("csrf={}", page.attributes("value", "")[0])
+    }
+
+    pub(super) async fn post(&self, path: &str, fields: &str) -> Answer {
+        let body = format!("{}&{fields}", self.csrf().await);
+        send(self.address, &format!("POST {path}"), &[("cookie", &self.cookie)], &body).await
+    }
+
+    /// Submits a form and returns the path of its preview.
+    pub(super) async fn preview(&self, form: &str) -> String {
+        let answer = self.post(form, "").await;
+        answer.header("location").expect(&answer.body).to_owned()
+    }
+
+    /// Confirms a preview and waits for the action to reach `state`.
+    pub(super) async fn confirm(&self, action: &str, fields: &str, state: &str) -> Answer {
+        assert_eq!(self.post(&format!("{action}/confirm"), fields).await.status, 303);
+        self.until(action, &format!("badge {state}")).await
+    }
+
+    pub(super) fn audit(&self) -> Vec<Value> {
+        let text = fs::read_to_string(self.audit_log.as_ref().expect("a log")).expect("the log");
+        text.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+    }
+
+    /// `replay started`, `replay done`, …
+    pub(super) fn events(&self) -> Vec<String> {
+        let event = |it: &Value| format!("{} {}", it["action"], it["event"]).replace('"', "");
+        self.audit().iter().map(event).collect()
+    }
+
+    pub(super) fn kill(&mut self) {
+        self.process.kill().ok();
+        self.process.wait().ok();
+    }
+}
+
+impl Drop for Console {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
