@@ -15,6 +15,10 @@ packages_for() {
         pgbouncer) [ -x /usr/sbin/pgbouncer ] || echo pgbouncer ;;
         python) has_venv || echo python3-venv ;;
         node) command -v npm >/dev/null || echo npm ;;
+        chromium)
+            command -v chromium >/dev/null || echo chromium
+            command -v chromedriver >/dev/null || echo chromium-driver
+            ;;
         shellcheck | valgrind) command -v "$name" >/dev/null || echo "$name" ;;
         chaos)
             PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || echo iproute2

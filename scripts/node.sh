@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Node.js packages, for the interoperability tests and for ESLint. Sourced by servers.sh.
+# Node.js packages, for the interoperability tests, ESLint and TypeScript. Sourced by servers.sh.
 
 # The benchmark's lock file pins amqplib. Changing it creates a new directory.
 node_packages=${scripts:?}/../tools/peers/node

@@ -128,6 +128,9 @@ start_shared_servers() {
     export ACEMQ_TEST_AMQP_URL ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL ACEMQ_TEST_MARIADB_URL
 }
 
+# The browser tests of the console run only in the tier `all` of ./test.
+needs_browser() { [ "${tier:-}" = all ]; }
+
 # The same, and what only the tests need.
 start_servers() {
     start_shared_servers
@@ -135,6 +138,7 @@ start_servers() {
     prepare_node
     prepare_mysql
     if can_install; then install_packages_for pgbouncer; fi
+    if needs_browser && can_install; then install_packages_for chromium; fi
     require_servers
 }
 
@@ -185,6 +189,7 @@ require_servers() {
     fi
     [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
     [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
+    if needs_browser; then require+=,chromium; fi
     if prepare_chaos; then require+=,namespaces; fi
     if rabbitmq4_is_installed; then
         export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root
@@ -217,7 +222,7 @@ print_plan() {
         if in_namespaces true; then needs+=(chaos); fi
     fi
     [ "$tier" = default ] || needs+=(shellcheck python node)
-    [ "$tier" != all ] || needs+=(valgrind)
+    [ "$tier" != all ] || needs+=(valgrind chromium)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
     if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi
 
@@ -242,6 +247,6 @@ print_plan() {
         say "will install" "MySQL $mysql_version from conda-forge into $cache (250 MB)"
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
-    [ "$tier" = default ] || say "will install" "ruff and eslint into $cache, if missing"
+    [ "$tier" = default ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
     [ "$tier" != all ] || say "will install" "cargo-deny into $cache, if missing"
 }
