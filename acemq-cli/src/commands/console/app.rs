@@ -52,7 +52,11 @@ impl App {
         self.indexed(queue).snapshot.filter(|snapshot| snapshot.id == id)
     }
 
+    /// Fails during an outage, instead of waiting for the pool's timeout.
     pub(super) fn stores(&self) -> Result<&Stores> {
+        if let Some(outage) = self.readings.lock().database_outage() {
+            return Err(copy(&outage));
+        }
         self.stores.as_ref().ok_or_else(|| {
             Failure::new(Exit::NotFound, "no database is configured")
                 .help("set ACEMQ_DATABASE_URL and start the console again")
@@ -69,6 +73,11 @@ impl App {
             _ => Ok(()),
         }
     }
+}
+
+/// The text, advice and exit code of a shared failure.
+pub(super) fn copy(failure: &Failure) -> Failure {
+    failure.advice().into_iter().fold(Failure::new(failure.exit(), failure.text()), Failure::help)
 }
 
 /// A mutex that ignores poisoning: a panic in one request must not disable the console.

@@ -14,8 +14,9 @@ use acemq_sql::{SqliteOutbox, SqliteSagaStore};
 use serde_json::{Value, json};
 use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
 use tempfile::TempDir;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use tracing::{instrument::WithSubscriber as _, subscriber::NoSubscriber};
 
 use crate::{
     database::Database,
@@ -26,6 +27,7 @@ use crate::{
 pub(super) const QUEUES: [&str; 3] = ["orders", "payments", "emails"];
 /// Orders below this number were placed during the outage.
 const FIRST_LIVE_ORDER: u64 = 1_180;
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Demo {
     pub(super) mq: Client,
@@ -46,15 +48,19 @@ impl Demo {
         let mut running: Vec<Box<dyn Send>> = Vec::new();
         for queue in QUEUES {
             mq.declare_queue(&Queue::new(queue).classic().dead_letters()).await?;
-            let retry = RetryPolicy::fixed(3, Duration::from_millis(10));
+            let retry = RetryPolicy::fixed(3, Duration::from_millis(1));
             running.push(Box::new(mq.consumer::<Value>(queue).retry(retry).start(handle).await?));
-        }
-        for number in 1_000..FIRST_LIVE_ORDER {
-            send(&mq, if number % 4 == 0 { "payments" } else { "orders" }, number).await?;
         }
         let outbox = stuck_outbox(&mq, &pool).await?;
         running.push(Box::new(OutboxRelay::builder(&mq, outbox.clone()).start()));
-        running.push(Box::new(unresolved_sagas(&pool).await?));
+        // The staged failures would be logged as errors.
+        running.push(Box::new(unresolved_sagas(&pool).with_subscriber(NoSubscriber::new()).await?));
+        timeout(STARTUP_TIMEOUT, outage(&mq)).await.map_err(|_elapsed| {
+            Failure::new(
+                Exit::TimedOut,
+                format!("start the demo: timed out after {STARTUP_TIMEOUT:?}"),
+            )
+        })??;
         let traffic = tokio::spawn(traffic(mq.clone(), pool.clone(), outbox));
         running.push(Box::new(AbortOnDropHandle::new(traffic)));
         Ok(Self { mq, pool, _running: running, folder })
@@ -86,6 +92,20 @@ async fn send(mq: &Client, queue: &str, number: u64) -> Result {
     Ok(())
 }
 
+/// Waits until every order of the outage is dead-lettered, so that the first snapshots have them all.
+async fn outage(mq: &Client) -> Result {
+    for (queue, numbers) in [("payments", 1_000..1_045), ("orders", 1_045..FIRST_LIVE_ORDER)] {
+        let (dead_letters, count) = (format!("{queue}.dlq"), numbers.end - numbers.start);
+        for number in numbers {
+            send(mq, queue, number).await?;
+        }
+        while mq.inspect_queue(&dead_letters).await?.is_some_and(|queue| queue.messages < count) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    Ok(())
+}
+
 /// A replay succeeds, except that a wrong currency has to be edited first.
 async fn handle(message: Message<Value>) -> std::result::Result<(), HandlerError> {
     let (order, queue) = (message.payload(), message.queue());
@@ -94,14 +114,12 @@ async fn handle(message: Message<Value>) -> std::result::Result<(), HandlerError
         sleep(Duration::from_millis(180)).await;
     } else if order["currency"] != "EUR" {
         let currency = &order["currency"];
-        return Err(HandlerError::fatal(format!(
-            "order o-{number} has an unknown currency {currency}"
-        )));
+        return Err(HandlerError::fatal(format!("unknown currency {currency} in o-{number}")));
     } else if number < FIRST_LIVE_ORDER && message.envelope().replayed().count == 0 {
         return Err(HandlerError::transient(match (queue, number % 5) {
-            ("payments", _) => format!("payment gateway timed out for order o-{number}"),
-            (_, 0) => format!("stock for order o-{number} is locked by another transaction"),
-            _ => format!("inventory service refused the connection for order o-{number}"),
+            ("payments", _) => format!("gateway timed out for o-{number}"),
+            (_, 0) => format!("stock is locked for o-{number}"),
+            _ => format!("inventory unavailable for o-{number}"),
         }));
     }
     Ok(())

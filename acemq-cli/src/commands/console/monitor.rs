@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Console,
-    app::App,
+    app::{App, copy},
     stores::{Stores, ask},
 };
 use crate::{
@@ -53,6 +53,11 @@ impl Readings {
     pub(super) fn depths(&self) -> impl Iterator<Item = (&String, &Series)> {
         self.queues.iter().flatten().flatten()
     }
+
+    pub(super) fn database_outage(&self) -> Option<Arc<Failure>> {
+        let mut failures = self.outboxes.values().filter_map(|reading| reading.as_ref().err());
+        failures.find(|failure| failure.exit() == Exit::Unreachable).cloned()
+    }
 }
 
 /// Recent samples, oldest first.
@@ -88,7 +93,7 @@ impl Monitor<'_> {
             let sampled = self.sample_broker(is_check_due || is_down, &mut management, &mut absent);
             if let Err(failure) = bounded("broker", sampled).await {
                 let mut readings = self.app.readings.lock();
-                readings.broker_findings = vec![finding("broker", &failure)];
+                readings.broker_findings = vec![Finding::failed("broker", copy(&failure))];
                 readings.queues = Some(Err(Arc::new(failure)));
             }
         });
@@ -161,7 +166,9 @@ impl Monitor<'_> {
     /// The broker logs an error for each question about a missing queue, so those in `absent` are
     /// skipped.
     async fn named_depths(&self, absent: &mut BTreeSet<String>) -> Result<Vec<(String, u64)>> {
-        let mut names: BTreeSet<_> = self.app.snapshots.lock().keys().cloned().collect();
+        let indexed = self.app.snapshots.lock().clone().into_iter();
+        let mut names: BTreeSet<_> =
+            indexed.filter_map(|(name, it)| it.snapshot.map(|_| name)).collect();
         for name in &self.arguments.queue {
             names.insert(name.clone());
             if home_of(name).is_none() {
@@ -204,6 +211,7 @@ impl Monitor<'_> {
     }
 
     async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {
+        let was_down = self.app.readings.lock().database_outage().is_some();
         for (table, outbox) in &stores.outboxes {
             let counts = ask(outbox.counts()).await.map_err(Arc::new);
             let mut readings = self.app.readings.lock();
@@ -211,7 +219,16 @@ impl Monitor<'_> {
             let reading = counts.map(|it| (it, before.unwrap_or_default().with(it.pending())));
             readings.outboxes.insert(table.clone(), reading);
         }
-        if !is_check_due {
+        let outage = self.app.readings.lock().database_outage();
+        if let Some(outage) = outage {
+            // Each further call would wait for the same timeout.
+            let (mut readings, tables) =
+                (self.app.readings.lock(), stores.saga_tables().into_iter());
+            readings.database_findings = vec![Finding::failed("database", copy(&outage))];
+            readings.unresolved = tables.map(|table| (table, Err(Arc::clone(&outage)))).collect();
+            return;
+        }
+        if !is_check_due && !was_down {
             return;
         }
         for table in stores.saga_tables() {
@@ -252,9 +269,4 @@ async fn bounded(server: &str, work: impl Future<Output = Result>) -> Result {
         Failure::new(Exit::TimedOut, format!("the {server} did not respond within {TIMEOUT:?}"))
             .help("check the server load")
     })?
-}
-
-fn finding(check: &'static str, failure: &Failure) -> Finding {
-    let copy = Failure::new(failure.exit(), failure.text());
-    Finding::failed(check, failure.advice().into_iter().fold(copy, Failure::help))
 }

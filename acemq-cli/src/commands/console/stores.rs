@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::{
     commands::doctor,
     context::Context,
-    database::{Database, TableArguments, at_table, on_database},
+    database::{Database, TableArguments, at_table, is_lost, on_database},
     exit::Exit,
     failure::{Failure, Result},
     store::BEFORE_THE_SQL,
@@ -144,6 +144,10 @@ pub(super) async fn ask<T>(call: impl Future<Output = acemq::Result<T>>) -> Resu
             Some((fault, _sql)) => Failure::new(Exit::of(error.kind()), fault).help(
                 "check the database URL, or name the table with --outbox-table or --saga-table",
             ),
+            None if is_lost(&error) => {
+                Failure::new(Exit::Unreachable, format!("the database is unavailable: {text}"))
+                    .help("check that it is running; the console reconnects automatically")
+            }
             None => error.into(),
         }
     })

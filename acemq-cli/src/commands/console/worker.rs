@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use acemq::{OutboxStore as _, Peek, ReplayOutcome, ReplayReason, consume::RateLimit};
+use acemq::{OutboxStore as _, Peek, PeekHazard, ReplayOutcome, ReplayReason, consume::RateLimit};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::{Map, Value, json};
 use tokio::{
@@ -151,9 +151,8 @@ impl Worker<'_> {
     async fn read(&self, action: &Action, queue: &str, is_automatic: bool) -> Result<Snapshot> {
         self.app.check_connection()?;
         let guard = self.guard();
-        // Reading such a queue republishes its messages or puts them at risk.
         if (is_automatic || !self.app.may_act())
-            && let Some(hazard) = guard.hazard(queue).await?
+            && let Some(hazard) = self.side_effect(&guard, queue).await?
         {
             let text = format!("\"{queue}\" was not read: {hazard}");
             return Err(Failure::usage(text).help(match self.app.may_act() {
@@ -166,6 +165,18 @@ impl Worker<'_> {
         let ready = self.app.mq.inspect_queue(queue).await?.map_or(0, |queue| queue.messages);
         action.set_total(ready.min(limit));
         index(peek, action).await
+    }
+
+    /// Why reading would republish messages or put them at risk. Stricter than the guard, which
+    /// allows what the user has asked for.
+    async fn side_effect(&self, guard: &Guard<'_>, queue: &str) -> Result<Option<PeekHazard>> {
+        if let Some(hazard) = self.app.mq.peek(queue).hazard().await? {
+            return Ok(Some(hazard));
+        }
+        // AMQP reveals auto-delete only to a user who may configure the queue.
+        let Ok(management) = guard.management().await else { return Ok(None) };
+        let details = management.queue(queue).await?;
+        Ok(details.filter(|queue| queue.auto_delete).map(|_| PeekHazard::AutoDelete))
     }
 
     async fn replay(

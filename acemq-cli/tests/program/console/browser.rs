@@ -270,7 +270,7 @@ async fn outbox_records_are_retried_sagas_are_resolved_and_outages_are_shown() {
         proxy.cut().await;
     }
     browser.sees("#queues", "The broker is unavailable").await;
-    browser.sees("#outbox [role=alert]", "database").await;
+    browser.sees("#outbox", "The database is unavailable").await;
     for proxy in &mut proxies {
         proxy.restore().await;
     }

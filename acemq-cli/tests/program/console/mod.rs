@@ -5,6 +5,7 @@ mod acting;
 mod benchmark;
 mod browser;
 mod http;
+mod management;
 mod running;
 mod scene;
 mod webdriver;

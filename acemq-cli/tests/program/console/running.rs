@@ -32,7 +32,11 @@ pub(super) struct Console {
 
 pub(super) fn command(arguments: &[&str]) -> Command {
     let mut command = acemq(["console", "--json", "--listen", "0", "--refresh", "300ms"]);
-    command.arg("--no-management").args(arguments);
+    command.args(arguments);
+    // A shared broker may have a management API or not.
+    if !arguments.contains(&"--management") {
+        command.arg("--no-management");
+    }
     command
 }
 

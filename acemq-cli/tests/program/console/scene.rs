@@ -78,6 +78,7 @@ impl Scene {
     pub(super) async fn console(&self, arguments: &[&str]) -> Console {
         let console = Console::start(&mut self.command(arguments)).await;
         console.until(&self.page, "Snapshot of").await;
+        console.until(&self.page, "Read queue").await;
         console
     }
 

@@ -40,7 +40,10 @@ pub(super) async fn list(app: State) -> View {
                 (empty("No actions yet", "Replays, discards, retries and resolutions appear here."))
             } @else {
                 table {
-                    thead { tr { th { "Action" } th.wide { "On" } th { "State" } th.number { "Done" } th { "When" } } }
+                    thead { tr {
+                        th { "Action" } th.wide { "On" } th { "State" }
+                        th.number { "Done" } th { "When" }
+                    } }
                     tbody { @for action in &started { tr {
                         td { a href={ "/actions/" (action.id) } data-row { (action.preview.title) } }
                         td { @if let Some((_, subject)) = action.preview.details.first() { (subject) } }
@@ -83,7 +86,10 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
                 Running => (post(&app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
                 Outdated => div.notice.warning role="alert" {
                     strong { "This preview is out of date, so nothing was changed." }
-                    p { "It expired, or something else ran on the same queue, table or instance. Preview it again." }
+                    p {
+                        "It expired, or something else ran on the same queue, table or instance. "
+                        "Preview it again."
+                    }
                 },
                 Stopped => p { "Stopped. The rest is unchanged." },
                 Failed(error) => (failure(error)),
@@ -124,7 +130,9 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         matches!(action.task, Task::Move(Move { to: Some(_), .. })) && action.preview.count > 1;
     let fields = html! {
         p.notice.warning[is_final] { (effect) }
-        @if has_rate { label { "Messages per second" input type="number" name="rate" min="1" placeholder="No limit"; } }
+        @if has_rate {
+            label { "Messages per second" input type="number" name="rate" min="1" placeholder="No limit"; }
+        }
         div.buttons {
             button #confirm class=(if is_final { "danger solid" } else { "primary" }) { (action.preview.title) }
             a.button href=(action.preview.back) { "Cancel" }

@@ -29,7 +29,11 @@ use crate::{
         dlq::{DEAD_LETTERS, home_of},
     },
     failure::Failure,
+    output::timestamp,
 };
+
+pub(super) const NAME_THE_QUEUES: &str =
+    "Without the management API, name them: acemq console QUEUE…";
 
 /// The query string of the dead-letter pages.
 #[derive(Default, Deserialize, Serialize)]
@@ -73,7 +77,8 @@ pub(super) async fn queues(app: State, uri: Uri) -> Page<Response> {
         div.title {
             h1 { "Dead letters" }
             form.search method="get" {
-                input type="search" name="queue" placeholder="Queue name" aria-label="Queue name" data-key="/" required;
+                input type="search" name="queue" placeholder="Queue name"
+                    aria-label="Queue name" data-key="/" required;
                 button { "Open" }
             }
         }
@@ -96,8 +101,10 @@ pub(super) fn summaries(app: &App, reasons: usize) -> Markup {
         @match &readings.queues {
             None => p.muted { "Connecting…" },
             Some(Err(error)) => (failure(error)),
-            Some(Ok(_)) if watched.is_empty() => (empty("No dead-letter queues found", "Without the management API, name the queues: acemq console QUEUE…")),
-            Some(Ok(_)) if held.is_empty() => (empty("No dead letters", &format!("Watching {}.", amount(watched.len() as u64, "queue")))),
+            Some(Ok(_)) if watched.is_empty() => (empty("No dead-letter queues found", NAME_THE_QUEUES)),
+            Some(Ok(_)) if held.is_empty() => {
+                (empty("No dead letters", &format!("Watching {}.", amount(watched.len() as u64, "queue"))))
+            }
             Some(Ok(_)) => {}
         }
         @for (name, series) in held {
@@ -107,7 +114,11 @@ pub(super) fn summaries(app: &App, reasons: usize) -> Markup {
                     (chart(series)) b { (number(series.latest())) }
                 }
                 @if let Some(snapshot) = app.indexed(name).snapshot {
-                    (causes(name, &snapshot.summary(), reasons, ""))
+                    @let summary = snapshot.summary();
+                    (causes(name, &summary, reasons, ""))
+                    @if summary.count != series.latest() {
+                        p.muted { "From a snapshot of " (number(summary.count)) ", taken " (ago(snapshot.taken_at)) "." }
+                    }
                 } @else { p.muted { "Not read yet." } }
             }
         }
@@ -121,7 +132,8 @@ fn causes(queue: &str, summary: &Summary, limit: usize, current: &str) -> Markup
         ul.causes {
             @for (cause, count) in shown {
                 li {
-                    a href=(link(&queue_path("dead-letters", queue), &[("reason", cause)])) aria-current=[(cause == current).then_some("true")] { (cause) }
+                    a href=(link(&queue_path("dead-letters", queue), &[("reason", cause)]))
+                        aria-current=[(cause == current).then_some("true")] { (cause) }
                     meter value=(count) max=(summary.count) aria-hidden="true" {}
                     span { (number(*count)) }
                 }
@@ -143,14 +155,16 @@ pub(super) fn home(queue: &str) -> Page<&str> {
 pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
     home(&queue)?;
     let parameters: Parameters = query(&uri)?;
+    // In this order, a read that has just ended is shown with its result.
+    let running = app.actions.running_on(&queue);
     let Indexed { snapshot, failure: failed } = app.indexed(&queue);
     let letters = match &snapshot {
         Some(snapshot) => letters(&app, &queue, snapshot, &parameters).await?,
         None => {
-            html! { section.card { (empty("Not read yet", "The console lists a snapshot. Reading leaves the messages in the queue.")) } }
+            let text = "The console lists a snapshot. Reading leaves the messages in the queue.";
+            html! { section.card { (empty("Not read yet", text)) } }
         }
     };
-    let running = app.actions.running_on(&queue);
     let depth =
         app.readings.lock().depths().find(|(name, _)| **name == queue).map(|(_, it)| it.latest());
     let reading = queue_path("snapshots", &queue);
@@ -169,7 +183,9 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
                     }
                 }
             }
-            @if running.is_none() { (post(&app, &format!("{reading}/read"), html! { button { "Read queue" } })) }
+            @if running.is_none() {
+                (post(&app, &format!("{reading}/read"), html! { button { "Read queue" } }))
+            }
         }
         div {
             @if let Err(outage) = app.check_connection() { (failure(&outage)) }
@@ -200,7 +216,7 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let (selection, summary) = (at.filter().selection(), snapshot.summary());
     if summary.count == 0 && summary.unread == 0 {
         return Ok(
-            html! { section.card { (empty("No dead letters", "Read the queue again to look for new ones.")) } },
+            html! { section.card { (empty("No dead letters in this snapshot", "Read the queue for new ones.")) } },
         );
     }
     let cursor = at.before.map_or_else(|| Cursor::After(at.after.unwrap_or(0)), Cursor::Before);
@@ -212,6 +228,10 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let path = queue_path("dead-letters", queue);
     let matching = Parameters { snapshot: Some(snapshot.id.clone()), ..at.filter() };
     let which = if selection.is_everything() { "all" } else { "all matching" };
+    let bulk = |verb: &str, class| {
+        let target = link(&format!("{path}/{}", verb.to_lowercase()), &matching);
+        act(app, &target, class, &format!("{verb} {which}…"))
+    };
     let position = |letter: Option<&Letter>| letter.map(|letter| letter.position);
     let previous = Parameters { before: position(letters.first()), ..at.filter() };
     let next = Parameters { after: position(letters.last()), ..at.filter() };
@@ -220,21 +240,27 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
         section.card {
             div.toolbar {
                 form.search method="get" action=(path) role="search" {
-                    input type="search" name="search" value=(selection.search) placeholder="Search ids, reasons, headers and bodies" aria-label="Search" data-key="/";
-                    @if !selection.reason.is_empty() { input type="hidden" name="reason" value=(selection.reason); }
+                    input type="search" name="search" value=(selection.search)
+                        placeholder="Search ids, reasons, headers and bodies" aria-label="Search" data-key="/";
+                    @if !selection.reason.is_empty() {
+                        input type="hidden" name="reason" value=(selection.reason);
+                    }
                     button { "Search" }
                     @if !selection.is_everything() { a href=(path) { "Clear" } }
                 }
                 @if !letters.is_empty() {
-                    (act(app, &link(&format!("{path}/replay"), &matching), "primary", &format!("Replay {which}…")))
-                    (act(app, &link(&format!("{path}/discard"), &matching), "danger", &format!("Discard {which}…")))
+                    (bulk("Replay", "primary"))
+                    (bulk("Discard", "danger"))
                 }
             }
             @if letters.is_empty() {
                 (empty("No matches", "Change the search, or read the queue again."))
             } @else {
                 table {
-                    thead { tr { th { "Message" } th { "Type" } th.wide { "Reason" } th.number { "Attempt" } th { "Published" } } }
+                    thead { tr {
+                        th { "Message" } th { "Type" } th.wide { "Reason" }
+                        th.number { "Attempt" } th { "Published" }
+                    } }
                     tbody { @for letter in &letters { (row(&path, letter)) } }
                 }
             }
@@ -308,6 +334,7 @@ pub(super) async fn preview(
     let filter = parameters.filter();
     details.extend(filter.reason.clone().map(|reason| ("reason", reason)));
     details.extend(filter.search.clone().map(|search| ("search", search)));
+    details.push(("snapshot taken", timestamp(snapshot.taken_at)));
     let title = match (to, &body) {
         (None, _) => format!("Discard {}", amount(count, "message")),
         (_, None) => format!("Replay {}", amount(count, "message")),

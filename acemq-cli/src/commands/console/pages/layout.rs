@@ -104,7 +104,7 @@ pub(crate) fn sign_in(query: &[(String, String)], was_wrong: bool, is_read: bool
     let content = html! {
         form.card.sign-in method="get" action=[(!is_read).then_some("/")] {
             h1 { "Sign in" }
-            p.muted { "Enter the token from the URL that " code { "acemq console" } " printed. It changes at each start." }
+            p.muted { "Enter the token from the URL that the console printed at its last start." }
             @if was_wrong { div.notice.bad role="alert" { "The token is wrong." } }
             @for (name, value) in query.iter().filter(|_| is_read) {
                 input type="hidden" name=(name) value=(value);
@@ -153,7 +153,8 @@ fn frame(view: &View, app: Option<&App>, path: &str) -> Markup {
                     @if let Some(app) = app {
                         nav aria-label="Sections" {
                             @for (at, (href, name)) in SECTIONS.iter().enumerate() {
-                                a href=(href) data-key=(at + 1) aria-current=[(current == Some(at)).then_some("page")] { (name) }
+                                a href=(href) data-key=(at + 1)
+                                    aria-current=[(current == Some(at)).then_some("page")] { (name) }
                             }
                         }
                         @if !app.may_act() { span.badge.warning { "read-only" } }

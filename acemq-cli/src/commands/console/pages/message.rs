@@ -59,7 +59,11 @@ impl Found {
         }
         let missing = Failure::new(Exit::NotFound, "this message is not in the snapshot")
             .help("it was replayed or discarded, or the queue has to be read first");
-        let content = html! { p.crumb { a href=(list) { (queue) } } h1 { "Message not found" } (failure(&missing)) };
+        let content = html! {
+            p.crumb { a href=(list) { (queue) } }
+            h1 { "Message not found" }
+            (failure(&missing))
+        };
         Err(View::new("Message not found", content).status(StatusCode::NOT_FOUND))
     }
 
@@ -86,7 +90,9 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             h1 { (id_of(message)) }
             div.buttons {
                 (act(&app, &link(&format!("{list}/replay"), selected), "primary", "Replay…"))
-                @if app.may_act() && body.editable().is_some() { a.button href=(found.link("/edit")) { "Edit and replay…" } }
+                @if app.may_act() && body.editable().is_some() {
+                    a.button href=(found.link("/edit")) { "Edit and replay…" }
+                }
                 (act(&app, &link(&format!("{list}/discard"), selected), "danger", "Discard…"))
             }
         }
@@ -193,7 +199,10 @@ fn editor(app: &App, found: &Found, text: &str, refused: Option<&Failure>) -> Vi
         h1 { "Edit " (id) }
         @if let Some(refused) = refused { (failure(refused)) }
         section.card {
-            p.muted { "The copy keeps its id, headers and content type. The original is removed once the broker confirms the copy." }
+            p.muted {
+                "The copy keeps its id, headers and content type. "
+                "The original is removed once the broker confirms the copy."
+            }
             (post(app, &link(&format!("{}/edit", found.path), &found.selected), fields))
         }
     };

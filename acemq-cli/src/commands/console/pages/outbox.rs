@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{
     Page, State, View, conflict, link,
-    parts::{act, ago, amount, empty, failure, field, no_database, number},
+    parts::{act, ago, amount, empty, field, no_database, number, table_failure},
     propose, query,
 };
 use crate::{
@@ -37,10 +37,11 @@ struct Parameters {
 pub(super) async fn list(app: State, uri: Uri) -> Page {
     let Parameters { table: paged, page, .. } = query(&uri)?;
     let mut sections = Vec::new();
-    for (table, outbox) in app.stores.iter().flat_map(|stores| &stores.outboxes) {
+    let stores = app.stores.as_ref().map(|_| app.stores()).transpose()?;
+    for (table, outbox) in stores.map_or(&[][..], |stores| &stores.outboxes) {
         let page = page.filter(|_| paged.as_ref() == Some(table)).unwrap_or(1);
         let records = records(&app, table, outbox, page.clamp(1, REACHED / PAGE)).await;
-        sections.push((table, records.unwrap_or_else(|error| failure(&error))));
+        sections.push((table, records.unwrap_or_else(|error| table_failure(&error))));
     }
     let content = html! {
         h1 { "Outbox" }
@@ -61,6 +62,8 @@ async fn records(
     let shown = stuck.get((page - 1) * PAGE..).unwrap_or_default();
     let has_more = counts.exhausted > (page * PAGE) as u64;
     let turn = |page: usize| link("/outbox", &[("table", table), ("page", &page.to_string())]);
+    let retry_all = link("/outbox/retry", &[("table", table)]);
+    let retry = |id: &str| link("/outbox/retry", &[("table", table), ("id", id)]);
     Ok(html! {
         div.toolbar {
             dl.facts {
@@ -69,27 +72,33 @@ async fn records(
                 (field("Stuck", Some(number(counts.exhausted))))
                 (field("Oldest", counts.oldest.map(elapsed)))
             }
-            @if !stuck.is_empty() { (act(app, &link("/outbox/retry", &[("table", table)]), "primary", "Retry all…")) }
+            @if !stuck.is_empty() { (act(app, &retry_all, "primary", "Retry all…")) }
         }
         @if stuck.is_empty() {
             (empty("No stuck records", "A record is stuck when it has used all its attempts."))
         } @else {
             table {
-                thead { tr { th { "Record" } th { "Destination" } th.wide { "Last error" } th.number { "Attempts" } th { "Added" } th {} } }
+                thead { tr {
+                    th { "Record" } th { "Destination" } th.wide { "Last error" }
+                    th.number { "Attempts" } th { "Added" } th {}
+                } }
                 tbody { @for record in shown { tr {
                     td { span.id tabindex="-1" data-row { (record.id) } }
                     td data-label="To" { (destination(&record.exchange, &record.routing_key)) }
                     td { (record.last_error.as_deref().unwrap_or("none was recorded")) }
                     td.number data-label="Attempts" { (record.attempts) }
                     td.muted { @if let Some(at) = record.created_at { (ago(at)) } }
-                    td.number { (act(app, &link("/outbox/retry", &[("table", table), ("id", &record.id)]), "small", "Retry…")) }
+                    td.number { (act(app, &retry(&record.id), "small", "Retry…")) }
                 } } }
             }
         }
         nav.pages aria-label="Pages" {
             @if page > 1 { a.button rel="prev" data-key="p" href=(turn(page - 1)) { "Previous" } }
-            @if has_more && page * PAGE < REACHED { a.button rel="next" data-key="n" href=(turn(page + 1)) { "Next" } }
-            @else if has_more { span.muted { "Only the oldest " (number(REACHED as u64)) " are listed." } }
+            @if has_more && page * PAGE < REACHED {
+                a.button rel="next" data-key="n" href=(turn(page + 1)) { "Next" }
+            } @else if has_more {
+                span.muted { "Only the oldest " (number(REACHED as u64)) " are listed." }
+            }
         }
     })
 }

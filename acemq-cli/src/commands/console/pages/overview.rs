@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::{
     State, View, dead_letters,
-    parts::{amount, chart, empty, failure, no_database, number, sentence},
+    parts::{amount, chart, empty, failure, no_database, number, sentence, table_failure},
     sagas,
 };
 use crate::{
@@ -118,12 +118,14 @@ fn queues(readings: &Readings) -> Markup {
         @match &readings.queues {
             None => p.muted { "Connecting…" },
             Some(Err(error)) => (failure(error)),
-            Some(Ok(_)) if all == 0 => (empty("No queues", "Without the management API, name them: acemq console QUEUE…")),
+            Some(Ok(_)) if all == 0 => (empty("No queues found", dead_letters::NAME_THE_QUEUES)),
             Some(Ok(_)) => {
                 @for (name, series) in &shown {
                     div.gauge { span.name { (name) } (chart(series)) b { (number(series.latest())) } }
                 }
-                @if all > shown.len() { p.muted { "Showing the " (shown.len()) " deepest of " (all) " queues." } }
+                @if all > shown.len() {
+                    p.muted { "Showing the " (shown.len()) " deepest of " (all) " queues." }
+                }
             }
         }
     }
@@ -135,9 +137,12 @@ fn outboxes(app: &App, readings: &Readings) -> Markup {
         @else if readings.outboxes.is_empty() { p.muted { "Connecting…" } }
         @for (table, reading) in &readings.outboxes {
             @match reading {
-                Err(error) => (failure(error)),
+                Err(error) => (table_failure(error)),
                 Ok((counts, series)) => {
-                    div.gauge { a.name href="/outbox" { (table) } (chart(series)) b { (number(counts.pending())) } }
+                    div.gauge {
+                        a.name href="/outbox" { (table) }
+                        (chart(series)) b { (number(counts.pending())) }
+                    }
                     p.muted {
                         @if let Some(oldest) = counts.oldest {
                             (number(counts.exhausted)) " stuck; the oldest record is " (elapsed(oldest)) " old."
@@ -155,7 +160,7 @@ fn unresolved(app: &App, readings: &Readings) -> Markup {
         @else if readings.unresolved.is_empty() { p.muted { "Connecting…" } }
         @for (table, reading) in &readings.unresolved {
             @match reading {
-                Err(error) => (failure(error)),
+                Err(error) => (table_failure(error)),
                 Ok(instances) => {
                     @if instances.is_empty() { p.muted { "None in " (table) "." } }
                     @for instance in instances.iter().take(SAGAS_SHOWN) {

@@ -11,6 +11,7 @@ use crate::{
         decode::{LARGEST, cut},
         monitor::{SAMPLES, Series},
     },
+    exit::Exit,
     failure::Failure,
     output::{size, timestamp},
     store::age,
@@ -47,6 +48,14 @@ pub(super) fn failure(failure: &Failure) -> Markup {
             strong { (sentence(failure.text())) }
             @if let Some(advice) = failure.advice() { p { (sentence(advice)) } }
         }
+    }
+}
+
+/// A missing table is no alarm: many systems have only an outbox, or only sagas.
+pub(super) fn table_failure(error: &Failure) -> Markup {
+    match error.exit() {
+        Exit::NotFound => html! { p.muted { (sentence(error.text())) } },
+        _ => failure(error),
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::{
     Page, State, View, conflict, form, link,
-    parts::{act, ago, amount, block, empty, failure, field, no_database, post},
+    parts::{act, ago, amount, block, empty, field, no_database, post, table_failure},
     propose, query,
 };
 use crate::{
@@ -59,7 +59,8 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
             .ok_or_else(|| Failure::usage(format!("there is no saga status {text}")))?,
     };
     let mut sections = Vec::new();
-    if let Some(stores) = &app.stores {
+    if app.stores.is_some() {
+        let stores = app.stores()?;
         for table in stores.saga_tables() {
             // One more tells whether there are more.
             let found = stores.instances(&table, wanted, LISTED + 1).await;
@@ -70,15 +71,18 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
         div.title {
             h1 { "Sagas" }
             nav.tabs aria-label="Status" { @for it in SagaStatus::ALL {
-                a href={ "/sagas?status=" (it.to_string()) } aria-current=[(it == wanted).then_some("true")] { (it.to_string()) }
+                a href={ "/sagas?status=" (it.to_string()) }
+                    aria-current=[(it == wanted).then_some("true")] { (it.to_string()) }
             } }
         }
         @if sections.is_empty() { section.card { (no_database()) } }
         @for (table, found) in &sections { section.card {
             h2 { (table) }
             @match found {
-                Err(error) => (failure(error)),
-                Ok(found) if found.is_empty() => (empty(&format!("No {wanted} instances"), "Choose another status to see the others.")),
+                Err(error) => (table_failure(error)),
+                Ok(found) if found.is_empty() => {
+                    (empty(&format!("No {wanted} instances"), "Choose another status to see the others."))
+                }
                 Ok(found) => (instances(table, found)),
             }
         } }
@@ -92,7 +96,9 @@ fn instances(table: &str, found: &[SagaInstance]) -> Markup {
             thead { tr { th { "Instance" } th { "Step" } th.wide { "Reason" } th { "Changed" } } }
             tbody { @for instance in found.iter().take(LISTED) {
                 @let step = decisive(instance);
-                @let reason = step.and_then(|it| it.compensation.failure.as_deref().or(it.attempts.failure.as_deref()));
+                @let reason = step.and_then(|it| {
+                    it.compensation.failure.as_deref().or(it.attempts.failure.as_deref())
+                });
                 tr {
                     td { (anchor(table, instance)) }
                     td data-label="Step" { @if let Some(step) = step { (step.name) } }
@@ -153,7 +159,8 @@ fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Mar
                 div.toolbar.resolve {
                     @if step.compensation.begun > 0 { (act(app, &resolve, "primary", "Retry compensation…")) }
                     (post(app, &resolve, html! {
-                        input type="text" name="note" placeholder="How it was fixed" aria-label="How it was fixed" required;
+                        input type="text" name="note" placeholder="How it was fixed"
+                            aria-label="How it was fixed" required;
                         button { "Mark resolved…" }
                     }))
                 }
