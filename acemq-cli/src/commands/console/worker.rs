@@ -154,9 +154,15 @@ impl Worker<'_> {
         if (is_automatic || !self.app.may_act())
             && let Some(hazard) = self.side_effect(&guard, queue).await?
         {
-            let text = format!("\"{queue}\" was not read: {hazard}");
+            let why = match hazard {
+                PeekHazard::Quorum => {
+                    "it is a quorum queue, so reading republishes its messages".to_owned()
+                }
+                hazard => hazard.to_string(),
+            };
+            let text = format!("\"{queue}\" was not read: {why}");
             return Err(Failure::usage(text).help(match self.app.may_act() {
-                true => "choose \"Read queue\" to read it with the checks of `acemq dlq list`",
+                true => "choose \"Read queue\" to read it if no message can be lost",
                 false => "start the console without --read-only to read it",
             }));
         }

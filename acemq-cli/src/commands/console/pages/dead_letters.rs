@@ -29,7 +29,6 @@ use crate::{
         dlq::{DEAD_LETTERS, home_of},
     },
     failure::Failure,
-    output::timestamp,
 };
 
 pub(super) const NAME_THE_QUEUES: &str =
@@ -334,7 +333,8 @@ pub(super) async fn preview(
     let filter = parameters.filter();
     details.extend(filter.reason.clone().map(|reason| ("reason", reason)));
     details.extend(filter.search.clone().map(|search| ("search", search)));
-    details.push(("snapshot taken", timestamp(snapshot.taken_at)));
+    details
+        .push(("snapshot taken", humantime::format_rfc3339_seconds(snapshot.taken_at).to_string()));
     let title = match (to, &body) {
         (None, _) => format!("Discard {}", amount(count, "message")),
         (_, None) => format!("Replay {}", amount(count, "message")),

@@ -41,7 +41,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
     for (table, outbox) in stores.map_or(&[][..], |stores| &stores.outboxes) {
         let page = page.filter(|_| paged.as_ref() == Some(table)).unwrap_or(1);
         let records = records(&app, table, outbox, page.clamp(1, REACHED / PAGE)).await;
-        sections.push((table, records.unwrap_or_else(|error| table_failure(&error))));
+        sections.push((table, records.unwrap_or_else(|error| table_failure(table, &error))));
     }
     let content = html! {
         h1 { "Outbox" }

@@ -137,7 +137,7 @@ fn outboxes(app: &App, readings: &Readings) -> Markup {
         @else if readings.outboxes.is_empty() { p.muted { "Connecting…" } }
         @for (table, reading) in &readings.outboxes {
             @match reading {
-                Err(error) => (table_failure(error)),
+                Err(error) => (table_failure(table, error)),
                 Ok((counts, series)) => {
                     div.gauge {
                         a.name href="/outbox" { (table) }
@@ -160,7 +160,7 @@ fn unresolved(app: &App, readings: &Readings) -> Markup {
         @else if readings.unresolved.is_empty() { p.muted { "Connecting…" } }
         @for (table, reading) in &readings.unresolved {
             @match reading {
-                Err(error) => (table_failure(error)),
+                Err(error) => (table_failure(table, error)),
                 Ok(instances) => {
                     @if instances.is_empty() { p.muted { "None in " (table) "." } }
                     @for instance in instances.iter().take(SAGAS_SHOWN) {

@@ -19,9 +19,10 @@ use crate::{
 
 /// An error text of the CLI as a sentence.
 pub(super) fn sentence(text: &str) -> String {
-    let mut rest = text.chars();
-    rest.next()
-        .map_or_else(String::new, |first| format!("{}{}.", first.to_uppercase(), rest.as_str()))
+    let (mut rest, stop) = (text.chars(), if text.ends_with(['.', '?']) { "" } else { "." });
+    rest.next().map_or_else(String::new, |first| {
+        format!("{}{}{stop}", first.to_uppercase(), rest.as_str())
+    })
 }
 
 /// `12,345`.
@@ -52,9 +53,11 @@ pub(super) fn failure(failure: &Failure) -> Markup {
 }
 
 /// A missing table is no alarm: many systems have only an outbox, or only sagas.
-pub(super) fn table_failure(error: &Failure) -> Markup {
+pub(super) fn table_failure(table: &str, error: &Failure) -> Markup {
     match error.exit() {
-        Exit::NotFound => html! { p.muted { (sentence(error.text())) } },
+        Exit::NotFound => {
+            html! { p.muted { "Table " (table) " is missing, or hidden from this user." } }
+        }
         _ => failure(error),
     }
 }

@@ -79,7 +79,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
         @for (table, found) in &sections { section.card {
             h2 { (table) }
             @match found {
-                Err(error) => (table_failure(error)),
+                Err(error) => (table_failure(table, error)),
                 Ok(found) if found.is_empty() => {
                     (empty(&format!("No {wanted} instances"), "Choose another status to see the others."))
                 }
