@@ -6,6 +6,7 @@ mod broker;
 mod console;
 mod database;
 mod environment;
+mod files;
 mod help;
 mod messages;
 mod offline;
