@@ -191,7 +191,11 @@ impl Monitor<'_> {
         let mut readings = self.app.readings.lock();
         let mut before = readings.queues.take().and_then(Reading::ok).unwrap_or_default();
         let series = depths.iter().map(|(name, depth)| {
-            (name.clone(), before.remove(name).unwrap_or_default().with(*depth))
+            let series = before.remove(name).unwrap_or_default();
+            // Messages that the console holds while it reads are not counted as ready.
+            let is_held = self.app.actions.running_on(name).is_some_and(|action| action.is_read());
+            let depth = if is_held { series.latest().max(*depth) } else { *depth };
+            (name.clone(), series.with(depth))
         });
         readings.queues = Some(Ok(series.collect()));
     }

@@ -54,7 +54,7 @@ async fn a_read_only_demo_shows_everything_and_refuses_every_action() {
     let console = Console::start(&mut command(&["--demo", "--read-only"])).await;
     for (path, text) in [
         ("/", "orders.dlq holds"),
-        (ORDERS, "o-1045"),
+        (ORDERS, "order.placed"),
         ("/outbox", "receipt-1000"),
         ("/sagas/instance?table=acemq_saga&saga=checkout&id=o-1017", "the bank refused"),
     ] {

@@ -91,7 +91,7 @@ pub(super) fn summaries(app: &App, reasons: usize) -> Markup {
     let readings = app.readings.lock();
     let watched: BTreeMap<&String, &Series> =
         readings.depths().filter(|(name, _)| home_of(name).is_some()).collect();
-    // A queue that is being read has no ready messages.
+    // The messages that an action holds are not counted as ready.
     let held: Vec<_> = watched
         .iter()
         .filter(|(name, it)| it.latest() > 0 || app.actions.running_on(name).is_some())
