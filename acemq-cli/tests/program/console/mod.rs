@@ -1,0 +1,15 @@
+//! `acemq console`, over HTTP and in a browser.
+
+mod access;
+mod acting;
+mod benchmark;
+mod browser;
+mod http;
+mod management;
+mod running;
+mod scene;
+mod webdriver;
+
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(120);
