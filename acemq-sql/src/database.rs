@@ -20,7 +20,7 @@ use crate::{
     outbox::sql::OutboxSyntax,
     statement::{Statement, Value},
     table::{Layout, Table},
-    transaction::dialect::{ClaimSql, TransactionDialect},
+    transaction::dialect::{BatchClaimSql, ClaimSql, TransactionDialect},
 };
 
 /// A supported database: PostgreSQL (feature `postgres`), SQLite (`sqlite`) or MySQL and MariaDB
@@ -233,6 +233,8 @@ pub struct IdempotencySql {
     /// Target.
     pub(crate) purge: Batch,
     pub(crate) size: Arc<str>,
+    /// Claims leases.
+    pub(crate) claim_batch: BatchClaimSql,
     /// What the same comes to in a handler's transaction.
     pub(crate) in_transaction: ClaimSql,
 }

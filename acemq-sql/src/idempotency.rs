@@ -3,6 +3,7 @@
 //! A key's state is read from its row, never from a driver error. A claim inserts the row if
 //! absent, otherwise reads it, and takes it over only if it has expired.
 
+mod batch;
 mod counts;
 mod transactional;
 
@@ -41,7 +42,7 @@ const CONFIRMED: &str = "CONFIRMED";
 /// the same database.
 ///
 /// By default the lease is 5 minutes and the retention 24 hours, by the database's clock. Claiming
-/// a new key takes one statement. Expired rows stay until you call
+/// a new key, or a batch of them, takes one statement. Expired rows stay until you call
 /// [`purge_expired`](IdempotencyStore::purge_expired).
 ///
 /// ```
@@ -266,6 +267,10 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         }
         // Others claim and release it all the time: whoever has it now is at work.
         Ok(Claim::InProgress)
+    }
+
+    async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        self.claim_leases(keys).await
     }
 
     async fn renew(&self, lease: &Lease) -> Result<bool> {

@@ -46,6 +46,7 @@
 //! | inspect and replay dead letters | [`replay`] |
 //! | publish atomically with a database transaction | [`outbox`] |
 //! | deduplicate, process exactly once | [`idempotency`], [`ConsumerBuilder::start_in_transaction`] |
+//! | handle many messages per call or transaction | [`ConsumerBuilder::batch`] |
 //! | keep messages in order | [`ConsumerBuilder::ordered_by_header`], [`partition`] |
 //! | request/reply (RPC) | [`request`] |
 //! | delay messages | [`scheduler`] |

@@ -65,6 +65,7 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> IdempotencySql {
             ),
         ),
         size: format!("SELECT count(*) FROM {t}").into(),
+        claim_batch: transaction::batch_claim_sql(table, layout, false),
         in_transaction: transaction::claim_sql(table, layout),
     }
 }

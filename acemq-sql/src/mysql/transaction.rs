@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use sqlx::{MySql, MySqlConnection, error::DatabaseError, mysql::MySqlDatabaseError};
 
-use super::{MySqlDialect, NOW, cast};
+use super::{MySqlDialect, NOW, READ_COMMITTED, cast};
 use crate::{
     database::{CheckpointsSql, Dialect as _},
     statement::Statement,
     table::{Layout, Table},
-    transaction::dialect::{ClaimSql, Fault, TransactionDialect},
+    transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
+
+/// Stands for the rows of a batch's insert, whose number varies.
+const ROWS: &str = "<rows>";
 
 impl TransactionDialect<MySql> for MySqlDialect {
     // See `with_lock_wait`.
@@ -30,6 +33,15 @@ impl TransactionDialect<MySql> for MySqlDialect {
     ) -> Statement {
         let statement = Statement::new(&sql.insert).text(key).text(token);
         statement.integer(retention).integer(seconds(wait))
+    }
+
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
+        let row = |key| format!("(${key}, $5, $4, {NOW}, {NOW} + INTERVAL $3 MICROSECOND)");
+        let values: Vec<String> = (6..).take(rows.keys.len()).map(row).collect();
+        let sql = sql.insert.replacen(ROWS, &values.join(", "), 1).into();
+        let statement = Statement::new(&sql).list(rows.keys.clone()).integer(seconds(rows.wait));
+        let statement = statement.integer(rows.span).text(rows.token).text(rows.state);
+        rows.keys.into_iter().fold(statement, Statement::text)
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
@@ -116,6 +128,37 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
             after("$2")
         )
         .into(),
+        batch: batch_claim_sql(table, layout, true),
+    }
+}
+
+/// The token identifies the new rows. In a transaction the reads lock, as in [`claim_sql`].
+pub(super) fn batch_claim_sql(
+    table: &Table,
+    layout: &Layout,
+    in_transaction: bool,
+) -> BatchClaimSql {
+    let t = table.quoted('`');
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         VALUES {ROWS} ON DUPLICATE KEY UPDATE message_id = message_id"
+    );
+    let insert = with_lock_wait(layout, "$2", &insert);
+    let by_key = format!("{t} FORCE INDEX (PRIMARY)");
+    let select = format!("SELECT {} FROM {by_key} WHERE message_id IN ($1)", cast("message_id"));
+    let owned = format!("{select} AND claimed_by = $4");
+    let confirmed = format!("{select} AND state = 'CONFIRMED' AND expires_at > {NOW}");
+    if !in_transaction {
+        let insert = format!("{READ_COMMITTED}{insert}; {owned}");
+        return BatchClaimSql { insert: insert.into(), confirmed: confirmed.into() };
+    }
+    BatchClaimSql {
+        insert: format!(
+            "{insert}; {owned} FOR UPDATE; \
+             UPDATE {by_key} SET claimed_by = NULL WHERE message_id IN ($1) AND claimed_by = $4"
+        )
+        .into(),
+        confirmed: format!("{confirmed} FOR UPDATE").into(),
     }
 }
 

@@ -54,6 +54,7 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> IdempotencySql {
              DELETE FROM {t} AS i USING old WHERE i.message_id = old.message_id"
         )),
         size: format!("SELECT count(*) FROM {t}").into(),
+        claim_batch: transaction::batch_claim_sql(table, layout),
         in_transaction: transaction::claim_sql(table, layout),
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     database::{CheckpointsSql, Dialect as _},
     statement::Statement,
     table::{Layout, Table},
-    transaction::dialect::{ClaimSql, Fault, TransactionDialect},
+    transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
 
 impl TransactionDialect<Postgres> for PostgresDialect {
@@ -24,6 +24,12 @@ impl TransactionDialect<Postgres> for PostgresDialect {
         wait: Duration,
     ) -> Statement {
         Statement::new(&sql.insert).text(key).integer(milliseconds(wait)).integer(retention)
+    }
+
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
+        let statement =
+            Statement::new(&sql.insert).list(rows.keys).integer(milliseconds(rows.wait));
+        statement.integer(rows.span).text(rows.token).text(rows.state)
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
@@ -92,6 +98,27 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
              SET state = EXCLUDED.state, claimed_by = NULL, \
              recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at",
             confirmed("$2")
+        )
+        .into(),
+        batch: batch_claim_sql(table, layout),
+    }
+}
+
+pub(super) fn batch_claim_sql(table: &Table, layout: &Layout) -> BatchClaimSql {
+    let t = table.quoted('"');
+    let (now, seen) = (written(layout.times), compared(layout.times));
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         SELECT key, $5::text, CASE WHEN $5::text = 'CLAIMED' THEN $4::text END, {now}, \
+         {now} + $3 * INTERVAL '1 microsecond' FROM patience, unnest($1) AS key \
+         ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+    );
+    BatchClaimSql {
+        // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
+        insert: patiently(&insert, "unnest(array_agg(message_id))", "").into(),
+        confirmed: format!(
+            "SELECT message_id FROM {t} \
+             WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}"
         )
         .into(),
     }

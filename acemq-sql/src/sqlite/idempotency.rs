@@ -52,6 +52,7 @@ pub(super) fn statements(table: &Table, _: &Layout) -> IdempotencySql {
              WHERE expires_at <= {NOW} ORDER BY expires_at LIMIT $1)"
         )),
         size: format!("SELECT count(*) FROM {t}").into(),
+        claim_batch: transaction::batch_claim_sql(table),
         in_transaction: transaction::claim_sql(table),
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     database::{CheckpointsSql, Dialect as _},
     statement::Statement,
     table::Table,
-    transaction::dialect::{ClaimSql, Fault, TransactionDialect},
+    transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
 
 /// The primary result codes, in the low byte of the extended ones, for a database or a table that
@@ -25,6 +25,11 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     // Nobody else writes meanwhile: there is nothing to wait for.
     fn claim_row(sql: &ClaimSql, key: &str, _: String, retention: i64, _: Duration) -> Statement {
         Statement::new(&sql.insert).text(key).integer(retention)
+    }
+
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
+        let statement = Statement::new(&sql.insert).list(rows.keys);
+        statement.integer(rows.span).text(rows.token).text(rows.state)
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, _: Duration) -> Statement {
@@ -76,6 +81,25 @@ pub(super) fn claim_sql(table: &Table) -> ClaimSql {
         confirm: format!(
             "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = {NOW}, \
              expires_at = {expiry} WHERE message_id = $1"
+        )
+        .into(),
+        batch: batch_claim_sql(table),
+    }
+}
+
+pub(super) fn batch_claim_sql(table: &Table) -> BatchClaimSql {
+    let (t, expiry) = (table.quoted('"'), later("$2"));
+    BatchClaimSql {
+        // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
+        insert: format!(
+            "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+             SELECT value, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 END, {NOW}, {expiry} \
+             FROM json_each($1) WHERE true ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+        )
+        .into(),
+        confirmed: format!(
+            "SELECT message_id FROM {t} WHERE message_id IN (SELECT value FROM json_each($1)) \
+             AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}"
         )
         .into(),
     }

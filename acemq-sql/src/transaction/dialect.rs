@@ -29,6 +29,9 @@ pub trait TransactionDialect<DB: sqlx::Database> {
         wait: Duration,
     ) -> Statement;
 
+    /// Inserts the absent keys in their order, and returns those.
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement;
+
     /// Locks the row of a key and returns its state, and 1 where it has expired.
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement;
 
@@ -63,6 +66,28 @@ pub struct ClaimSql {
     pub(crate) look: Arc<str>,
     /// Key, retention in microseconds. Confirms a row that is there, and locked.
     pub(crate) confirm: Arc<str>,
+    pub(crate) batch: BatchClaimSql,
+}
+
+/// The statements that claim several keys.
+#[derive(Debug)]
+pub struct BatchClaimSql {
+    /// For [`TransactionDialect::claim_rows`].
+    pub(crate) insert: Arc<str>,
+    /// Keys. Returns those that are confirmed and have not expired.
+    pub(crate) confirmed: Arc<str>,
+}
+
+/// The rows of a batch's claim.
+#[derive(Debug)]
+pub struct NewRows<'a> {
+    pub(crate) keys: Vec<String>,
+    pub(crate) state: &'a str,
+    pub(crate) token: &'a str,
+    /// How long until they expire, in microseconds.
+    pub(crate) span: i64,
+    /// How long to wait for each lock.
+    pub(crate) wait: Duration,
 }
 
 /// What a failure means for a transaction.

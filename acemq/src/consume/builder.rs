@@ -60,6 +60,9 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
     codec: C,
 }
 
+/// What a builder becomes once its handler is known.
+pub(super) type Parts<T, C, S> = (Settings, Pipeline<T, C, S>);
+
 impl Client {
     /// Creates a consumer builder for an existing queue. By default [`AnyFormat`] decodes each
     /// message into a `T` by its content type; see [`codec`](ConsumerBuilder::codec).
@@ -78,7 +81,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Up to 50 times as
     /// many retries may wait in the consumer beside them, unless it is [exclusive](Self::exclusive).
     pub fn prefetch(mut self, count: u16) -> Self {
-        self.settings.prefetch = count;
+        (self.settings.prefetch, self.settings.is_prefetch_set) = (count, true);
         self
     }
 
@@ -332,7 +335,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// [`group`](StartConsumer::group) before awaiting to start a resizable group.
     ///
     /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. See also
-    /// [`with_state`](Self::with_state), [`try_start`](Self::try_start) and
+    /// [`with_state`](Self::with_state), [`try_start`](Self::try_start), [`batch`](Self::batch) and
     /// [`route`](ConsumerBuilder::route). An error, panic or timeout fails only that message. Move blocking
     /// or CPU-bound work to tokio's `spawn_blocking`, or it holds up other tasks.
     ///
@@ -365,6 +368,11 @@ impl<T, C> ConsumerBuilder<T, C> {
         T: Send + 'static,
         C: Decode<T>,
     {
+        let (settings, pipeline) = self.into_plain(handler);
+        StartConsumer::new(settings, pipeline)
+    }
+
+    pub(super) fn into_plain<H>(self, handler: H) -> Parts<T, C, Plain<T, H>> {
         let Self { mut settings, store, key, order_key, codec } = self;
         if key.make.is_some() && store.is_none() {
             settings.fault = Some(
@@ -372,7 +380,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
         }
         let stages = Plain::new(handler, key, store);
-        StartConsumer::new(settings, Pipeline { codec, stages, order_key })
+        (settings, Pipeline { codec, stages, order_key })
     }
 
     /// Starts a consumer that commits the handler's writes and the idempotency record in one
@@ -407,6 +415,15 @@ impl<T, C> ConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
+        let (settings, pipeline) = self.into_transactional(store, handler);
+        StartConsumer::new(settings, pipeline)
+    }
+
+    pub(super) fn into_transactional<S, F>(
+        self,
+        store: S,
+        handler: F,
+    ) -> Parts<T, C, Transactional<T, S, F>> {
         let Self { mut settings, store: leases, key, order_key, codec } = self;
         if leases.is_some() {
             settings.fault = Some(
@@ -415,7 +432,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
         }
         let stages = Transactional { key, store, handler: Arc::new(handler) };
-        StartConsumer::new(settings, Pipeline { codec, stages, order_key })
+        (settings, Pipeline { codec, stages, order_key })
     }
 }
 

@@ -66,7 +66,7 @@ impl Consumer {
 
     /// Unsubscribes until [`resume`](Self::resume) and requeues prefetched messages. Once this
     /// resolves no new handler starts; running ones continue and appear in
-    /// [`counters`](Self::counters).
+    /// [`counters`](Self::counters). A running batch that fails is still rerun message by message.
     ///
     /// The broker sees the consumer leave: it may delete an auto-delete queue or activate another
     /// single active consumer. A quorum queue counts each requeue as a delivery.

@@ -5,11 +5,15 @@
 //!
 //! Deliveries with the same ordering key share a lane, which releases one at a time. Empty lanes
 //! are removed.
+//!
+//! A batch fills in the ready queue, so a pause or shutdown requeues it like any other backlog.
 
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
 };
+
+use tokio::sync::Notify;
 
 use super::order::{HaltedKey, OrderKey};
 use crate::{
@@ -25,11 +29,18 @@ pub(super) struct Task {
     pub(super) key: OrderKey,
     /// The client's suspect lock, if this message may crash the process.
     pub(super) suspect: Option<TryLockGuard>,
+    /// Whether a batch has left this delivery unsettled.
+    left_batch: bool,
 }
 
 impl Task {
     pub(super) fn new(delivery: Delivery, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
-        Self { delivery, settler, key, suspect: None }
+        Self { delivery, settler, key, suspect: None, left_batch: false }
+    }
+
+    /// Such tasks are at the front of the ready queue.
+    fn runs_alone(&self) -> bool {
+        self.left_batch || self.suspect.is_some()
     }
 }
 
@@ -43,6 +54,18 @@ struct State {
     /// Whether a spawned worker has not run yet.
     starting: bool,
     stopped: bool,
+    /// Wakes the one worker that waits for a batch to fill.
+    collector: Option<Arc<Notify>>,
+}
+
+/// What a batch consumer's worker does next.
+pub(super) enum BatchStep {
+    /// Wait for the batch to fill, then call [`Dispatcher::take_batch`].
+    Collect(Arc<Notify>),
+    /// Take one task.
+    RunAlone,
+    /// End. Its slot is free.
+    Retire,
 }
 
 /// The deliveries of one key. The first is ready, taken or halted.
@@ -89,6 +112,7 @@ impl Dispatcher {
             free: concurrency,
             starting: false,
             stopped: false,
+            collector: None,
         }))
     }
 
@@ -122,12 +146,64 @@ impl Dispatcher {
             state.free += 1;
             return None;
         };
-        if let OrderKey::Key(key) = &task.key
-            && let Some(lane) = state.lanes.get_mut(key)
-        {
-            lane.taken = true;
-        }
+        state.set_taken(&task, true);
         Some((task, state.reserve_worker()))
+    }
+
+    pub(super) fn next_batch_step(&self) -> BatchStep {
+        let mut state = self.0.lock();
+        match state.ready.front().filter(|_| !state.stopped).map(Task::runs_alone) {
+            Some(true) => BatchStep::RunAlone,
+            Some(false) if state.collector.is_none() => {
+                BatchStep::Collect(Arc::clone(state.collector.insert(Arc::default())))
+            }
+            _ => {
+                state.free += 1;
+                BatchStep::Retire
+            }
+        }
+    }
+
+    /// Whether a batch of up to `size` should keep waiting. It does not while a later delivery
+    /// waits behind one of its keys, because a few keys would then fill the prefetch.
+    pub(super) fn is_batch_filling(&self, size: usize) -> bool {
+        let state = self.0.lock();
+        let is_held_up = |it: &Lane| !it.taken && it.halted.is_none() && !it.behind.is_empty();
+        !state.stopped
+            && state.ready.len() < size
+            && state.ready.front().is_some_and(|task| !task.runs_alone())
+            && !state.lanes.values().any(is_held_up)
+    }
+
+    /// How many tasks a batch of up to `size` would have now.
+    pub(super) fn batch_len(&self, size: usize) -> usize {
+        self.0.lock().batch_len(size)
+    }
+
+    /// Ends the collection, and takes up to `size` tasks. The worker keeps its slot.
+    pub(super) fn take_batch(&self, size: usize) -> (Vec<Task>, SpawnWorker) {
+        let mut state = self.0.lock();
+        state.collector = None;
+        let len = state.batch_len(size);
+        let tasks: Vec<Task> = state.ready.drain(..len).collect();
+        for task in &tasks {
+            state.set_taken(task, true);
+        }
+        (tasks, state.reserve_worker())
+    }
+
+    /// Returns the tasks that a batch left unsettled. They run next, in order and one per call.
+    pub(super) fn run_alone(&self, tasks: Vec<Task>) {
+        let mut state = self.0.lock();
+        for task in tasks.into_iter().rev() {
+            // Checked under the lock, because a requeue uses the current channel for all ready tasks.
+            if task.settler.is_open() {
+                state.set_taken(&task, false);
+                state.ready.push_front(Task { left_batch: true, ..task });
+            } else if let OrderKey::Key(key) = &task.key {
+                state.advance(key);
+            }
+        }
     }
 
     /// Releases the ordering key so that its next delivery can be dispatched.
@@ -198,15 +274,20 @@ impl Dispatcher {
             dropped.append(&mut lane.behind);
             lane.taken
         });
+        state.wake_collector();
     }
 
     pub(super) fn take_ready(&self) -> VecDeque<Task> {
-        std::mem::take(&mut self.0.lock().ready)
+        let mut state = self.0.lock();
+        state.wake_collector();
+        std::mem::take(&mut state.ready)
     }
 
     /// Stops dispatching. Waiting deliveries stay, so that they can be requeued.
     pub(super) fn stop(&self) {
-        self.0.lock().stopped = true;
+        let mut state = self.0.lock();
+        state.stopped = true;
+        state.wake_collector();
     }
 }
 
@@ -239,8 +320,29 @@ impl State {
         }
     }
 
+    #[inline]
+    fn set_taken(&mut self, task: &Task, taken: bool) {
+        if let OrderKey::Key(key) = &task.key
+            && let Some(lane) = self.lanes.get_mut(key)
+        {
+            lane.taken = taken;
+        }
+    }
+
+    fn batch_len(&self, size: usize) -> usize {
+        let size = if self.stopped { 0 } else { size };
+        self.ready.iter().take(size).take_while(|task| !task.runs_alone()).count()
+    }
+
+    /// Returns whether there is a collector.
+    fn wake_collector(&self) -> bool {
+        self.collector.as_ref().inspect(|collector| collector.notify_one()).is_some()
+    }
+
     fn reserve_worker(&mut self) -> SpawnWorker {
-        if self.stopped || self.ready.is_empty() || self.free == 0 || self.starting {
+        let is_collecting = self.wake_collector();
+        if is_collecting || self.stopped || self.ready.is_empty() || self.free == 0 || self.starting
+        {
             return SpawnWorker::No;
         }
         self.free -= 1;

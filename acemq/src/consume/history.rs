@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::atomic::{AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, AtomicU32, Ordering},
     time::Duration,
 };
 
@@ -57,7 +57,10 @@ impl Outcomes {
 /// Messages whose handler outlasted the broker's consumer timeout. Their channel is gone, so the
 /// failed attempt is settled when they are redelivered.
 #[derive(Default)]
-pub(super) struct TimedOut(Mutex<VecDeque<(u64, u32)>>);
+pub(super) struct TimedOut {
+    entries: Mutex<VecDeque<(u64, u32)>>,
+    has_occurred: AtomicBool,
+}
 
 impl TimedOut {
     /// Messages that are redelivered to another consumer stay here, so old entries are evicted.
@@ -65,18 +68,29 @@ impl TimedOut {
 
     pub(super) fn insert(&self, received: &Received, attempts: u32) {
         let entry = (fingerprint(received), attempts);
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         entries.truncate(Self::CAPACITY - 1);
         entries.push_front(entry);
+        self.note();
+    }
+
+    /// Records a timeout without blaming a message.
+    pub(super) fn note(&self) {
+        self.has_occurred.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether this delivery may have caused a timeout, so that it must not join a batch.
+    pub(super) fn may_include(&self, received: &Received) -> bool {
+        received.redelivered && self.has_occurred.load(Ordering::Relaxed)
     }
 
     /// The number of in-place attempts, if this is the redelivery of such a message.
     pub(super) fn take(&self, received: &Received) -> Option<u32> {
-        if !received.redelivered || self.0.lock().is_empty() {
+        if !received.redelivered || self.entries.lock().is_empty() {
             return None;
         }
         let wanted = fingerprint(received);
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         let index = entries.iter().position(|(fingerprint, _)| *fingerprint == wanted)?;
         entries.remove(index).map(|(_, attempts)| attempts)
     }

@@ -28,6 +28,8 @@
 //! # }
 //! ```
 
+mod batch;
+mod batch_builder;
 mod breaker;
 mod builder;
 mod component;
@@ -54,6 +56,7 @@ mod with_state;
 mod worker;
 
 pub use self::{
+    batch_builder::{BatchBuilder, BatchWithState},
     builder::ConsumerBuilder,
     consumer::Consumer,
     group::{ConsumerGroup, StartConsumerGroup},
@@ -64,6 +67,7 @@ pub use self::{
     with_state::WithState,
 };
 pub use crate::handler::{
-    Ack, CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerState,
-    HandlerError, Message, Next, OnFailure, Settlement, TransactionClaim, TransactionalStore,
+    Ack, BatchClaim, BatchTransactionalStore, CommitError, ConsumeContext, ConsumeInterceptor,
+    ConsumerCounters, ConsumerState, HandlerError, KeyClaim, Message, Next, OnFailure, Settlement,
+    TransactionClaim, TransactionalStore,
 };

@@ -51,13 +51,13 @@ impl RateLimit {
         u16::try_from(PREFETCH_SPAN.as_nanos() / interval).unwrap_or(u16::MAX).max(1)
     }
 
-    /// Reserves the next start, and returns how long to wait for it.
-    pub(super) fn reserve(&self) -> Duration {
+    /// Reserves the next start for `messages`, and returns how long to wait for it.
+    pub(super) fn reserve(&self, messages: u32) -> Duration {
         let (now, interval) = (Instant::now(), self.interval.unwrap_or_default());
         let slack = TIMER_SLACK.saturating_sub(interval);
         let mut next = self.next.lock();
         let start = next.filter(|next| *next + slack >= now).unwrap_or(now);
-        *next = Some(start + interval);
+        *next = Some(start + interval.saturating_mul(messages).min(CENTURY));
         start.saturating_duration_since(now)
     }
 }

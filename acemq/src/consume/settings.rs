@@ -6,7 +6,7 @@ use super::{breaker::Breaker, crashes::SUSPECT, order::OrderedBy, rate::RateLimi
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::{HandlerContext, Middleware, OnFailure},
+    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure},
     retry::RetryPolicy,
     topology::check_names_of,
 };
@@ -21,6 +21,8 @@ pub(crate) struct Settings {
     pub(super) client: Client,
     pub(crate) queue: Arc<str>,
     pub(super) prefetch: u16,
+    /// Whether the user chose the prefetch. A batch consumer has another default.
+    pub(super) is_prefetch_set: bool,
     pub(super) concurrency: usize,
     pub(super) exclusive: bool,
     pub(super) declares: bool,
@@ -33,8 +35,16 @@ pub(crate) struct Settings {
     pub(super) breaker: Option<Arc<Breaker>>,
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) middleware: Vec<Middleware>,
+    pub(super) batching: Option<Batching>,
     /// A mistake that the builder found, reported at start.
     pub(crate) fault: Option<&'static str>,
+}
+
+#[derive(Clone)]
+pub(super) struct Batching {
+    pub(super) size: u16,
+    pub(super) wait: Duration,
+    pub(super) processor: Arc<dyn BatchProcessor>,
 }
 
 impl Settings {
@@ -43,6 +53,7 @@ impl Settings {
             client,
             queue,
             prefetch: DEFAULT_PREFETCH,
+            is_prefetch_set: false,
             concurrency: 1,
             exclusive: false,
             declares: true,
@@ -55,6 +66,7 @@ impl Settings {
             breaker: None,
             rate_limit: None,
             middleware: Vec::new(),
+            batching: None,
             fault: None,
         }
     }
@@ -79,9 +91,21 @@ impl Settings {
 
     pub(super) fn check(&self) -> Result<()> {
         let breaker = self.breaker.as_deref();
+        let batch = self.batching.as_ref().map(|batching| batching.size);
         let faults = [
             (self.queue.is_empty(), "the queue has no name"),
+            (batch == Some(0), "the batch size is 0; it must be at least 1"),
             (self.prefetch == 0, NO_PREFETCH),
+            (
+                batch.is_some_and(|size| size > self.prefetch),
+                "the prefetch is below the batch size, so no batch could fill; raise or remove \
+                 `prefetch`",
+            ),
+            (
+                batch.is_some() && !self.middleware.is_empty(),
+                "a batch consumer cannot have a `layer`, which wraps one message; move the \
+                 middleware into the handler",
+            ),
             (self.concurrency == 0, "the concurrency is 0; it must be at least 1"),
             (self.fault.is_some(), self.fault.unwrap_or_default()),
             (

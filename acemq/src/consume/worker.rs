@@ -53,13 +53,19 @@ impl Shared {
         join_all(tasks.into_iter().map(requeue)).await;
     }
 
-    /// Waits for the rate limit, then takes a task. Without one, the worker's slot is free.
-    async fn next_task(&self) -> Option<(Task, SpawnWorker)> {
+    /// Waits for the rate limit, then takes a task. Without one, the worker's slot is free. A batch
+    /// consumer first runs batches until a task has to run alone.
+    async fn next_task(self: &Arc<Self>) -> Option<(Task, SpawnWorker)> {
+        if let Some(batching) = &self.settings.batching
+            && !Box::pin(self.run_batches(batching)).await
+        {
+            return None;
+        }
         if let Some(limit) = &self.settings.rate_limit {
             if self.dispatcher.retire_if_idle() {
                 return None;
             }
-            let wait = limit.reserve();
+            let wait = limit.reserve(1);
             // An interruption has emptied or stopped the dispatcher.
             if !wait.is_zero() {
                 self.cx.sleep(wait).await;
@@ -72,7 +78,9 @@ impl Shared {
     async fn worker_loop(self: Arc<Self>) {
         self.dispatcher.worker_started();
         let mut slice = std::time::Instant::now();
-        while let Some((Task { delivery, settler, key, suspect }, spawn)) = self.next_task().await {
+        while let Some((Task { delivery, settler, key, suspect, .. }, spawn)) =
+            self.next_task().await
+        {
             if spawn == SpawnWorker::Yes {
                 self.spawn(spawn);
                 yield_to_queue().await;
@@ -226,7 +234,7 @@ impl Source for WorkerSlot<'_> {
 
 /// Yields to the run queue, from which other threads can steal this task. After tokio's own
 /// `yield_now`, the worker just spawned could block this thread and this task with it.
-async fn yield_to_queue() {
+pub(super) async fn yield_to_queue() {
     let mut yielded = false;
     poll_fn(|context| {
         if std::mem::replace(&mut yielded, true) {

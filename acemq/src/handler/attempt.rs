@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tracing::Span;
+use tracing::{Instrument as _, Span};
 
 use super::{
     in_place::{self, Retry},
@@ -29,6 +29,29 @@ impl<'a> Attempt<'a> {
         job.cx.meter.attempted(received.envelope.attempt);
         let span = MessageSpan::process(&job.cx.client, &received, job.offset);
         Self { job, received, started: Instant::now(), span, intercepted: None }
+    }
+
+    /// Begins the attempt of a batch's member. It counts only if it is acknowledged.
+    pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
+        let span = MessageSpan::process(&job.cx.client, &received, None);
+        batch.span().follows_from(span.span());
+        Self { job, received, started: Instant::now(), span, intercepted: None }
+    }
+
+    /// Settles a batch's member as accepted or as a duplicate.
+    pub(super) async fn acknowledge(mut self, verdict: &Verdict) {
+        self.job.cx.meter.attempted(self.received.envelope.attempt);
+        let span = self.span();
+        self.settle(verdict).instrument(span).await;
+    }
+
+    /// Ends the attempt of a failed batch's member without settling it.
+    pub(super) fn abandon(mut self, reason: &str) {
+        self.span.end(ConsumeOutcome::Failed, Some(Cause::Reason(reason)));
+        if let Some(context) = &self.intercepted {
+            let interceptors = self.job.cx.client.consume_interceptors();
+            interceptor::after_handle(interceptors, context, Settlement::Returned);
+        }
     }
 
     pub(crate) fn span(&self) -> Span {

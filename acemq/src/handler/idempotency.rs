@@ -1,27 +1,39 @@
 //! Acquiring, renewing, confirming and releasing a handler's idempotency claim.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
 
 use super::{
-    confirmations::Confirmations,
+    coalescer::{Coalesced, Coalescer},
     context::HandlerContext,
     job::Job,
     store_outage::{Outage, wait_for_store},
     verdict::Verdict,
 };
 use crate::{
-    error::Result,
+    error::{ErrorKind, Result},
     idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore},
-    store_call::bounded,
+    store_call::{self, bounded},
     sync::Mutex,
 };
 
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(1);
 
+/// A claim may wait for a row lock, which must not hold up the claims of other keys for longer.
+const LONGEST_CLAIM_DELAY: Duration = Duration::from_millis(50);
+
 #[derive(Debug)]
 pub(super) struct Idempotency {
     store: SharedIdempotencyStore,
-    confirmations: Confirmations,
+    claims: Coalescer<String, Claim>,
+    confirmations: Coalescer<Lease, ()>,
+    /// Cleared once the store reports that it cannot claim several keys in one call.
+    claims_batches: AtomicBool,
     /// Keys whose handler ran here and whose confirmation is still being written. They are not
     /// handled again, even if their lease expires meanwhile.
     unconfirmed: Mutex<HashSet<String>>,
@@ -29,7 +41,13 @@ pub(super) struct Idempotency {
 
 impl Idempotency {
     pub(super) fn new(store: SharedIdempotencyStore) -> Self {
-        Self { store, confirmations: Confirmations::new(), unconfirmed: Mutex::default() }
+        Self {
+            store,
+            claims: Coalescer::new(LONGEST_CLAIM_DELAY),
+            confirmations: Coalescer::new(store_call::TIMEOUT),
+            claims_batches: AtomicBool::new(true),
+            unconfirmed: Mutex::default(),
+        }
     }
 
     pub(super) async fn check(&self) -> Result<()> {
@@ -46,16 +64,63 @@ impl Idempotency {
 
     /// Claims a key, waiting out any store outage.
     pub(super) async fn claim(&self, job: &Job<'_>, key: &str) -> Result<Claim, Verdict> {
-        let try_claim = || async {
-            if self.unconfirmed.lock().contains(key) {
-                return Ok(Claim::InProgress);
-            }
-            bounded(|| self.store.try_claim(key)).await
+        wait_for_store(job, || self.try_claim(key)).await
+    }
+
+    async fn try_claim(&self, key: &str) -> Result<Claim> {
+        if self.has_run(key) {
+            return Ok(Claim::InProgress);
+        }
+        let coalesced = match self.claims_batches.load(Ordering::Relaxed) {
+            true => self.claims.call(|| key.to_owned(), |keys| self.claim_merged(keys)).await,
+            false => Coalesced::Alone(None),
         };
-        let claim = wait_for_store(job, try_claim).await?;
+        let claim = match coalesced {
+            Coalesced::Done(claim) => claim,
+            Coalesced::Alone(_turn) => bounded(|| self.store.try_claim(key)).await?,
+        };
         // An earlier handler may have finished during the call, after its lease expired.
-        let has_run = matches!(claim, Claim::Owned(_)) && self.unconfirmed.lock().contains(key);
+        let has_run = matches!(claim, Claim::Owned(_)) && self.has_run(key);
         Ok(if has_run { Claim::InProgress } else { claim })
+    }
+
+    fn has_run(&self, key: &str) -> bool {
+        self.unconfirmed.lock().contains(key)
+    }
+
+    /// After a failure each handler claims its own key, and reports its own error.
+    async fn claim_merged(&self, keys: Vec<String>) -> Vec<Option<Claim>> {
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        self.claim_in_one_call(&keys).await.unwrap_or_default()
+    }
+
+    /// Leaves a key undecided if it is repeated or its handler has run here.
+    async fn claim_in_one_call(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        let mut seen = HashSet::with_capacity(keys.len());
+        let (places, distinct): (Vec<usize>, Vec<&str>) = (keys.iter().copied().enumerate())
+            .filter(|(_, key)| seen.insert(*key) && !self.has_run(key))
+            .unzip();
+        let found = bounded(|| self.store.try_claim_batch(&distinct)).await;
+        if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unsupported) {
+            self.claims_batches.store(false, Ordering::Relaxed);
+        }
+        let mut claims = vec![None; keys.len()];
+        for (place, claim) in places.into_iter().zip(found?) {
+            claims[place] = claim.filter(|_| !self.has_run(keys[place]));
+        }
+        Ok(claims)
+    }
+
+    /// Claims the keys of a batch. It does not wait out an outage, during which the leases that it
+    /// already has would expire.
+    pub(super) async fn claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        match self.claim_in_one_call(keys).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                let claims = join_all(keys.iter().map(|key| self.try_claim(key))).await;
+                Ok(claims.into_iter().map(Result::ok).collect())
+            }
+            claims => claims,
+        }
     }
 
     /// Renews the lease at a third of its length. Returns if it is lost or does not expire.
@@ -84,7 +149,7 @@ impl Idempotency {
     pub(super) async fn confirm(&self, cx: &HandlerContext, lease: &Lease) -> Verdict {
         let _unconfirmed = Unconfirmed::new(self, lease.key());
         let mut outage = Outage::new(cx);
-        while let Err(error) = self.confirmations.confirm(&self.store, lease).await {
+        while let Err(error) = self.try_confirm(lease).await {
             tracing::warn!(
                 key = lease.key(), %error,
                 "failed to record a handled message in the idempotency store; retrying"
@@ -98,6 +163,32 @@ impl Idempotency {
             }
         }
         Verdict::Accepted
+    }
+
+    async fn try_confirm(&self, lease: &Lease) -> Result<()> {
+        let merged = |leases: Vec<Lease>| async move {
+            // A failure may be due to one key, so each is then confirmed separately.
+            vec![bounded(|| self.store.confirm_batch(&leases)).await.ok(); leases.len()]
+        };
+        match self.confirmations.call(|| lease.clone(), merged).await {
+            Coalesced::Done(()) => Ok(()),
+            Coalesced::Alone(_turn) => bounded(|| self.store.confirm(lease)).await,
+        }
+    }
+
+    /// Like [`confirm`](Self::confirm), for the keys of a batch.
+    pub(super) async fn confirm_batch(&self, cx: &HandlerContext, leases: &[Lease]) -> Verdict {
+        let _guards: Vec<_> = leases.iter().map(|it| Unconfirmed::new(self, it.key())).collect();
+        if bounded(|| self.store.confirm_batch(leases)).await.is_ok() {
+            return Verdict::Accepted;
+        }
+        let verdicts = join_all(leases.iter().map(|lease| self.confirm(cx, lease))).await;
+        let failure = verdicts.into_iter().find(|it| !matches!(it, Verdict::Accepted));
+        failure.unwrap_or(Verdict::Accepted)
+    }
+
+    pub(super) async fn release_batch(&self, leases: &[Lease]) {
+        join_all(leases.iter().map(|lease| self.release(lease))).await;
     }
 
     /// Releases a claim. A failure is only logged, because the lease expires anyway.

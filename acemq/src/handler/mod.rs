@@ -5,7 +5,8 @@
 
 mod ack;
 mod attempt;
-mod confirmations;
+mod batch;
+mod coalescer;
 mod context;
 pub(crate) mod copies;
 mod counters;
@@ -39,12 +40,16 @@ pub use self::{
     middleware::Next,
     on_failure::OnFailure,
     state::ConsumerState,
-    transaction::{CommitError, TransactionClaim, TransactionalStore},
+    transaction::{
+        BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
+        TransactionalStore,
+    },
     verdict::Settlement,
 };
 pub(crate) use self::{
     ack::{chain, panic_text},
     attempt::Attempt,
+    batch::{BatchPipeline, BatchProcessor, BatchStages, Member},
     context::HandlerContext,
     counters::{Counters, count},
     decode::payload_of,

@@ -227,10 +227,10 @@ pub(crate) async fn handle(
 }
 
 /// Counts a delivery as in flight until dropped.
-struct InFlight<'a>(&'a HandlerContext);
+pub(super) struct InFlight<'a>(&'a HandlerContext);
 
 impl<'a> InFlight<'a> {
-    fn new(cx: &'a HandlerContext) -> Self {
+    pub(super) fn new(cx: &'a HandlerContext) -> Self {
         count(&cx.counters.in_flight);
         cx.meter.taken();
         Self(cx)

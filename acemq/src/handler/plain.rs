@@ -2,8 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
+
 use super::{
     ack::{AckKind, IntoAck, chain},
+    batch::BatchStages,
     forward::forward,
     idempotency::Idempotency,
     invoke::invoke,
@@ -11,6 +14,7 @@ use super::{
     key::MessageKey,
     message::{Message, Received},
     pipeline::{Conflict, Stages},
+    transaction::KeyClaim,
     verdict::{REJECTED, Verdict},
 };
 use crate::{
@@ -157,5 +161,60 @@ impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
 
     fn retention(&self) -> Option<Duration> {
         self.idempotency.as_ref()?.retention()
+    }
+}
+
+impl<T: Send, H: Invoke<T>, B: Invoke<Vec<Message<T>>>> BatchStages<T, B> for Plain<T, H> {
+    type Claim = Vec<Lease>;
+
+    fn key(&self) -> Option<&MessageKey<T>> {
+        self.idempotency.as_ref().map(|_| &self.key)
+    }
+
+    async fn claim_batch(&self, _: &Job<'_>, keys: &[&str]) -> Result<(Vec<Lease>, Vec<KeyClaim>)> {
+        let mut leases = Vec::new();
+        let Some(idempotency) = &self.idempotency else {
+            return Ok((leases, vec![KeyClaim::Owned; keys.len()]));
+        };
+        let found = idempotency.claim_batch(keys).await?.into_iter().map(|claim| match claim {
+            Some(Claim::Owned(lease)) => {
+                leases.push(lease);
+                KeyClaim::Owned
+            }
+            Some(Claim::AlreadyConfirmed) => KeyClaim::AlreadyConfirmed,
+            Some(Claim::InProgress) | None => KeyClaim::Undecided,
+        });
+        let found = found.collect();
+        Ok((leases, found))
+    }
+
+    async fn run_batch(
+        &self,
+        job: &Job<'_>,
+        leases: Vec<Lease>,
+        handler: &Arc<B>,
+        batch: Message<Vec<Message<T>>>,
+    ) -> Verdict {
+        let Some(idempotency) = &self.idempotency else { return handler.invoke(job, batch).await };
+        let renewing = async {
+            join_all(leases.iter().map(|lease| idempotency.keep_renewing(lease))).await;
+            std::future::pending().await
+        };
+        let verdict = tokio::select! {
+            biased;
+            verdict = handler.invoke(job, batch) => verdict,
+            never = renewing => never,
+        };
+        if matches!(verdict, Verdict::Accepted) {
+            return idempotency.confirm_batch(job.cx, &leases).await;
+        }
+        idempotency.release_batch(&leases).await;
+        verdict
+    }
+
+    async fn release_batch(&self, leases: Vec<Lease>) {
+        if let Some(idempotency) = &self.idempotency {
+            idempotency.release_batch(&leases).await;
+        }
     }
 }

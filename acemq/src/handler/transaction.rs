@@ -90,3 +90,46 @@ pub enum CommitError {
     /// attempt checks the idempotency record.
     Unknown(Error),
 }
+
+/// A [`TransactionalStore`] that can record several keys in one transaction, for
+/// [`BatchBuilder::start_in_transaction`](crate::consume::BatchBuilder::start_in_transaction).
+pub trait BatchTransactionalStore: TransactionalStore {
+    /// Begins a transaction and records the free keys as confirmed in it. The keys are distinct.
+    /// Lock them in sorted order to avoid deadlocks, and wait up to about `wait` for each.
+    ///
+    /// # Errors
+    /// If the database is unavailable or refuses, or the wait expires. The consumer then calls
+    /// [`begin`](TransactionalStore::begin) for each message.
+    ///
+    /// # Cancellation
+    /// Dropping the future must roll back.
+    fn begin_batch(
+        &self,
+        keys: &[&str],
+        wait: Duration,
+    ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send;
+}
+
+/// The result of [`BatchTransactionalStore::begin_batch`].
+#[derive(Debug)]
+pub struct BatchClaim<T, H> {
+    /// Passed to the handler, or rolled back if it owns no key.
+    pub transaction: T,
+    /// Kept by the consumer.
+    pub hold: H,
+    /// One entry per key, in order.
+    pub keys: Vec<KeyClaim>,
+}
+
+/// What a batch's claim found for one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeyClaim {
+    /// The batch holds the key, and confirms it on success.
+    Owned,
+    /// The message is a duplicate.
+    AlreadyConfirmed,
+    /// The key is unchanged, because it is in progress or has expired. Its message is claimed and
+    /// handled separately.
+    Undecided,
+}

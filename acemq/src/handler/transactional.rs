@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::{
     ack::{HandlerError, chain},
+    batch::BatchStages,
     invoke::invoke,
     job::Job,
     key::MessageKey,
@@ -13,7 +14,10 @@ use super::{
     pacing::COMMIT,
     pipeline::{Conflict, Stages},
     store_outage::wait_for_store,
-    transaction::{CommitError, TransactionClaim, TransactionalStore},
+    transaction::{
+        BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
+        TransactionalStore,
+    },
     verdict::Verdict,
 };
 use crate::{
@@ -68,20 +72,7 @@ where
     }
 
     async fn invoke(&self, job: &Job<'_>, open: &mut Open<S>, message: Message<T>) -> Verdict {
-        let Some(transaction) = open.transaction.take() else { return Verdict::Returned };
-        let (handler, received) = (Arc::clone(&self.handler), message.received());
-        // The call is inside the future, because it may panic too.
-        match invoke(job, &received, async move { handler(message, transaction).await }).await {
-            Ok(Ok(transaction)) => {
-                open.transaction = Some(transaction);
-                Verdict::Accepted
-            }
-            Ok(Err(error)) => {
-                open.conflict = Some(self.store.is_conflict(error.cause()));
-                error.into()
-            }
-            Err(verdict) => verdict,
-        }
+        open.invoke(job, &self.store, &self.handler, message).await
     }
 
     async fn confirm(
@@ -90,18 +81,7 @@ where
         open: Open<S>,
         verdict: Verdict,
     ) -> Result<Verdict, Conflict> {
-        let Open { hold, transaction, conflict } = open;
-        if let (Verdict::Accepted, Some(transaction)) = (&verdict, transaction) {
-            return commit(job, &self.store, hold, transaction).await;
-        }
-        // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
-        // transaction with its connection.
-        let Some(is_conflict) = conflict else { return Ok(verdict) };
-        let _ = timeout(LONGEST_ROLLBACK, self.store.roll_back(hold)).await;
-        match verdict {
-            Verdict::Failed(reason, _) if is_conflict => Err(Conflict(reason)),
-            verdict => Ok(verdict),
-        }
+        open.finish(job, &self.store, verdict).await
     }
 
     async fn check_store(&self) -> Result<()> {
@@ -110,6 +90,91 @@ where
 
     fn retention(&self) -> Option<Duration> {
         self.store.retention()
+    }
+}
+
+impl<T, S, F, H, Fut> BatchStages<T, H> for Transactional<T, S, F>
+where
+    T: Send + 'static,
+    S: BatchTransactionalStore,
+    F: Send + Sync,
+    H: Fn(Message<Vec<Message<T>>>, S::Transaction) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+{
+    type Claim = Open<S>;
+
+    fn key(&self) -> Option<&MessageKey<T>> {
+        Some(&self.key)
+    }
+
+    async fn claim_batch(&self, job: &Job<'_>, keys: &[&str]) -> Result<(Open<S>, Vec<KeyClaim>)> {
+        let wait = job.cx.in_progress_wait.min(LONGEST_WAIT);
+        let BatchClaim { transaction, hold, keys } =
+            bounded(|| self.store.begin_batch(keys, wait)).await?;
+        Ok((Open { hold, transaction: Some(transaction), conflict: None }, keys))
+    }
+
+    async fn run_batch(
+        &self,
+        job: &Job<'_>,
+        mut open: Open<S>,
+        handler: &Arc<H>,
+        batch: Message<Vec<Message<T>>>,
+    ) -> Verdict {
+        let verdict = open.invoke(job, &self.store, handler, batch).await;
+        let finished = open.finish(job, &self.store, verdict).await;
+        finished.unwrap_or_else(|Conflict(reason)| Verdict::failed(reason))
+    }
+
+    async fn release_batch(&self, open: Open<S>) {
+        drop(open.transaction);
+        let _ = timeout(LONGEST_ROLLBACK, self.store.roll_back(open.hold)).await;
+    }
+}
+
+impl<S: TransactionalStore> Open<S> {
+    async fn invoke<T, F, Fut>(
+        &mut self,
+        job: &Job<'_>,
+        store: &S,
+        handler: &Arc<F>,
+        message: Message<T>,
+    ) -> Verdict
+    where
+        T: Send + 'static,
+        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+    {
+        let Some(transaction) = self.transaction.take() else { return Verdict::Returned };
+        let (handler, received) = (Arc::clone(handler), message.received());
+        // The call is inside the future, because it may panic too.
+        match invoke(job, &received, async move { handler(message, transaction).await }).await {
+            Ok(Ok(transaction)) => {
+                self.transaction = Some(transaction);
+                Verdict::Accepted
+            }
+            Ok(Err(error)) => {
+                self.conflict = Some(store.is_conflict(error.cause()));
+                error.into()
+            }
+            Err(verdict) => verdict,
+        }
+    }
+
+    /// Commits an accepted handler's transaction, and otherwise rolls it back.
+    async fn finish(self, job: &Job<'_>, store: &S, verdict: Verdict) -> Result<Verdict, Conflict> {
+        let Self { hold, transaction, conflict } = self;
+        if let (Verdict::Accepted, Some(transaction)) = (&verdict, transaction) {
+            return commit(job, store, hold, transaction).await;
+        }
+        // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
+        // transaction with its connection.
+        let Some(is_conflict) = conflict else { return Ok(verdict) };
+        let _ = timeout(LONGEST_ROLLBACK, store.roll_back(hold)).await;
+        match verdict {
+            Verdict::Failed(reason, _) if is_conflict => Err(Conflict(reason)),
+            verdict => Ok(verdict),
+        }
     }
 }
 

@@ -13,6 +13,10 @@ pub(crate) trait ErasedIdempotencyStore: Send + Sync {
     fn confirm_batch<'a>(&'a self, leases: &'a [Lease]) -> BoxFuture<'a, Result<()>>;
     fn release<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<()>>;
     fn try_claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Claim>>;
+    fn try_claim_batch<'a>(
+        &'a self,
+        keys: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Vec<Option<Claim>>>>;
     fn renew<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<bool>>;
     fn check(&self) -> BoxFuture<'_, Result<()>>;
     fn lease(&self) -> Option<Duration>;
@@ -44,6 +48,13 @@ impl<S: IdempotencyStore> ErasedIdempotencyStore for S {
 
     fn try_claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Claim>> {
         Box::pin(IdempotencyStore::try_claim(self, key))
+    }
+
+    fn try_claim_batch<'a>(
+        &'a self,
+        keys: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Vec<Option<Claim>>>> {
+        Box::pin(IdempotencyStore::try_claim_batch(self, keys))
     }
 
     fn renew<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<bool>> {
@@ -119,6 +130,10 @@ impl IdempotencyStore for SharedIdempotencyStore {
 
     async fn try_claim(&self, key: &str) -> Result<Claim> {
         self.0.try_claim(key).await
+    }
+
+    async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        self.0.try_claim_batch(keys).await
     }
 
     async fn renew(&self, lease: &Lease) -> Result<bool> {

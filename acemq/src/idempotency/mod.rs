@@ -139,6 +139,20 @@ pub trait IdempotencyStore: Send + Sync + 'static {
         }
     }
 
+    /// Claims distinct keys in one call, for a batch or for concurrent handlers. Returns one entry
+    /// per key, in order. `None` leaves a key unclaimed and undecided, for example if it has to be
+    /// taken over. The consumer then calls [`try_claim`](Self::try_claim) for it.
+    ///
+    /// # Errors
+    /// After any error the consumer claims each key separately, so an error should leave no key
+    /// claimed. The default returns [`ErrorKind::Unsupported`].
+    fn try_claim_batch(
+        &self,
+        _keys: &[&str],
+    ) -> impl Future<Output = Result<Vec<Option<Claim>>>> + Send {
+        async { Err(unsupported("claim several keys")) }
+    }
+
     /// Extends a claim by one lease period. Returns `false` if the claim was lost.
     fn renew(&self, _lease: &Lease) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(true) }

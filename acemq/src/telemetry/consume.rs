@@ -5,7 +5,7 @@ use std::time::Duration;
 use metrics::{Key, Label};
 
 use super::{
-    ConsumeOutcome, Gauged,
+    ConsumeOutcome, Gauged, Outcome as _,
     bounded::{Bounded, OTHER},
     names,
     recorder::{OutcomeMeter, count, label, lower, observe, raise},
@@ -71,6 +71,11 @@ impl ConsumeMeter {
             ConsumeOutcome::Parked => count(&self.parked),
             ConsumeOutcome::Acked | ConsumeOutcome::InProgress | ConsumeOutcome::Failed => {}
         }
+    }
+
+    pub(crate) fn batch_ended(&self, outcome: ConsumeOutcome) {
+        let labels = vec![self.queue.clone(), Label::from_static_parts("outcome", outcome.name())];
+        count(&Key::from_parts(names::CONSUME_BATCHES_TOTAL, labels));
     }
 
     pub(crate) fn let_go(&self) {

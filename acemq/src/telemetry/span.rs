@@ -106,6 +106,13 @@ impl MessageSpan {
         Self::begin(operation, Some(client), (exchange, routing_key), envelope)
     }
 
+    /// Begins the span that a batch handler runs in.
+    pub(crate) fn batch(queue: &str, messages: usize) -> Self {
+        Self(
+            tracing::info_span!(target: "acemq::message", "batch", %queue, messages, outcome = Empty),
+        )
+    }
+
     /// Marks the making of an outbox record, and writes that span's context into its headers.
     pub(crate) fn create(destination: (&str, &str), envelope: &Envelope, headers: &mut Headers) {
         let mut span = Self::begin(Operation::Create, None, destination, envelope);

@@ -1,5 +1,6 @@
 //! What a handler in a transaction does on every database: the same.
 
+mod batches;
 mod claiming;
 mod failing;
 mod handling;

@@ -1,8 +1,10 @@
 //! What a consumer promises, on every broker.
 
 pub(crate) mod ack_timeout;
+mod batches;
 pub(crate) mod bench;
 mod closing;
+mod coalescing;
 mod consuming;
 mod crashes;
 mod destination;

@@ -1,0 +1,162 @@
+//! Batches in one transaction, and claims of several keys.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Claim, Consumer, ErrorKind, HandlerError, IdempotencyStore as _, Message,
+    TransactionalStore as _,
+    consume::{BatchClaim, BatchTransactionalStore as _, KeyClaim},
+};
+use testkit::eventually;
+
+use super::{
+    Handled, Idempotency, LOCK_WAIT, MOMENT, SERIALIZABLE, SOON, Shop, Transaction,
+    database::{FUTURE, PAST},
+    settled, take_effect,
+};
+
+/// The payloads of each handler call.
+type Calls = Arc<Mutex<Vec<String>>>;
+
+async fn handle(calls: Calls, messages: Vec<Message<String>>, mut open: Transaction) -> Handled {
+    let payloads: Vec<&str> = messages.iter().map(|it| it.payload().as_str()).collect();
+    calls.lock().unwrap().push(payloads.join(" "));
+    if let Some((read, usual)) = LOCK_WAIT {
+        let wait: String = sqlx::query_scalar(read).fetch_one(&mut *open).await?;
+        assert_eq!(wait, usual, "the handler inherited the claim's lock timeout");
+    }
+    for message in &messages {
+        take_effect(&mut open, message).await?;
+    }
+    if payloads.contains(&"fail") { Err(HandlerError::transient("on purpose")) } else { Ok(open) }
+}
+
+/// Starts a consumer whose first batch has all of these orders.
+async fn start(shop: &Shop, ids: &[&str]) -> (Consumer, Calls) {
+    for id in ids {
+        shop.send(id).await;
+    }
+    let (calls, size) = (Calls::default(), ids.len().try_into().unwrap());
+    let builder = shop.consumer().batch(size, SOON * 10).with_state(Arc::clone(&calls));
+    (builder.start_in_transaction(shop.store.clone(), handle).await.unwrap(), calls)
+}
+
+// promise: BX-13, ID-23
+#[tokio::test]
+async fn a_batch_commits_its_new_messages_and_leaves_the_others_out() {
+    let Some(shop) = Shop::open().await else { return };
+    shop.write_row("done", "CONFIRMED", FUTURE).await;
+    shop.write_row("old", "CONFIRMED", PAST).await;
+    shop.write_row("dead", "CLAIMED", PAST).await;
+    let (consumer, calls) = start(&shop, &["b", "done", "old", "a", "b", "dead"]).await;
+    settled(&consumer, 6).await;
+    assert_eq!(*calls.lock().unwrap(), ["b a", "old", "dead"]);
+    assert_eq!((shop.effects().await, shop.confirmed().await), (4, 4));
+    assert_eq!(consumer.counters().duplicates, 2);
+
+    // A batch of duplicates runs no handler.
+    for id in ["a", "b", "old", "dead", "done", "a"] {
+        shop.send(id).await;
+    }
+    settled(&consumer, 12).await;
+    assert_eq!(calls.lock().unwrap().len(), 3);
+    assert_eq!(shop.effects().await, 4);
+    consumer.close().await.unwrap();
+    shop.nothing_is_left_open(&shop.database.pool).await;
+}
+
+// promise: BX-13, RT-9
+#[tokio::test]
+async fn a_failed_batch_is_rolled_back_and_its_other_messages_take_effect_once() {
+    let Some(shop) = Shop::open().await else { return };
+    let (consumer, calls) = start(&shop, &["a", "fail", "b"]).await;
+    eventually("one is dead-lettered", SOON, async || shop.ready(".dlq").await == 1).await;
+    settled(&consumer, 2).await;
+    assert_eq!(*calls.lock().unwrap(), ["a fail b", "a", "fail", "b"]);
+    assert_eq!((shop.effects().await, shop.confirmed().await), (2, 2));
+    assert_eq!(consumer.counters().duplicates, 0);
+}
+
+// promise: ID-5
+#[tokio::test]
+async fn a_batch_waits_for_another_transaction_only_so_long() {
+    let Some(shop) = Shop::open().await else { return };
+    if !shop.database.takes_two_writers() {
+        return;
+    }
+    let other = Idempotency::new(shop.database.another_pool().await);
+    let BatchClaim { transaction, hold, keys } =
+        other.begin_batch(&[&shop.key("taken")], MOMENT).await.unwrap();
+    assert_eq!(keys, [KeyClaim::Owned]);
+    assert!(shop.store.try_claim_batch(&["free", &shop.key("taken")]).await.is_err());
+    assert_eq!(shop.store.size().await.unwrap(), 0, "a failed claim left a lease");
+    let (consumer, calls) = start(&shop, &["a", "b", "taken"]).await;
+    eventually("the others are handled", SOON, async || shop.effects().await == 2).await;
+    other.commit(hold, transaction).await.unwrap();
+    consumer.close().await.unwrap();
+    assert_eq!(*calls.lock().unwrap(), ["a", "b"]);
+    assert_eq!(consumer.counters().duplicates + shop.ready("").await, 1);
+}
+
+// promise: ID-4, ID-10, BX-11
+#[tokio::test]
+async fn one_call_claims_the_free_keys_and_reports_the_confirmed_ones() {
+    let Some(shop) = Shop::open().await else { return };
+    shop.write_row("done", "CONFIRMED", FUTURE).await;
+    shop.write_row("taken", "CLAIMED", FUTURE).await;
+    shop.write_row("old", "CONFIRMED", PAST).await;
+    let known = ["done", "taken", "old"].map(|id| shop.key(id));
+    let free = ["k", "K", "k ", "it's \\ \"$1\" <rows> ü", "007"];
+    let keys: Vec<&str> = known.iter().map(String::as_str).chain(free).collect();
+    let claims = shop.store.try_claim_batch(&keys).await.unwrap();
+    assert_eq!(claims[..3], [Some(Claim::AlreadyConfirmed), None, None]);
+    assert_eq!(claims.len(), keys.len());
+    for (claim, key) in claims[3..].iter().zip(free) {
+        let Some(Claim::Owned(lease)) = claim else { panic!("{key:?} is {claim:?}") };
+        assert_eq!(shop.store.try_claim(key).await.unwrap(), Claim::InProgress);
+        assert!(lease.key() == key && shop.store.renew(lease).await.unwrap());
+    }
+    assert_eq!(shop.store.try_claim_batch(&[]).await.unwrap(), []);
+    assert_eq!(shop.store.try_claim_batch(&["a", ""]).await.unwrap_err().kind(), ErrorKind::Config);
+    shop.database.execute("DROP TABLE acemq_idempotency").await;
+    assert_eq!(shop.store.try_claim_batch(&free).await.unwrap_err().kind(), ErrorKind::NotFound);
+    let error = shop.store.begin_batch(&free, MOMENT).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::NotFound);
+}
+
+#[tokio::test]
+async fn batches_are_claimed_when_serializable_and_without_prepared_statements() {
+    let Some(shop) = Shop::open().await else { return };
+    shop.write_row("done", "CONFIRMED", FUTURE).await;
+    let serializable = shop.database.pool_after(SERIALIZABLE).await;
+    let unprepared = shop.database.pool_without_prepared_statements().await;
+    for (pool, new) in [(serializable, "s'"), (unprepared, "u'")] {
+        let (store, done) = (Idempotency::new(pool), shop.key("done"));
+        let claim = store.begin_batch(&[new, &done], MOMENT).await.unwrap();
+        assert_eq!(claim.keys, [KeyClaim::Owned, KeyClaim::AlreadyConfirmed]);
+        store.commit(claim.hold, claim.transaction).await.unwrap();
+        let claims = store.try_claim_batch(&[new, &new.repeat(2)]).await.unwrap();
+        assert!(matches!(claims[..], [Some(Claim::AlreadyConfirmed), Some(Claim::Owned(_))]));
+    }
+}
+
+// promise: ID-11
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overlapping_batches_in_opposite_order_own_each_key_once() {
+    let Some(shop) = Shop::open().await else { return };
+    let other = Idempotency::new(shop.database.another_pool().await);
+    let commit = async |store: &Idempotency, keys: &[&str]| {
+        let claim = store.begin_batch(keys, Duration::from_secs(20)).await.unwrap();
+        store.commit(claim.hold, claim.transaction).await.unwrap();
+        claim.keys.iter().filter(|it| **it == KeyClaim::Owned).count()
+    };
+    // Above the length at which MariaDB rewrites an IN list.
+    let keys: Vec<String> = (0..1_100).map(|n| format!("k-{n}")).collect();
+    let ascending: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let descending: Vec<&str> = ascending.iter().rev().copied().collect();
+    let (ours, theirs) = tokio::join!(commit(&shop.store, &ascending), commit(&other, &descending));
+    assert_eq!((ours + theirs, shop.confirmed().await), (1_100, 1_100));
+}

@@ -1,0 +1,208 @@
+//! The builders of batch consumers.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures_util::TryFutureExt as _;
+
+use super::{
+    builder::{ConsumerBuilder, Parts},
+    settings::Batching,
+    start::StartConsumer,
+};
+use crate::{
+    codec::{AnyFormat, Decode},
+    handler::{
+        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, HandlerError, Message, Pipeline,
+        Processor, UserHandler,
+    },
+};
+
+impl<T, C> ConsumerBuilder<T, C> {
+    /// Passes up to `size` messages to each handler call. Call this after the other options.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use acemq::{Client, Consumer, HandlerError, Message};
+    ///
+    /// async fn index(orders: Vec<Message<String>>) -> Result<(), HandlerError> {
+    ///     println!("indexing {} orders in one request", orders.len());
+    ///     Ok(())
+    /// }
+    ///
+    /// async fn start(mq: &Client) -> acemq::Result<Consumer> {
+    ///     mq.consumer("orders").batch(100, Duration::from_millis(20)).start(index).await
+    /// }
+    /// ```
+    ///
+    /// A free handler waits up to `wait` for its batch to fill. With zero, it takes the messages
+    /// that have already arrived. A batch is never empty. It has no undecodable messages, at most
+    /// one message per ordering key and, if the consumer deduplicates, no duplicates.
+    ///
+    /// If a batch fails, the handler is called again for each message by itself. Only a failure of
+    /// that call uses an attempt. Retries also run by themselves.
+    ///
+    /// The [`concurrency`](Self::concurrency) and [`handler_timeout`](Self::handler_timeout) apply
+    /// to batches, and the [`rate_limit`](Self::rate_limit) counts messages. The
+    /// [`prefetch`](Self::prefetch) defaults to `size × (concurrency + 1)`, and at least 20.
+    pub fn batch(self, size: u16, wait: Duration) -> BatchBuilder<T, C> {
+        BatchBuilder { builder: self, size, wait }
+    }
+}
+
+/// Starts a consumer that handles messages in batches. Created by [`ConsumerBuilder::batch`].
+#[must_use = "a consumer does nothing until it is started"]
+pub struct BatchBuilder<T, C = AnyFormat> {
+    builder: ConsumerBuilder<T, C>,
+    size: u16,
+    wait: Duration,
+}
+
+impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
+    /// Passes a clone of `state` to each handler call as its first argument.
+    pub fn with_state<S: Clone + Send + Sync + 'static>(self, state: S) -> BatchWithState<S, T, C> {
+        BatchWithState { builder: self, state }
+    }
+
+    /// Starts the consumer with an `async fn(Vec<Message<T>>) -> Result<(), HandlerError>`. Success
+    /// acknowledges every message. An error, panic, timeout or any [`Ack`] but `accept` fails the
+    /// batch.
+    ///
+    /// The messages of a failed batch are handled again, even with
+    /// [`idempotent`](ConsumerBuilder::idempotent). The handler must therefore take effect
+    /// atomically or tolerate repeats.
+    ///
+    /// # Errors
+    /// See [`ConsumerBuilder::start`]. Also [`ErrorKind::Config`](crate::ErrorKind::Config) if the
+    /// size is 0 or above the prefetch, or if the consumer has a [`layer`](ConsumerBuilder::layer).
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn start<F, Fut, R>(self, handler: F) -> StartConsumer
+    where
+        F: Fn(Vec<Message<T>>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+        R: Into<Ack>,
+    {
+        let handler = Arc::new(handler);
+        let shared = Arc::clone(&handler);
+        let one = UserHandler(Arc::new(move |message: Message<T>| shared(vec![message])));
+        let many = move |batch: Message<Vec<Message<T>>>| handler(batch.into_payload());
+        let parts = self.builder.into_plain(one);
+        start(parts, UserHandler(Arc::new(many)), self.size, self.wait)
+    }
+
+    /// Starts the consumer with an
+    /// `async fn(Vec<Message<T>>, Transaction) -> Result<Transaction, HandlerError>`. The handler's
+    /// writes and the keys of all its messages commit together, so each message takes effect
+    /// exactly once. A failed batch is rolled back. See [`ConsumerBuilder::start_in_transaction`].
+    ///
+    /// # Errors
+    /// See [`start`](Self::start) and [`ConsumerBuilder::start_in_transaction`].
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn start_in_transaction<S, F, Fut>(self, store: S, handler: F) -> StartConsumer
+    where
+        S: BatchTransactionalStore,
+        F: Fn(Vec<Message<T>>, S::Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+    {
+        let handler = Arc::new(handler);
+        let shared = Arc::clone(&handler);
+        let one = move |message: Message<T>, open: S::Transaction| shared(vec![message], open);
+        let many = move |batch: Message<Vec<Message<T>>>, open: S::Transaction| {
+            handler(batch.into_payload(), open)
+        };
+        start(self.builder.into_transactional(store, one), many, self.size, self.wait)
+    }
+}
+
+fn start<T, C, S, H>(
+    (mut settings, pipeline): Parts<T, C, S>,
+    handler: H,
+    size: u16,
+    wait: Duration,
+) -> StartConsumer
+where
+    T: Send + 'static,
+    C: Decode<T>,
+    S: BatchStages<T, H> + 'static,
+    H: Send + Sync + 'static,
+    Pipeline<T, C, S>: Processor,
+{
+    if !settings.is_prefetch_set {
+        // The next batch arrives while the others run.
+        let batches = u16::try_from(settings.concurrency).unwrap_or(u16::MAX).saturating_add(1);
+        settings.prefetch = settings.prefetch.max(size.saturating_mul(batches));
+    }
+    let pipeline = Arc::new(pipeline);
+    let batches = BatchPipeline { pipeline: Arc::clone(&pipeline), handler: Arc::new(handler) };
+    settings.batching = Some(Batching { size, wait, processor: Arc::new(batches) });
+    StartConsumer { settings, processor: pipeline }
+}
+
+/// A batch builder with shared state. Created by [`BatchBuilder::with_state`].
+///
+/// Its handlers may return any error that converts into [`HandlerError`], including `anyhow::Error`.
+#[must_use = "a consumer does nothing until it is started"]
+pub struct BatchWithState<S, T, C = AnyFormat> {
+    builder: BatchBuilder<T, C>,
+    state: S,
+}
+
+impl<S: Clone + Send + Sync + 'static, T: Send + 'static, C: Decode<T>> BatchWithState<S, T, C> {
+    /// Starts the consumer with an `async fn(S, Vec<Message<T>>) -> Result<(), E>`.
+    ///
+    /// # Errors
+    /// See [`BatchBuilder::start`].
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn start<F, Fut, R, E>(self, handler: F) -> StartConsumer
+    where
+        F: Fn(S, Vec<Message<T>>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<R, E>> + Send + 'static,
+        R: Into<Ack>,
+        E: Into<HandlerError> + 'static,
+    {
+        let Self { builder, state } = self;
+        builder.start(move |messages| handler(state.clone(), messages).err_into())
+    }
+
+    /// Starts the consumer with an
+    /// `async fn(S, Vec<Message<T>>, Transaction) -> Result<Transaction, E>`.
+    ///
+    /// # Errors
+    /// See [`BatchBuilder::start_in_transaction`].
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn start_in_transaction<D, F, Fut, E>(self, store: D, handler: F) -> StartConsumer
+    where
+        D: BatchTransactionalStore,
+        F: Fn(S, Vec<Message<T>>, D::Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<D::Transaction, E>> + Send + 'static,
+        E: Into<HandlerError> + 'static,
+    {
+        let Self { builder, state } = self;
+        builder.start_in_transaction(store, move |messages, transaction| {
+            handler(state.clone(), messages, transaction).err_into()
+        })
+    }
+}
+
+impl<T, C> fmt::Debug for BatchBuilder<T, C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BatchBuilder")
+            .field("builder", &self.builder)
+            .field("size", &self.size)
+            .field("wait", &self.wait)
+            .finish()
+    }
+}
+
+impl<S, T, C> fmt::Debug for BatchWithState<S, T, C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BatchWithState").field("builder", &self.builder).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,181 @@
+//! The stages of a batch: decode, claim, invoke, confirm, acknowledge.
+//!
+//! A batch settles only duplicates and messages that were handled successfully. The consumer runs
+//! every other message through [`Pipeline`] by itself, which finds the one at fault, waits out
+//! store outages and applies the retry policy.
+
+use std::{collections::HashSet, pin::pin, sync::Arc};
+
+use futures_util::FutureExt as _;
+use tracing::Instrument as _;
+
+use super::{
+    attempt::Attempt,
+    decode::decode,
+    invoke::guard,
+    job::Job,
+    key::MessageKey,
+    message::{Message, Received},
+    pipeline::{InFlight, Pipeline},
+    transaction::KeyClaim,
+    verdict::Verdict,
+};
+use crate::{
+    codec::Decode,
+    error::Result,
+    telemetry::{Cause, ConsumeOutcome, MessageSpan},
+    transport::BoxFuture,
+};
+
+/// One delivery of a batch.
+pub(crate) struct Member<'a> {
+    pub(crate) job: Job<'a>,
+    pub(crate) received: Arc<Received>,
+}
+
+/// The stages that differ between plain and transactional batches. `H` is the batch handler.
+pub(crate) trait BatchStages<T, H>: Send + Sync {
+    type Claim: Send;
+
+    /// `None` if the consumer does not deduplicate. Every key is then empty.
+    fn key(&self) -> Option<&MessageKey<T>>;
+
+    /// Returns what the store found for each key, in order.
+    fn claim_batch(
+        &self,
+        job: &Job<'_>,
+        keys: &[&str],
+    ) -> impl Future<Output = Result<(Self::Claim, Vec<KeyClaim>)>> + Send;
+
+    /// Runs the handler, then confirms or commits all of the claim, or releases it. The message
+    /// holds the batch, and has the metadata of its first member.
+    fn run_batch(
+        &self,
+        job: &Job<'_>,
+        claim: Self::Claim,
+        handler: &Arc<H>,
+        batch: Message<Vec<Message<T>>>,
+    ) -> impl Future<Output = Verdict> + Send;
+
+    /// Releases or rolls back a claim.
+    fn release_batch(&self, claim: Self::Claim) -> impl Future<Output = ()> + Send;
+}
+
+pub(crate) struct BatchPipeline<T, C, S, H> {
+    pub(crate) pipeline: Arc<Pipeline<T, C, S>>,
+    pub(crate) handler: Arc<H>,
+}
+
+/// A [`BatchPipeline`] with its types erased.
+pub(crate) trait BatchProcessor: Send + Sync {
+    /// Handles the members in one call. Those that it leaves unsettled have used no attempt.
+    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, ()>;
+}
+
+impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchProcessor
+    for BatchPipeline<T, C, S, H>
+{
+    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, ()> {
+        Box::pin(self.run(members))
+    }
+}
+
+impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<T, C, S, H> {
+    async fn run<'a>(&self, members: &'a [Member<'a>]) {
+        let Some(Member { job, .. }) = members.first() else { return };
+        let cx = job.cx;
+        let _in_flight: Vec<_> = members.iter().map(|_| InFlight::new(cx)).collect();
+        let mut span = MessageSpan::batch(&cx.queue, members.len());
+        let mut attempts = Vec::with_capacity(members.len());
+        let verdict = {
+            let stages = self.stages(job, members, &span, &mut attempts);
+            guard(job, pin!(stages.instrument(span.span().clone()).map(Ok))).await
+        };
+        if matches!(verdict, Verdict::Accepted) {
+            for attempt in attempts {
+                attempt.acknowledge(&verdict).await;
+            }
+            cx.meter.batch_ended(ConsumeOutcome::Acked);
+            span.end(ConsumeOutcome::Acked, None);
+            return;
+        }
+        let reason = verdict.reason().unwrap_or("the batch was interrupted");
+        tracing::info!(queue = %cx.queue, reason, "a batch failed; handling its messages one by one");
+        for attempt in attempts {
+            attempt.abandon(reason);
+        }
+        cx.meter.batch_ended(ConsumeOutcome::Failed);
+        span.end(ConsumeOutcome::Failed, Some(Cause::Reason(reason)));
+    }
+
+    /// Acknowledges the duplicates. The verdict applies to the `attempts` that this adds.
+    async fn stages<'a>(
+        &self,
+        job: &Job<'_>,
+        members: &'a [Member<'a>],
+        span: &MessageSpan,
+        attempts: &mut Vec<Attempt<'a>>,
+    ) -> Verdict {
+        let stages = &self.pipeline.stages;
+        let (keys, decoded) = self.decode(members).await;
+        if decoded.is_empty() {
+            return Verdict::Accepted;
+        }
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        let (claim, found) = match stages.claim_batch(job, &keys).await {
+            Ok(claimed) => claimed,
+            Err(error) => return Verdict::failed(error.to_string()),
+        };
+        // A commit might otherwise confirm a key whose message was not handled.
+        if found.len() != keys.len() {
+            stages.release_batch(claim).await;
+            return Verdict::failed("the store did not report on every key".to_owned());
+        }
+        let mut messages = Vec::with_capacity(decoded.len());
+        for ((member, payload), found) in decoded.into_iter().zip(found) {
+            if found == KeyClaim::Undecided {
+                continue;
+            }
+            let mut attempt = Attempt::in_batch(&member.job, Arc::clone(&member.received), span);
+            if found == KeyClaim::AlreadyConfirmed {
+                attempt.acknowledge(&Verdict::Duplicate).await;
+                continue;
+            }
+            let allowed = attempt.span().in_scope(|| attempt.before_handle());
+            messages.push(Message::new(payload, Arc::clone(&attempt.received)));
+            attempts.push(attempt);
+            // A transaction cannot give up one of its keys.
+            if let Err(refused) = allowed {
+                stages.release_batch(claim).await;
+                return refused;
+            }
+        }
+        let Some(first) = messages.first().map(Message::received) else {
+            stages.release_batch(claim).await;
+            return Verdict::Accepted;
+        };
+        stages.run_batch(job, claim, &self.handler, Message::new(messages, first)).await
+    }
+
+    /// Returns the keys and payloads. Leaves out a member that has none, or repeats a key.
+    async fn decode<'a>(
+        &self,
+        members: &'a [Member<'a>],
+    ) -> (Vec<String>, Vec<(&'a Member<'a>, T)>) {
+        let Pipeline { codec, stages, .. } = &*self.pipeline;
+        let (mut keys, mut decoded, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        for member in members {
+            let Ok(payload) = decode(codec, &member.received).await else { continue };
+            let (key, payload) = match stages.key() {
+                None => (String::new(), payload),
+                Some(key) => match key.of(payload, &member.received) {
+                    Ok((key, payload)) if seen.insert(key.clone()) => (key, payload),
+                    _ => continue,
+                },
+            };
+            keys.push(key);
+            decoded.push((member, payload));
+        }
+        (keys, decoded)
+    }
+}

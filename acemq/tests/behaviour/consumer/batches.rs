@@ -1,0 +1,424 @@
+//! Batch handlers.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Claim, ConsumeContext, ConsumeInterceptor, Consumer, ConsumerBuilder, ConsumerState, ErrorKind,
+    HandlerError, IdempotencyStore as _, MemoryIdempotencyStore, Message, OnFailure, Queue,
+    RawBytes, RetryPolicy, Settlement, StartConsumer, consume::RateLimit,
+};
+use bytes::Bytes;
+use testkit::eventually;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{
+    bench::{Bench, SOON, settled},
+    spy::{Call, Spy},
+};
+use crate::{
+    on_every_broker,
+    support::{Broker, metrics::Metrics},
+};
+
+/// No test waits this long, so a batch starts only when it is full.
+const NEVER: Duration = Duration::from_secs(1_000);
+const MOMENT: Duration = Duration::from_millis(10);
+
+/// A handler that records its calls. The payloads `fail`, `fatal`, `panic` and `hang` break a call.
+#[derive(Clone, Default)]
+struct Calls {
+    payloads: Arc<Mutex<Vec<String>>>,
+    is_held: watch::Sender<bool>,
+}
+
+impl Calls {
+    fn held() -> Self {
+        Self { is_held: watch::Sender::new(true), ..Self::default() }
+    }
+
+    fn start(&self, builder: ConsumerBuilder<String>, size: u16, wait: Duration) -> StartConsumer {
+        builder.batch(size, wait).with_state(self.clone()).start(Self::handle)
+    }
+
+    async fn handle(self, messages: Vec<Message<String>>) -> Result<(), HandlerError> {
+        let payloads: Vec<String> = messages.into_iter().map(Message::into_payload).collect();
+        self.payloads.lock().unwrap().push(payloads.join(" "));
+        self.is_held.subscribe().wait_for(|is_held| !is_held).await?;
+        for payload in payloads {
+            match &*payload {
+                "fail" => return Err(HandlerError::transient("on purpose")),
+                "fatal" => return Err(HandlerError::fatal("on purpose")),
+                "panic" => panic!("on purpose"),
+                "hang" => std::future::pending().await,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The payloads of each call, separated by spaces.
+    fn all(&self) -> Vec<String> {
+        self.payloads.lock().unwrap().clone()
+    }
+
+    async fn begun(&self, calls: usize) {
+        eventually("the handler is called", SOON, async || self.all().len() >= calls).await;
+    }
+}
+
+fn consumer(bench: &Bench) -> ConsumerBuilder<String> {
+    bench.mq.consumer(&*bench.queue)
+}
+
+/// Sends each word as a message, whose id is the word and whose `key` is its first letter.
+async fn send(bench: &Bench, words: &str) {
+    for word in words.split(' ') {
+        let send = bench.mq.send_to_queue(&bench.queue, word);
+        send.id(word).header("key", &word[..1]).await.unwrap();
+    }
+}
+
+async fn in_memory(words: &str) -> (Bench, Calls) {
+    let bench = Bench::new(&Broker::memory()).await;
+    send(&bench, words).await;
+    (bench, Calls::default())
+}
+
+async fn close(consumer: Consumer, bench: &Bench) {
+    consumer.close().await.unwrap();
+    assert_eq!(bench.ready(&bench.queue).await, 0);
+}
+
+on_every_broker! {
+    async fn batches_are_bounded_by_size_and_keep_the_queue_order(broker: Broker) {
+        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
+        send(&bench, "a b c d e f").await;
+        let running = calls.start(consumer(&bench), 3, NEVER).await.unwrap();
+        settled(&running, 6).await;
+        assert_eq!(calls.all(), ["a b c", "d e f"]);
+        close(running, &bench).await;
+    }
+
+    // promise: RT-9
+    async fn only_the_message_that_fails_a_batch_uses_attempts(broker: Broker) {
+        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
+        send(&bench, "a fail b fatal").await;
+        let running = calls.start(consumer(&bench), 4, NEVER).await.unwrap();
+        bench.eventually_ready(&bench.dead_letters(), 2).await;
+        settled(&running, 2).await;
+        assert_eq!(calls.all(), ["a fail b fatal", "a", "fail", "b", "fatal"]);
+        let counters = running.counters();
+        assert_eq!((counters.dead_lettered, counters.rejected, counters.returned), (1, 1, 0));
+        close(running, &bench).await;
+    }
+
+    // promise: ID-23
+    async fn duplicates_and_undecodable_messages_stay_out_of_a_batch(broker: Broker) {
+        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
+        let (store, key) = (MemoryIdempotencyStore::new(), |id| format!("{}/{id}", bench.queue));
+        store.confirm(&acemq::Lease::new(key("old"), "")).await.unwrap();
+        let raw = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(RawBytes::default());
+        raw.send(&Bytes::from_static(b"\xff")).await.unwrap();
+        send(&bench, "a old a b").await;
+        let builder = consumer(&bench).idempotent(store.clone());
+        let running = calls.start(builder, 5, NEVER).await.unwrap();
+        bench.eventually_ready(&bench.parked(), 1).await;
+        settled(&running, 4).await;
+        assert_eq!((calls.all(), running.counters().duplicates), (vec!["a b".to_owned()], 2));
+        for id in ["a", "b"] {
+            assert!(store.is_confirmed(&key(id)).await.unwrap());
+        }
+        close(running, &bench).await;
+    }
+
+    async fn closing_finishes_the_running_batch_and_requeues_the_next(broker: Broker) {
+        let (bench, calls) = (Bench::new(&broker).await, Calls::held());
+        send(&bench, "a b c d e").await;
+        let running = calls.start(consumer(&bench).concurrency(2), 3, NEVER).await.unwrap();
+        calls.begun(1).await;
+        assert_eq!(running.counters().in_flight, 3);
+        let (closed, _) = tokio::join!(running.close(), async { calls.is_held.send_replace(false) });
+        closed.unwrap();
+        assert_eq!((calls.all().len(), running.counters().acknowledged), (1, 3));
+        bench.eventually_ready(&bench.queue, 2).await;
+    }
+
+    // promise: OR-1
+    async fn a_batch_has_one_message_per_key_and_keeps_each_key_in_order(broker: Broker) {
+        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
+        let words = (0..20).flat_map(|n| ["a", "b", "c"].map(|key| format!("{key}{n:02}")));
+        let mut words: Vec<String> = words.collect();
+        send(&bench, &words.join(" ")).await;
+        let builder = consumer(&bench).ordered_by_header("key").concurrency(2);
+        let running = calls.start(builder, 10, MOMENT).await.unwrap();
+        settled(&running, 60).await;
+        let batches = calls.all();
+        for batch in &batches {
+            assert!(["a", "b", "c"].iter().all(|key| batch.matches(key).count() <= 1), "{batch}");
+        }
+        let mut handled: Vec<&str> = batches.iter().flat_map(|it| it.split(' ')).collect();
+        handled.sort_by_key(|word| word.as_bytes()[0]);
+        words.sort();
+        assert_eq!(handled, words);
+        close(running, &bench).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_batch_starts_when_its_wait_ends() {
+    let (bench, calls) = in_memory("a b").await;
+    let running = calls.start(consumer(&bench), 100, Duration::from_secs(10)).await.unwrap();
+    sleep(Duration::from_secs(9)).await;
+    send(&bench, "c").await;
+    assert!(calls.all().is_empty());
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(calls.all(), ["a b c"]);
+    close(running, &bench).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_prefetch_fills_a_batch_for_every_handler() {
+    let words: Vec<String> = (0..90).map(|n| n.to_string()).collect();
+    let ((bench, _), calls) = (in_memory(&words.join(" ")).await, Calls::held());
+    let running = calls.start(consumer(&bench).concurrency(2), 30, NEVER).await.unwrap();
+    sleep(SOON).await;
+    assert_eq!((calls.all().len(), bench.ready(&bench.queue).await), (2, 0));
+    calls.is_held.send_replace(false);
+    settled(&running, 90).await;
+}
+
+// promise: RT-9
+#[tokio::test(start_paused = true)]
+async fn a_panic_or_timeout_fails_one_message_and_its_retry_runs_alone() {
+    for culprit in ["panic", "hang"] {
+        let (bench, calls) = in_memory(&format!("a {culprit} b")).await;
+        let builder = consumer(&bench).retry(RetryPolicy::fixed(2, Duration::ZERO));
+        let builder = builder.handler_timeout(MOMENT).idempotent(MemoryIdempotencyStore::new());
+        let running = calls.start(builder, 3, NEVER).await.unwrap();
+        sleep(SOON).await;
+        send(&bench, "c d").await;
+        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        settled(&running, 4).await;
+        assert_eq!(calls.all()[1..], ["a", culprit, "b", "c d", culprit]);
+        assert_eq!((running.counters().retried, running.counters().in_progress), (1, 0));
+    }
+}
+
+// promise: OR-2
+#[tokio::test(start_paused = true)]
+async fn a_failed_batch_halts_only_the_key_at_fault() {
+    let (bench, calls) = in_memory("a1 fail b1 a2 f2 b2").await;
+    let builder = consumer(&bench).ordered_by_header("key").on_failure(OnFailure::stop());
+    // It does not wait for a fourth key, because the three have more messages.
+    let running = calls.start(builder, 4, SOON).await.unwrap();
+    sleep(MOMENT).await;
+    assert_eq!(calls.all(), ["a1 fail b1", "a1", "fail", "b1"]);
+    sleep(SOON).await;
+    assert_eq!(calls.all()[4..], ["a2 b2"]);
+    let halted = running.halted();
+    assert_eq!((halted.len(), &*halted[0].key, halted[0].held), (1, "f", 2));
+}
+
+// promise: ID-5
+#[tokio::test(start_paused = true)]
+async fn a_message_in_progress_elsewhere_waits_outside_the_batch() {
+    let ((bench, calls), store) = (in_memory("a taken b").await, MemoryIdempotencyStore::new());
+    let claim = store.try_claim(&format!("{}/taken", bench.queue)).await.unwrap();
+    let Claim::Owned(lease) = claim else { panic!("a new key") };
+    let running = calls.start(consumer(&bench).idempotent(store.clone()), 3, MOMENT).await.unwrap();
+    sleep(SOON).await;
+    assert_eq!((calls.all(), running.counters().acknowledged), (vec!["a b".to_owned()], 2));
+    store.release(&lease).await.unwrap();
+    settled(&running, 3).await;
+    assert_eq!(calls.all(), ["a b", "taken"]);
+}
+
+// promise: BX-4, BX-7
+#[tokio::test(start_paused = true)]
+async fn a_batch_renews_its_leases_and_outlasts_store_outages() {
+    let ((bench, _), calls) = (in_memory("a b").await, Calls::held());
+    let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
+    let spy = Spy::on(store.clone());
+    let running = calls.start(consumer(&bench).idempotent(spy.clone()), 2, NEVER).await.unwrap();
+    sleep(SOON).await;
+    for id in ["a", "b"] {
+        let claim = store.try_claim(&format!("{}/{id}", bench.queue)).await.unwrap();
+        assert_eq!(claim, Claim::InProgress);
+    }
+    for (failing, acknowledged) in
+        [(&[Call::Confirm, Call::ConfirmBatch][..], 2), (&[Call::Claim], 4)]
+    {
+        spy.fail(failing);
+        if !calls.is_held.send_replace(false) {
+            send(&bench, "c d").await;
+        }
+        sleep(SOON).await;
+        assert!(matches!(running.state(), ConsumerState::Waiting { .. }));
+        assert_eq!(running.counters().acknowledged, acknowledged - 2);
+        spy.fail(&[]);
+        settled(&running, acknowledged).await;
+    }
+    assert_eq!(calls.all(), ["a b", "c", "d"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropping_the_consumer_requeues_the_batch_and_releases_its_claims() {
+    let ((bench, calls), store) = (in_memory("a hang").await, MemoryIdempotencyStore::new());
+    let running = calls.start(consumer(&bench).idempotent(store.clone()), 2, NEVER).await.unwrap();
+    calls.begun(1).await;
+    drop(running);
+    bench.eventually_ready(&bench.queue, 2).await;
+    assert_eq!((calls.all().len(), store.size().await.unwrap()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pausing_requeues_a_partial_batch() {
+    let (bench, calls) = in_memory("a b").await;
+    let running = calls.start(consumer(&bench), 3, NEVER).await.unwrap();
+    sleep(SOON).await;
+    running.pause().await.unwrap();
+    send(&bench, "c").await;
+    assert_eq!((calls.all().len(), bench.ready(&bench.queue).await), (0, 3));
+    running.resume().await.unwrap();
+    settled(&running, 3).await;
+    assert_eq!(calls.all(), ["a b c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rate_limit_counts_messages() {
+    let (bench, calls) = in_memory("a b c d e f").await;
+    let (builder, started) =
+        (consumer(&bench).rate_limit(RateLimit::per_second(1)), Instant::now());
+    let running = calls.start(builder.concurrency(3), 2, NEVER).await.unwrap();
+    settled(&running, 6).await;
+    assert_eq!((calls.all().len(), started.elapsed().as_secs()), (3, 4));
+}
+
+// promise: OR-1
+#[tokio::test(start_paused = true)]
+async fn after_a_lost_connection_a_running_batch_is_not_overtaken_or_handled_again() {
+    let (broker, calls) = (Broker::memory(), Calls::held());
+    let bench = Bench::new(&broker).await;
+    send(&bench, "a1 b1 a2 b2").await;
+    let builder = consumer(&bench).ordered_by_header("key").concurrency(2);
+    let builder = builder.idempotent(MemoryIdempotencyStore::new());
+    let running = calls.start(builder, 2, NEVER).await.unwrap();
+    calls.begun(1).await;
+    broker.memory.as_ref().unwrap().drop_connections();
+    sleep(SOON).await;
+    assert_eq!((calls.all().len(), running.counters().losses), (1, 1));
+    calls.is_held.send_replace(false);
+    settled(&running, 4).await;
+    assert_eq!(calls.all(), ["a1 b1", "a2 b2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_the_brokers_timeout_no_message_is_blamed_and_redeliveries_run_alone() {
+    let (bench, calls) = in_memory("a hang").await;
+    let running = calls.start(consumer(&bench), 3, SOON).await.unwrap();
+    // RabbitMQ 4.3 reports its consumer timeout as it reports a deleted queue.
+    sleep(SOON * 10).await;
+    bench.mq.delete_queue(&bench.queue).await.unwrap();
+    bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
+    bench.eventually_consumers(1).await;
+    send(&bench, "a b").await;
+    sleep(MOMENT).await;
+    running.pause().await.unwrap();
+    running.resume().await.unwrap();
+    sleep(SOON).await;
+    settled(&running, 2).await;
+    assert_eq!(calls.all(), ["a hang", "a", "b"]);
+}
+
+// promise: RT-8
+#[tokio::test(start_paused = true)]
+async fn an_outage_opens_the_circuit_breaker_and_uses_no_attempt() {
+    let (bench, calls) = in_memory("fail fail fail fail").await;
+    let builder = consumer(&bench).circuit_breaker(2, NEVER);
+    let running = calls.start(builder, 4, NEVER).await.unwrap();
+    sleep(SOON).await;
+    assert!(matches!(running.state(), ConsumerState::CircuitOpen { .. }));
+    assert_eq!(calls.all()[1..], ["fail", "fail"]);
+    assert_eq!((bench.ready(&bench.queue).await, bench.ready(&bench.dead_letters()).await), (4, 0));
+}
+
+/// Refuses the id `refused`, and records how each message ends.
+#[derive(Clone, Default)]
+struct Doorman(Arc<Mutex<Vec<String>>>);
+
+impl ConsumeInterceptor for Doorman {
+    fn before_handle(&self, message: &mut ConsumeContext) -> Result<(), HandlerError> {
+        if message.envelope.id() == "refused" { Err(HandlerError::fatal("no")) } else { Ok(()) }
+    }
+
+    fn after_handle(&self, message: &ConsumeContext, settlement: Settlement) {
+        self.0.lock().unwrap().push(format!("{} {settlement:?}", message.envelope.id()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interceptor_sees_each_message_and_refuses_only_one() {
+    let (broker, calls, doorman) = (Broker::memory(), Calls::default(), Doorman::default());
+    let bench = Bench::new(&broker).await;
+    send(&bench, "a b c refused").await;
+    let mq = acemq::connect(&*broker.url).intercept_consume(doorman.clone()).await.unwrap();
+    let builder = mq.consumer(&*bench.queue).idempotent(MemoryIdempotencyStore::new());
+    let _running = calls.start(builder, 2, NEVER).await.unwrap();
+    sleep(SOON).await;
+    assert_eq!(calls.all(), ["a b", "c"]);
+    assert_eq!(
+        doorman.0.lock().unwrap().join(", "),
+        "a Acknowledged, b Acknowledged, c Returned, refused Returned, c Acknowledged, \
+         refused Rejected"
+    );
+}
+
+#[tokio::test]
+async fn invalid_batch_settings_fail_the_start() {
+    let (bench, calls) = in_memory("a").await;
+    for (builder, size, text) in [
+        (consumer(&bench), 0, "the batch size is 0"),
+        (consumer(&bench).prefetch(9), 10, "below the batch size"),
+        (consumer(&bench).layer(async |_, next| next.run().await), 10, "`layer`"),
+    ] {
+        let error = calls.start(builder, size, MOMENT).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(error.to_string().contains(text), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn metrics_count_each_message_once_and_each_batch() {
+    let metrics = Metrics::of_this_thread();
+    let (bench, calls) = in_memory("a b c fatal").await;
+    let running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
+    bench.eventually_ready(&bench.dead_letters(), 1).await;
+    settled(&running, 3).await;
+    let values = ["total", "batches.total", "in.flight"];
+    assert_eq!(values.map(|it| metrics.value(&format!("acemq.consume.{it}"))), [4.0, 2.0, 0.0]);
+}
+
+#[cfg(feature = "opentelemetry")]
+#[tokio::test]
+async fn each_message_continues_its_trace_and_the_batch_links_to_them() {
+    use testkit::traces::{Traces, assert_chain};
+
+    let traces = Traces::of_this_thread();
+    let (bench, calls) = in_memory("a b").await;
+    let _running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
+    let [batch] = traces.named("batch").await;
+    let spans = traces.ended();
+    let named = |end| spans.iter().filter(move |span| span.name.ends_with(end));
+    assert_eq!((named(" process").count(), batch.links.len()), (2, 2));
+    for (publish, process) in named(" publish").zip(named(" process")) {
+        assert_chain(&[publish, process]);
+        let id = process.span_context.span_id();
+        assert!(batch.links.iter().any(|link| link.span_context.span_id() == id));
+    }
+}

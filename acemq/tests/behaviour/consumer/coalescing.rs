@@ -1,0 +1,106 @@
+//! Concurrent handlers share their claims' store calls.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use acemq::{
+    Claim, Consumer, Error, ErrorKind, IdempotencyStore, Lease, MemoryIdempotencyStore, Result,
+};
+use tokio::time::sleep;
+
+use super::{
+    bench::{Bench, settled},
+    gate::Gate,
+};
+use crate::support::Broker;
+
+const ROUND_TRIP: Duration = Duration::from_millis(10);
+
+/// Records the number of keys in each claim. The id `locked` blocks its claim, and `broken` fails a
+/// shared one.
+#[derive(Clone, Default)]
+struct Remote {
+    store: MemoryIdempotencyStore,
+    claims: Arc<Mutex<Vec<usize>>>,
+}
+
+impl IdempotencyStore for Remote {
+    async fn claim(&self, key: &str) -> Result<bool> {
+        self.store.claim(key).await
+    }
+
+    async fn is_confirmed(&self, key: &str) -> Result<bool> {
+        self.store.is_confirmed(key).await
+    }
+
+    async fn confirm(&self, lease: &Lease) -> Result<()> {
+        self.store.confirm(lease).await
+    }
+
+    async fn release(&self, lease: &Lease) -> Result<()> {
+        self.store.release(lease).await
+    }
+
+    async fn try_claim(&self, key: &str) -> Result<Claim> {
+        self.claims.lock().unwrap().push(1);
+        sleep(if key.ends_with("/locked") { ROUND_TRIP * 1_000 } else { ROUND_TRIP }).await;
+        self.store.try_claim(key).await
+    }
+
+    async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        self.claims.lock().unwrap().push(keys.len());
+        sleep(ROUND_TRIP).await;
+        if keys.iter().any(|key| key.ends_with("/broken")) {
+            return Err(Error::new(ErrorKind::Store, "claim keys: on purpose"));
+        }
+        let mut claims = Vec::new();
+        for key in keys {
+            claims.push(Some(self.store.try_claim(key).await?));
+        }
+        Ok(claims)
+    }
+}
+
+/// Starts a consumer on a backlog with these ids.
+async fn start(ids: &str) -> (Bench, Consumer, Remote, Gate) {
+    let (bench, store, gate) =
+        (Bench::new(&Broker::memory()).await, Remote::default(), Gate::open());
+    for id in ids.split(' ') {
+        bench.mq.send_to_queue(&bench.queue, id).id(id).await.unwrap();
+    }
+    let builder = bench.mq.consumer(&*bench.queue).concurrency(8).idempotent(store.clone());
+    let consumer = builder.start(gate.handler()).await.unwrap();
+    (bench, consumer, store, gate)
+}
+
+// promise: ID-24
+#[tokio::test(start_paused = true)]
+async fn the_first_claim_starts_at_once_and_those_behind_it_share_a_call() {
+    let (_bench, consumer, store, gate) = start("a b c d c").await;
+    sleep(ROUND_TRIP / 2).await;
+    assert_eq!(*store.claims.lock().unwrap(), [1]);
+    settled(&consumer, 5).await;
+    // The repeated key is claimed by itself.
+    assert_eq!(*store.claims.lock().unwrap(), [1, 3, 1]);
+    assert_eq!(gate.begun_sorted(), ["a", "b", "c", "d"]);
+}
+
+// promise: ID-24
+#[tokio::test(start_paused = true)]
+async fn a_blocked_claim_does_not_hold_up_other_keys() {
+    let (_bench, consumer, _, gate) = start("locked a b").await;
+    sleep(ROUND_TRIP * 10).await;
+    assert_eq!(gate.begun_sorted(), ["a", "b"]);
+    settled(&consumer, 3).await;
+}
+
+// promise: ID-10
+#[tokio::test(start_paused = true)]
+async fn after_a_shared_claim_fails_each_key_is_claimed_by_itself() {
+    let (_bench, consumer, store, gate) = start("a broken b").await;
+    settled(&consumer, 3).await;
+    assert_eq!(*store.claims.lock().unwrap(), [1, 2, 1, 1]);
+    assert_eq!(gate.begun_sorted(), ["a", "b", "broken"]);
+}
