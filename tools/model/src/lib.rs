@@ -3,6 +3,7 @@
 //! Each property is named after its promise in `docs/contributing/promises.md`. Each model has known-bad
 //! variants, its `Flaw`s, that the properties must catch. `docs/contributing/model.md` says what is abstracted.
 
+pub mod batch;
 pub mod idempotency;
 mod key;
 mod lease;

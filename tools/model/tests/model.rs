@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, fmt::Debug, hash::Hash};
 
 use model::{
+    batch::{self, Batch},
     idempotency::{self, Idempotency},
     outbox::{self, Outbox},
     settlement::{self, Settlement},
@@ -53,6 +54,7 @@ trait Checked:
     }
 }
 
+impl Checked for Batch {}
 impl Checked for Outbox {}
 impl Checked for Idempotency {}
 impl Checked for Settlement {}
@@ -118,4 +120,25 @@ fn every_flawed_settlement_has_a_counterexample() {
         (AckWithoutConfirm, "RT-3: the message is never lost"),
     ];
     Checked::refute(Settlement, flaws);
+}
+
+#[test]
+fn batches_keep_their_promises_in_every_state() {
+    Batch(None).verify();
+}
+
+#[test]
+fn every_flawed_batch_has_a_counterexample() {
+    use batch::Flaw::*;
+    let lost = "BX-13: an acknowledged message has taken effect";
+    let flaws = [
+        (RepeatedKey, "BX-13: nothing takes effect twice"),
+        (RepeatIsDuplicate, lost),
+        (LockedIsDuplicate, lost),
+        (KeysCommitFirst, lost),
+        (AckBeforeCommit, lost),
+        (UnknownIsSuccess, lost),
+        (BatchUsesAttempts, "RT-9: only the message at fault uses an attempt"),
+    ];
+    Checked::refute(Batch, flaws);
 }
