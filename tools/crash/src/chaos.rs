@@ -128,6 +128,7 @@ async fn run_on(
         database: database.url_for_workers(),
         lease,
         transactional: false,
+        batch: false,
         rate: Some(settings.rate),
         faketime: Some(faketime),
     };

@@ -36,6 +36,7 @@ pub(crate) struct Common {
     pub(crate) database: String,
     pub(crate) lease: Duration,
     pub(crate) transactional: bool,
+    pub(crate) batch: bool,
     /// Orders a second; without one, as many as there can be.
     pub(crate) rate: Option<u32>,
     /// libfaketime, where clocks are to be shifted.
@@ -136,6 +137,9 @@ impl<'a> Fleet<'a> {
             .args(["--seed", &self.random.u64(..).to_string()])
             .arg("--ledger")
             .arg(self.diary.ledger_of(&life));
+        if self.common.batch {
+            command.arg("--batch");
+        }
         if self.common.transactional {
             command.arg("--transactional");
         }

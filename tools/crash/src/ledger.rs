@@ -62,6 +62,8 @@ pub(crate) enum Deed {
     Done,
     /// To mark or confirm these has failed, or nobody knows.
     Unsure,
+    /// These reached the handler in one call.
+    Batched,
     /// The handler begins.
     Handling,
     /// The handler has had its effect and is about to say so.
@@ -77,7 +79,7 @@ pub(crate) enum Deed {
 }
 
 impl Deed {
-    const NAMES: [(Self, &'static str); 15] = [
+    const NAMES: [(Self, &'static str); 16] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
@@ -87,6 +89,7 @@ impl Deed {
         (Self::Failing, "failing"),
         (Self::Done, "done"),
         (Self::Unsure, "unsure"),
+        (Self::Batched, "batched"),
         (Self::Handling, "handling"),
         (Self::Handled, "handled"),
         (Self::HandlerFailed, "handler-failed"),

@@ -62,6 +62,7 @@ impl Report {
             ("duplicates at the broker", (copies - books.copies.len()).into()),
             ("explained by claims cut off", count(&relays, |hold| hold.was_cut_off()).into()),
             ("killed relays times their batch", (killed(books, Role::Relay) * RELAY_BATCH).into()),
+            ("orders handled in batches", ids(Deed::Batched).into()),
             ("effects", effects.into()),
             ("effects doubled", (effects - books.effects.len()).into()),
             (

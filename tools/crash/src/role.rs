@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::{
+    consumer::Batches,
     fuse::{Fuse, Point},
     relay::BATCH as RELAY_BATCH,
     transaction::Fused,
@@ -148,6 +149,9 @@ pub(crate) struct Task {
     /// Whether a consumer's effects are in the transaction of its claims.
     #[arg(long)]
     pub(crate) transactional: bool,
+    /// Whether a consumer handles batches.
+    #[arg(long)]
+    pub(crate) batch: bool,
     /// Orders a second, of all writers together.
     #[arg(long)]
     pub(crate) rate: Option<u32>,
@@ -171,6 +175,7 @@ struct Worker {
     broker: String,
     lease: Duration,
     transactional: bool,
+    batch: bool,
     rate: Option<u32>,
     tables: Arc<dyn Tables>,
     ledger: Arc<Ledger>,
@@ -203,6 +208,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         rate: task.rate,
         lease,
         transactional: task.transactional,
+        batch: task.batch,
         ledger,
         random,
         stop: stop_with_input(),

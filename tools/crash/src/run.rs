@@ -54,6 +54,9 @@ pub(crate) struct Settings {
     /// one.
     #[arg(long)]
     transactional: bool,
+    /// Consumers handle their orders in batches.
+    #[arg(long)]
+    batch: bool,
     /// Keep the run's evidence in this folder, which must be new. Unless set, a folder for
     /// temporary files has it, and it is removed when the books add up.
     #[arg(long, value_name = "FOLDER")]
@@ -124,6 +127,7 @@ async fn run_on(
         database: servers.database_url(),
         lease,
         transactional: settings.transactional,
+        batch: settings.batch,
         rate: None,
         faketime: None,
     };

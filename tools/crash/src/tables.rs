@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 
-use crate::role::{Fuse, Fused, Order, Point};
+use crate::role::{Batches, Fuse, Fused, Order, Point};
 
 /// A row of text; nulls are empty.
 pub(crate) type Row = Vec<String>;
@@ -46,6 +46,7 @@ pub(crate) trait Tables: Send + Sync {
         consumer: ConsumerBuilder<Order>,
         life: String,
         fuse: Arc<Fuse>,
+        batches: Option<Batches>,
     ) -> StartConsumer;
 
     /// The rows of a table, as text.
@@ -294,21 +295,31 @@ impl<DB: Database> Tables for Sql<DB> {
         consumer: ConsumerBuilder<Order>,
         life: String,
         fuse: Arc<Fuse>,
+        batches: Option<Batches>,
     ) -> StartConsumer {
         let store = Fused::new(self.idempotency.clone(), Arc::clone(&fuse));
         let effects = Table::Effects.of(&self.run);
-        let handler = move |message: Message<Order>, mut transaction: HandlerTransaction<DB>| {
-            let fuse = Arc::clone(&fuse);
-            let order = message.into_payload().order;
-            let insert =
-                format!("INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{life}')");
+        let act = move |messages: Vec<Message<Order>>, mut transaction: HandlerTransaction<DB>| {
+            let (fuse, effects, life) = (Arc::clone(&fuse), effects.clone(), life.clone());
             async move {
-                fuse.reached(Point::InHandler, std::iter::once(&*order));
-                DB::execute(&mut transaction, insert).await?;
+                for message in messages {
+                    let order = message.into_payload().order;
+                    fuse.reached(Point::InHandler, std::iter::once(&*order));
+                    let insert = format!(
+                        "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{life}')"
+                    );
+                    DB::execute(&mut transaction, insert).await?;
+                }
                 Ok(transaction)
             }
         };
-        consumer.start_in_transaction(store, handler)
+        let Some(batches) = batches else {
+            return consumer.start_in_transaction(store, move |one, open| act(vec![one], open));
+        };
+        batches.of(consumer).start_in_transaction(store, move |messages, open| {
+            batches.note(&messages);
+            act(messages, open)
+        })
     }
 
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>> {

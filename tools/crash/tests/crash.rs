@@ -129,6 +129,27 @@ fn transactional_consumers_that_are_killed_anywhere_have_each_effect_once_on_sql
     transactional_consumers_are_killed(&broker, "sqlite");
 }
 
+// promise: BX-13
+#[test]
+fn transactional_batches_that_are_killed_anywhere_have_each_effect_once() {
+    on_postgres(|broker, database| {
+        let more = ["--seconds", "2", "--transactional", "--batch"];
+        let Some(numbers) = crash("consumers", broker, database, &more) else { return };
+        assert!(numbers.of("orders handled in batches") > 0);
+        assert_eq!(numbers.of("effects doubled"), 0);
+    });
+}
+
+// promise: ID-18
+#[test]
+fn idempotent_batches_that_are_killed_anywhere_lose_no_message() {
+    on_postgres(|broker, database| {
+        let more = ["--seconds", "2", "--batch"];
+        let Some(numbers) = crash("consumers", broker, database, &more) else { return };
+        assert!(numbers.of("orders handled in batches") > 0);
+    });
+}
+
 // promise: OB-1, OB-24
 #[test]
 fn writers_that_are_killed_leave_whole_transactions_and_three_relays_double_none_of_them() {

@@ -191,6 +191,7 @@ impl<'a> Hold<'a> {
             | Deed::Doomed
             | Deed::Committed
             | Deed::Claimed
+            | Deed::Batched
             | Deed::Dying
             | Deed::Doubled
             | Deed::Delayed => {}

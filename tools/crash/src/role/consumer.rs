@@ -7,7 +7,8 @@ use std::{
 };
 
 use acemq::{
-    Claim, HandlerError, IdempotencyStore, Lease, Message, RetryPolicy, SharedIdempotencyStore,
+    Claim, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, RetryPolicy,
+    SharedIdempotencyStore, consume::BatchBuilder,
 };
 use anyhow::Result;
 
@@ -19,6 +20,8 @@ use crate::{
 
 const PREFETCH: u16 = 20;
 const CONCURRENCY: usize = 8;
+const BATCH: u16 = 8;
+const BATCH_WAIT: Duration = Duration::from_millis(20);
 /// How long the longest handler works, in milliseconds.
 const LONGEST_WORK: u64 = 8;
 /// A database that is away for a while must not dead-letter anything.
@@ -46,13 +49,20 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
                     Duration::from_millis(20),
                     Duration::from_millis(500),
                 ));
+            let batches = worker.batch.then(|| Batches(Arc::clone(&worker.ledger)));
             let starting = if worker.transactional {
                 let (life, fuse) = (worker.life.clone(), Arc::clone(&worker.fuse));
-                worker.tables.act_in_transactions(consumer, life, fuse)
+                worker.tables.act_in_transactions(consumer, life, fuse, batches)
             } else {
-                let handler = Arc::clone(&handler);
-                let consumer = consumer.idempotent(store.clone());
-                consumer.start(move |message| handle(Arc::clone(&handler), message))
+                let (handler, consumer) =
+                    (Arc::clone(&handler), consumer.idempotent(store.clone()));
+                match batches {
+                    None => consumer.start(move |one| handle(Arc::clone(&handler), vec![one])),
+                    Some(batches) => batches.of(consumer).start(move |messages| {
+                        batches.note(&messages);
+                        handle(Arc::clone(&handler), messages)
+                    }),
+                }
             };
             starting.await
         })
@@ -73,22 +83,42 @@ struct Handler {
     random: Mutex<fastrand::Rng>,
 }
 
-async fn handle(handler: Arc<Handler>, message: Message<Order>) -> Result<(), HandlerError> {
-    let order = &*message.payload().order;
-    let one = || std::iter::once(order);
-    handler.ledger.note(Deed::Handling, one());
-    handler.fuse.reached(Point::InHandler, one());
+async fn handle(handler: Arc<Handler>, messages: Vec<Message<Order>>) -> Result<(), HandlerError> {
+    handler.ledger.note(Deed::Handling, orders(&messages));
     let work = {
         let mut random = handler.random.lock().unwrap_or_else(PoisonError::into_inner);
         Duration::from_millis(random.u64(..=LONGEST_WORK))
     };
     tokio::time::sleep(work).await;
-    if let Err(error) = handler.tables.act(order, &handler.life).await {
-        handler.ledger.note(Deed::HandlerFailed, one());
-        return Err(HandlerError::transient(format!("{error:#}")));
+    for message in &messages {
+        let order = &*message.payload().order;
+        handler.fuse.reached(Point::InHandler, std::iter::once(order));
+        if let Err(error) = handler.tables.act(order, &handler.life).await {
+            handler.ledger.note(Deed::HandlerFailed, orders(&messages));
+            return Err(HandlerError::transient(format!("{error:#}")));
+        }
     }
-    handler.ledger.note(Deed::Handled, one());
+    handler.ledger.note(Deed::Handled, orders(&messages));
     Ok(())
+}
+
+fn orders(messages: &[Message<Order>]) -> impl Iterator<Item = &str> {
+    messages.iter().map(|message| &*message.payload().order)
+}
+
+/// Makes a consumer handle batches, and records them in its ledger.
+pub(crate) struct Batches(Arc<Ledger>);
+
+impl Batches {
+    pub(crate) fn of(&self, consumer: ConsumerBuilder<Order>) -> BatchBuilder<Order> {
+        consumer.batch(BATCH, BATCH_WAIT)
+    }
+
+    pub(crate) fn note(&self, messages: &[Message<Order>]) {
+        if messages.len() > 1 {
+            self.0.note(Deed::Batched, orders(messages));
+        }
+    }
 }
 
 /// The real store, with a book kept beside it and the consumer's points in it.
@@ -101,6 +131,23 @@ struct Watched {
 /// The message's id: the key is that behind the queue's name.
 fn id(key: &str) -> impl Iterator<Item = &str> {
     key.rsplit('/').take(1)
+}
+
+impl Watched {
+    async fn confirming(
+        &self,
+        leases: &[Lease],
+        confirm: impl Future<Output = acemq::Result<()>>,
+    ) -> acemq::Result<()> {
+        let ids: Vec<&str> = leases.iter().flat_map(|lease| id(lease.key())).collect();
+        self.fuse.reached(Point::BeforeConfirm, ids.clone().into_iter());
+        let from = Moment::now();
+        let confirmed = self.fuse.during(Point::InConfirm, ids.clone().into_iter(), confirm).await;
+        let deed = if confirmed.is_ok() { Deed::Done } else { Deed::Unsure };
+        self.ledger.note_since(from, deed, ids.clone());
+        self.fuse.reached(Point::AfterConfirm, ids.into_iter());
+        confirmed
+    }
 }
 
 impl IdempotencyStore for Watched {
@@ -122,15 +169,25 @@ impl IdempotencyStore for Watched {
         Ok(claim)
     }
 
-    async fn confirm(&self, lease: &Lease) -> acemq::Result<()> {
-        self.fuse.reached(Point::BeforeConfirm, id(lease.key()));
+    async fn try_claim_batch(&self, keys: &[&str]) -> acemq::Result<Vec<Option<Claim>>> {
         let from = Moment::now();
-        let confirming = self.inner.confirm(lease);
-        let confirmed = self.fuse.during(Point::InConfirm, id(lease.key()), confirming).await;
-        let deed = if confirmed.is_ok() { Deed::Done } else { Deed::Unsure };
-        self.ledger.note_since(from, deed, id(lease.key()));
-        self.fuse.reached(Point::AfterConfirm, id(lease.key()));
-        confirmed
+        let claims = self.inner.try_claim_batch(keys).await?;
+        // A line each, because the driver recognizes a relay's claim by its several ids.
+        for claim in &claims {
+            if let Some(Claim::Owned(lease)) = claim {
+                self.ledger.note_since(from, Deed::Claimed, id(lease.key()));
+            }
+        }
+        self.fuse.reached(Point::AfterClaim, keys.iter().copied().flat_map(id));
+        Ok(claims)
+    }
+
+    async fn confirm(&self, lease: &Lease) -> acemq::Result<()> {
+        self.confirming(std::slice::from_ref(lease), self.inner.confirm(lease)).await
+    }
+
+    async fn confirm_batch(&self, leases: &[Lease]) -> acemq::Result<()> {
+        self.confirming(leases, self.inner.confirm_batch(leases)).await
     }
 
     async fn release(&self, lease: &Lease) -> acemq::Result<()> {

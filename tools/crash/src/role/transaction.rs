@@ -2,7 +2,10 @@
 
 use std::{iter, sync::Arc, time::Duration};
 
-use acemq::{CommitError, TransactionClaim, TransactionalStore};
+use acemq::{
+    CommitError, TransactionClaim, TransactionalStore,
+    consume::{BatchClaim, BatchTransactionalStore},
+};
 
 use super::{Fuse, Point};
 
@@ -48,5 +51,17 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
 
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.inner.is_conflict(error)
+    }
+}
+
+impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
+    async fn begin_batch(
+        &self,
+        keys: &[&str],
+        wait: Duration,
+    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
+        let begun = self.inner.begin_batch(keys, wait).await?;
+        self.fuse.reached(Point::AfterClaim, keys.iter().copied());
+        Ok(begun)
     }
 }
