@@ -1,5 +1,6 @@
 //! What is measured by itself, since there is nothing to set it against.
 
+mod batch_memory;
 mod consumer_memory;
 mod idle;
 mod program;
@@ -60,6 +61,9 @@ pub(crate) fn all() -> Vec<Row> {
         )
         .rounds(3)
         .messages(200),
+        row("process/batch", batch_memory::ABOUT, batch_memory::FIGURES, batch_memory::run)
+            .rounds(3)
+            .messages(100_000),
         row("process/idle", idle::ABOUT, idle::FIGURES, idle::run).rounds(1),
         row("recovery/restart", recovery::ABOUT, recovery::FIGURES, recovery::run).messages(20),
         row(
@@ -103,6 +107,7 @@ pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, R
             Box::pin(scheduler_memory::schedule(options, queue))
         }
         Options { hold: Some(queue), .. } => Box::pin(consumer_memory::consume(options, queue)),
+        Options { batches: Some(queue), .. } => Box::pin(batch_memory::consume(options, queue)),
         Options { idle: true, .. } => Box::pin(idle::idle(options)),
         _ => return None,
     })

@@ -50,7 +50,6 @@ pub(crate) struct Comparison {
 pub(crate) struct Medians {
     pub(crate) messages_per_second: f64,
     pub(crate) cpu_ms_per_thousand: f64,
-    pub(crate) allocated_mb_per_thousand: Option<f64>,
 }
 
 /// The same comparison at several sizes.
@@ -131,8 +130,6 @@ impl Medians {
             messages_per_second: per_message(|it| (it.seconds > 0.0).then_some(it.seconds))?
                 .recip(),
             cpu_ms_per_thousand: per_message(|it| Some(it.cpu_seconds))? * 1e6,
-            allocated_mb_per_thousand: per_message(|it| it.allocated_bytes)
-                .map(|bytes| bytes / 1e3),
         })
     }
 }
@@ -170,16 +167,15 @@ pub(crate) mod tests {
 
     /// Of readings of 100 messages that took these seconds: the reference's, and acemq's.
     pub(crate) fn compared(measure: Measure, pairs: &[(f64, f64)]) -> Comparison {
-        let reading =
-            |seconds| Reading { seconds, cpu_seconds: seconds / 2.0, allocated_bytes: Some(3e5) };
+        let reading = |seconds| Reading { seconds, cpu_seconds: seconds / 2.0 };
         let pair = |&(theirs, ours)| Pair { reference: reading(theirs), acemq: reading(ours) };
         Comparison::of(measure, 100, pairs.iter().map(pair).collect()).unwrap()
     }
 
     #[test]
-    fn processor_time_and_memory_are_those_of_a_thousand_messages() {
+    fn processor_time_is_that_of_a_thousand_messages() {
         let ours = compared(Measure::FOR_INFORMATION, &[(1.0, 2.0)]).acemq;
-        assert_eq!((ours.cpu_ms_per_thousand, ours.allocated_mb_per_thousand), (1e4, Some(3.0)));
+        assert_eq!(ours.cpu_ms_per_thousand, 1e4);
     }
 
     #[test]

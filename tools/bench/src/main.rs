@@ -7,6 +7,7 @@ mod countdown;
 mod figures;
 mod finding;
 mod options;
+mod orders;
 mod outbox;
 mod pairs;
 mod peers;

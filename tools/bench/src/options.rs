@@ -58,6 +58,10 @@ pub(crate) struct Options {
     /// measures.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) hold: Option<String>,
+    /// Consumes a queue in batches and prints the peak memory: the process that `process/batch`
+    /// measures.
+    #[arg(long, value_name = "QUEUE", hide = true)]
+    pub(crate) batches: Option<String>,
     /// Connects, does nothing and prints what that took: the process that `process/idle` measures.
     #[arg(long, hide = true)]
     pub(crate) idle: bool,

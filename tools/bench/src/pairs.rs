@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::usage::{Allocations, cpu_seconds};
+use crate::usage::cpu_seconds;
 
 /// A reading that takes longer waits for a message that will not come.
 const LONGEST_READING: Duration = Duration::from_secs(120);
@@ -31,18 +31,12 @@ pub(crate) struct Reading {
     pub(crate) seconds: f64,
     /// What the client spent on its processors.
     pub(crate) cpu_seconds: f64,
-    /// What it allocated on the heap; `None` where the client is another process.
-    pub(crate) allocated_bytes: Option<f64>,
 }
 
 impl Reading {
     /// What more of the same would have taken.
     pub(crate) fn times(self, factor: f64) -> Self {
-        Self {
-            seconds: self.seconds * factor,
-            cpu_seconds: self.cpu_seconds * factor,
-            allocated_bytes: self.allocated_bytes.map(|bytes| bytes * factor),
-        }
+        Self { seconds: self.seconds * factor, cpu_seconds: self.cpu_seconds * factor }
     }
 }
 
@@ -91,14 +85,10 @@ pub(crate) async fn timed_with_output<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<(Reading, T)> {
     let reading = tokio::spawn(async move {
-        let (allocations, cpu, started) =
-            (Allocations::from_now_on(), cpu_seconds(), Instant::now());
+        let (cpu, started) = (cpu_seconds(), Instant::now());
         let output = work.await?;
-        let reading = Reading {
-            seconds: started.elapsed().as_secs_f64(),
-            cpu_seconds: cpu_seconds() - cpu,
-            allocated_bytes: Some(allocations.bytes() as f64),
-        };
+        let reading =
+            Reading { seconds: started.elapsed().as_secs_f64(), cpu_seconds: cpu_seconds() - cpu };
         Ok((reading, output))
     });
     let stuck = || format!("a reading was not done within {LONGEST_READING:?}");
@@ -116,7 +106,7 @@ mod tests {
         let order = RefCell::new(String::new());
         let way = async |name: char, seconds| {
             order.borrow_mut().push(name);
-            Ok(Reading { seconds, cpu_seconds: 0.0, allocated_bytes: None })
+            Ok(Reading { seconds, cpu_seconds: 0.0 })
         };
         let pairs = alternate(2, async || way('r', 0.5).await, async || way('a', 0.25).await)
             .await
@@ -129,10 +119,9 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn processor_time_and_memory_are_those_of_every_thread() {
+    async fn processor_time_is_that_of_every_thread() {
         let work = async {
             tokio::task::spawn_blocking(|| {
-                drop(std::hint::black_box(vec![0_u8; 50_000_000]));
                 let started = Instant::now();
                 while started.elapsed() < Duration::from_millis(50) {
                     std::hint::spin_loop();
@@ -142,7 +131,6 @@ mod tests {
             Ok(())
         };
         let reading = timed(work).await.unwrap();
-        assert!(reading.allocated_bytes.unwrap() >= 5e7, "{reading:?}");
         assert!(reading.cpu_seconds > 0.001, "{reading:?}");
     }
 }

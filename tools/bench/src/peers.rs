@@ -27,7 +27,7 @@ const SERIAL: &str = "publishing one message after the other, each persistent, m
     confirmed";
 const PIPELINED: &str = "publishing with 1,000 confirms in flight, persistent and mandatory";
 const CONSUME: &str = "consuming with prefetch 200, as many handlers at once, and an \
-    acknowledgement for each message after its handler";
+    acknowledgement for each message after its handler; all get identical messages, without headers";
 const REQUEST: &str = "one request after the other by direct reply-to, persistent, mandatory and \
     confirmed, to a responder on another connection that has its reply confirmed before it \
     acknowledges; a request ends with its reply, also before its confirm";

@@ -1,8 +1,10 @@
 //! The rows that set acemq against a reference.
 
 mod add;
+mod batch;
 mod claim;
 mod claim_check;
+mod coalesced;
 mod codec;
 mod commit_to_broker;
 mod consume;
@@ -21,7 +23,10 @@ mod scheduler;
 mod telemetry;
 mod transactional;
 
-pub(crate) use self::relay::by_hand::in_batches as relay_by_hand;
+pub(crate) use self::{
+    consume::{close, consumer},
+    relay::by_hand::in_batches as relay_by_hand,
+};
 use crate::row::Row;
 
 pub(crate) fn all() -> Vec<Row> {
@@ -40,7 +45,9 @@ pub(crate) fn all() -> Vec<Row> {
         program_relay::rows(),
         claim::rows(),
         idempotency::rows(),
+        coalesced::rows(),
         transactional::rows(),
+        batch::rows(),
         claim_check::rows(),
         codec::rows(),
         telemetry::rows(),

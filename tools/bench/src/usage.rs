@@ -1,14 +1,9 @@
-//! What a client uses of the processors and of the heap.
+//! The CPU time of a client.
 
-use std::{alloc::System, collections::HashMap, fs, path::PathBuf, time::Duration};
+use std::{collections::HashMap, fs, path::PathBuf, time::Duration};
 
-use alloc_tracker::{Allocator, ProcessSpan, Session};
 use anyhow::{Context as _, Result};
 use rustix::time::{ClockId, clock_gettime};
-
-/// Counts for each thread by itself: a shared counter would slow the way that allocates more.
-#[global_allocator]
-static ALLOCATOR: Allocator<System> = Allocator::system();
 
 /// What all threads of this process have spent so far, also those that have ended.
 pub(crate) fn cpu_seconds() -> f64 {
@@ -36,25 +31,6 @@ impl CpuTime {
         let before = |thread| earlier.0.get(thread).copied().unwrap_or(0);
         let spent = self.0.iter().map(|(thread, now)| now.saturating_sub(before(thread)));
         Duration::from_nanos(spent.sum()).as_secs_f64()
-    }
-}
-
-/// Counts what all threads allocate, whether they free it again or not.
-pub(crate) struct Allocations {
-    span: ProcessSpan,
-    session: Session,
-}
-
-impl Allocations {
-    pub(crate) fn from_now_on() -> Self {
-        let session = Session::new().no_stdout().no_file();
-        let span = session.operation("reading").measure_process().iterations(1);
-        Self { span, session }
-    }
-
-    pub(crate) fn bytes(self) -> u64 {
-        drop(self.span);
-        self.session.to_report().operations().map(|(_, it)| it.total_bytes_allocated()).sum()
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
         name: "raw without headers",
         program: Program::BuiltIn(BuiltIn::Bare),
         packages: &["lapin"],
-        offers: &[does(Publish), does(Consume), does(Request), does(Retry)],
+        offers: &[does(Publish), does(Request), does(Retry)],
     },
     Contestant {
         name: "deadpool-lapin",
@@ -166,9 +166,11 @@ impl BuiltIn {
 }
 
 impl Contestant {
-    /// What it is given to consume or to relay: nobody has to read another's headers.
-    pub(super) fn content(&self) -> Content {
+    /// What it is given to consume or to relay. Plain consumers all get identical messages, without
+    /// headers. A retry or a relay needs the contestant's own.
+    pub(super) fn content(&self, kind: Kind) -> Content {
         match self.program {
+            _ if kind == Consume => Content::Bare,
             Program::BuiltIn(BuiltIn::Raw | BuiltIn::Acemq) => Content::SameAsAcemq,
             _ => Content::Bare,
         }

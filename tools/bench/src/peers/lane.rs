@@ -44,8 +44,8 @@ impl Lane {
     /// A contestant that fails is out for the rest of the row. An error is the benchmark's own.
     pub(super) async fn take_turn(&mut self, bench: &Bench, window: u16) -> Result<()> {
         let Ok(process) = &mut self.process else { return Ok(()) };
-        let fixture =
-            Fixture::create(bench, self.offer.kind, window, self.contestant.content()).await?;
+        let kind = self.offer.kind;
+        let fixture = Fixture::create(bench, kind, window, self.contestant.content(kind)).await?;
         let filled = fixture.fill().await;
         if filled.is_ok() {
             match measure(process, &fixture).await {

@@ -49,19 +49,17 @@ fn judged(limit: Option<String>, verdict: Verdict) -> String {
     limit.map_or_else(|| verdict.to_string(), |limit| format!("{limit}: {verdict}"))
 }
 
-/// Speed, processor time and memory, each acemq's and the reference's.
-fn medians(comparison: &Comparison) -> [String; 3] {
-    let both = |unit: &str, of: fn(Medians) -> Option<f64>| {
-        let [ours, theirs] = [comparison.acemq, comparison.reference]
-            .map(|way| of(way).map_or_else(|| "unknown".to_owned(), number));
+/// Speed and processor time, each acemq's and the reference's.
+fn medians(comparison: &Comparison) -> [String; 2] {
+    let both = |unit: &str, of: fn(Medians) -> f64| {
+        let [ours, theirs] = [comparison.acemq, comparison.reference].map(|way| number(of(way)));
         format!("{ours} / {theirs} {unit}")
     };
     [
         match comparison.measure {
-            Measure::Time { .. } => both("µs each", |way| Some(1e6 / way.messages_per_second)),
-            Measure::Throughput { .. } => both("a second", |way| Some(way.messages_per_second)),
+            Measure::Time { .. } => both("µs each", |way| 1e6 / way.messages_per_second),
+            Measure::Throughput { .. } => both("a second", |way| way.messages_per_second),
         },
-        both("ms", |way| Some(way.cpu_ms_per_thousand)),
-        both("MB", |way| way.allocated_mb_per_thousand),
+        both("ms", |way| way.cpu_ms_per_thousand),
     ]
 }

@@ -9,7 +9,7 @@ use crate::{
     plot::number,
 };
 
-const MEDIANS: &str = "messages | CPU per 1,000 | allocated per 1,000";
+const MEDIANS: &str = "messages | CPU per 1,000";
 
 /// Markdown, and the plots that it shows.
 pub(crate) struct Page {

@@ -27,16 +27,11 @@ pub(super) fn speed(rows: &[(&str, &Comparison)]) -> Result<String> {
 
 pub(super) fn usage(rows: &[(&str, &Comparison)]) -> Result<String> {
     let groups = rows.iter().map(|&(label, Comparison { acemq, reference, .. })| {
-        let cpu = Some((acemq.cpu_ms_per_thousand, reference.cpu_ms_per_thousand));
-        let heap = acemq.allocated_mb_per_thousand.zip(reference.allocated_mb_per_thousand);
-        let bars = [cpu, heap].map(|both| {
-            let (ours, theirs) = both?;
-            (theirs > 0.0).then(|| Value::from(ours / theirs))
-        });
-        Group { label, bars: bars.into() }
+        let (ours, theirs) = (acemq.cpu_ms_per_thousand, reference.cpu_ms_per_thousand);
+        Group { label, bars: vec![(theirs > 0.0).then(|| Value::from(ours / theirs))] }
     });
     let title = "What acemq uses over what the reference uses (shorter is better)";
-    plot::grouped_bars(title, &["CPU time", "bytes allocated"], &groups.collect::<Vec<_>>())
+    plot::grouped_bars(title, &["CPU time"], &groups.collect::<Vec<_>>())
 }
 
 pub(super) fn growth(growth: &Growth) -> Result<String> {

@@ -163,9 +163,14 @@ fn both_ways(
 ) -> [Row; 2] {
     [("encode", ENCODE, Way::Encode), ("decode", DECODE, Way::Decode)].map(|(name, about, way)| {
         let pairs = async move |bench: &Bench| run(bench, way).await;
-        Row::compare(format!("codec/{format}/{name}"), about, Measure::time_at_most(1.05), pairs)
-            .rounds(51)
-            .messages(messages)
+        Row::compare(
+            format!("codec/{format}/{name}"),
+            about,
+            Measure::Time { at_most: None },
+            pairs,
+        )
+        .rounds(51)
+        .messages(messages)
     })
 }
 

@@ -65,7 +65,7 @@ pub(super) async fn consume(
     handle_all(consumer(&mq, &queue, handlers), messages, body().len()).await
 }
 
-pub(super) fn consumer(
+pub(crate) fn consumer(
     mq: &Client,
     queue: &str,
     handlers: usize,
@@ -98,7 +98,7 @@ pub(super) async fn handle_all(
 }
 
 /// Closes a consumer, which has to have acknowledged that many messages.
-pub(super) async fn close(consumer: &Consumer, messages: usize) -> Result<()> {
+pub(crate) async fn close(consumer: &Consumer, messages: usize) -> Result<()> {
     consumer.close().await?;
     let counters = consumer.counters();
     ensure!(

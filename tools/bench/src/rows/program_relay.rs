@@ -62,7 +62,7 @@ async fn of_program(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Re
     // With that of watching, which the library's has in it too.
     let cpu_seconds = took.cpu_seconds + CpuTime::of(process)?.seconds_since(&before);
     program::stop(relay).await?;
-    Ok(Reading { cpu_seconds, allocated_bytes: None, ..took })
+    Ok(Reading { cpu_seconds, ..took })
 }
 
 async fn of_library(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<Reading> {

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use acemq::{ConsumerBuilder, Message, RawBytes};
-use acemq_sql::{HandlerTransaction, PostgresIdempotency};
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
-use sqlx::{AssertSqlSafe, Executor as _, PgPool, Postgres, SqlSafeStr as _, SqlStr};
+use sqlx::{Executor as _, SqlStr};
 
-use super::consume::{PREFETCH, close, consumer};
+use super::consume::{PREFETCH, consumer};
 use crate::{
-    bench::{Bench, QueueKind::Classic, table_name},
-    countdown::Countdown,
+    bench::{Bench, QueueKind::Classic},
     finding::Measure,
+    orders::{Orders, shared},
     pairs::{Pair, Reading, Way, in_turns},
     raw::{self, Raw},
     row::Row,
@@ -34,10 +31,7 @@ enum Statements {
 
 /// What both ways work on.
 struct Shop {
-    pool: PgPool,
-    store: PostgresIdempotency,
-    keys: String,
-    orders: String,
+    tables: Orders,
     handlers: usize,
     statements: Statements,
 }
@@ -57,68 +51,37 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn run(bench: &Bench, handlers: usize, statements: Statements) -> Result<Vec<Pair>> {
-    let (pool, keys, orders) = (bench.postgres_pool().await?, table_name(), table_name());
-    let store = PostgresIdempotency::new(pool.clone()).table(&keys)?;
-    store.create_table_if_absent().await?;
-    let create = format!("CREATE TABLE {orders} (id TEXT PRIMARY KEY, item TEXT NOT NULL)");
-    pool.execute(AssertSqlSafe(create)).await?;
-    let drop = format!("DROP TABLE {keys}, {orders}");
-    let shop = Arc::new(Shop { pool, store, keys, orders, handlers, statements });
+    let shop = Arc::new(Shop { tables: Orders::create(bench).await?, handlers, statements });
     let pairs = in_turns(bench.rounds, async |way| reading(bench, &shop, way).await).await;
-    shop.pool.execute(AssertSqlSafe(drop)).await?;
-    shop.pool.close().await;
+    shop.tables.remove().await?;
     pairs
 }
 
-/// Afterwards there have to be a key and an order for each message.
 async fn reading(bench: &Bench, shop: &Arc<Shop>, way: Way) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
     let work = |queue: String| {
         let (shop, mq, raw) = (Arc::clone(shop), mq.clone(), bench.raw.clone());
         async move {
             match way {
-                Way::Acemq => shop.with_acemq(consumer(&mq, &queue, shop.handlers), messages).await,
+                Way::Acemq => {
+                    shop.tables.one_by_one(consumer(&mq, &queue, shop.handlers), messages).await
+                }
                 Way::Reference => shop.by_hand(&raw, &queue, messages).await,
             }
         }
     };
     let took = bench.time_consuming(mq, Classic, work).await?;
-    for table in [&shop.keys, &shop.orders] {
-        let count = AssertSqlSafe(format!("SELECT count(*) FROM {table}"));
-        let rows: i64 = sqlx::query_scalar(count).fetch_one(&shop.pool).await?;
-        ensure!(usize::try_from(rows) == Ok(messages), "{rows} rows for {messages} messages");
-        shop.pool.execute(AssertSqlSafe(format!("TRUNCATE {table}"))).await?;
-    }
+    shop.tables.check_and_clear(messages).await?;
     Ok(took)
 }
 
 impl Shop {
-    async fn with_acemq(
-        &self,
-        builder: ConsumerBuilder<Bytes, RawBytes>,
-        messages: usize,
-    ) -> Result<()> {
-        let (order, left) = (self.order(), Countdown::new(messages));
-        let counted = Arc::clone(&left);
-        let handler = move |message: Message<Bytes>,
-                            mut transaction: HandlerTransaction<Postgres>| {
-            let (order, counted) = (order.clone(), Arc::clone(&counted));
-            async move {
-                sqlx::query(order).bind(message.envelope().id()).execute(&mut *transaction).await?;
-                counted.count();
-                Ok(transaction)
-            }
-        };
-        let consumer = builder.start_in_transaction(self.store.clone(), handler).await?;
-        left.ended().await;
-        close(&consumer, messages).await
-    }
-
     async fn by_hand(&self, raw: &Raw, queue: &str, messages: usize) -> Result<()> {
-        let (claim, order, channel) = (&self.claim(), &self.order(), raw.consuming().await?);
+        let (claim, order, channel) =
+            (&self.claim(), &self.tables.insert_one(), raw.consuming().await?);
         raw::handle(channel, queue, messages, PREFETCH, self.handlers, |delivery| async move {
             let id = delivery.properties.message_id().as_ref().context("no id")?.as_str();
-            let mut transaction = self.pool.begin().await?;
+            let mut transaction = self.tables.pool.begin().await?;
             let claim = sqlx::query_scalar(claim.clone()).bind(format!("{queue}/{id}"));
             let claimed: Option<i64> = claim.fetch_optional(&mut *transaction).await?;
             ensure!(claimed == Some(1), "{id} came twice");
@@ -131,10 +94,6 @@ impl Shop {
         .await
     }
 
-    fn order(&self) -> SqlStr {
-        shared(format!("INSERT INTO {} (id, item) VALUES ($1, 'a book')", self.orders))
-    }
-
     fn claim(&self) -> SqlStr {
         let insert = |from| {
             format!(
@@ -142,7 +101,7 @@ impl Shop {
                  SELECT $1, 'CONFIRMED', NULL, clock_timestamp(), \
                  clock_timestamp() + INTERVAL '24 hours' {from} \
                  ON CONFLICT (message_id) DO NOTHING RETURNING 1::bigint",
-                self.keys
+                self.tables.keys
             )
         };
         shared(match self.statements {
@@ -156,9 +115,4 @@ impl Shop {
             ),
         })
     }
-}
-
-/// A statement that is not copied for each message.
-fn shared(sql: String) -> SqlStr {
-    AssertSqlSafe(Arc::<str>::from(sql)).into_sql_str()
 }

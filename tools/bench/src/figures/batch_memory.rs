@@ -1,0 +1,61 @@
+//! Whether the memory of a batch consumer grows with its backlog.
+
+use std::process::Stdio;
+
+use anyhow::{Result, ensure};
+use sqlx::PgPool;
+use tokio::process::Command;
+
+use super::{Figure, Rounds, figure, memory};
+use crate::{
+    Options,
+    bench::{Bench, QueueKind::Classic, declare, holds, send_all},
+    orders::Orders,
+    rows::consumer,
+};
+
+pub(super) const ABOUT: &str = "the peak memory of a process that consumes a backlog exactly once, \
+    with 2 handlers, batches of 100 and prefetch 200; and that over its peak at a tenth of the backlog";
+
+pub(super) const FIGURES: &[Figure] =
+    &[figure("peak", "MB", None), figure("peak / peak at a tenth", "", Some(1.1))];
+
+const HANDLERS: usize = 2;
+
+pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
+    let mut rounds = Vec::with_capacity(bench.rounds);
+    for _ in 0..bench.rounds {
+        let small = peak(bench, bench.messages.div_ceil(10)).await?;
+        let large = peak(bench, bench.messages).await?;
+        rounds.push(vec![large, large / small]);
+    }
+    Ok(rounds)
+}
+
+async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
+    let queue = declare(&bench.mq, Classic).await?;
+    send_all(bench.mq.clone(), queue.clone(), messages).await?;
+    let output = Command::new(std::env::current_exe()?)
+        .args(["--broker", &bench.broker, "--postgres", &bench.postgres, "--batches", &queue])
+        .args(["--messages", &messages.to_string()])
+        .stderr(Stdio::inherit())
+        .kill_on_drop(true)
+        .output()
+        .await?;
+    ensure!(output.status.success(), "the consuming process failed: {}", output.status);
+    holds(&bench.mq, &queue, 0).await?;
+    bench.mq.delete_queue(&queue).await?;
+    Ok(serde_json::from_slice(&output.stdout)?)
+}
+
+/// Consumes a queue and prints the peak memory, for the process that measures.
+pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
+    let mq = acemq::connect(&options.broker).client_name("bench").await?;
+    let orders = Orders::create_in(PgPool::connect(&options.postgres).await?).await?;
+    let messages = options.messages_of(0);
+    orders.in_batches(consumer(&mq, queue, HANDLERS), messages).await?;
+    println!("{}", memory("VmHWM")?);
+    orders.check_and_clear(messages).await?;
+    orders.remove().await?;
+    Ok(mq.close().await?)
+}

@@ -1,0 +1,122 @@
+//! The tables and handlers of the exactly-once rows.
+
+use std::{sync::Arc, time::Duration};
+
+use acemq::{ConsumerBuilder, Message, RawBytes};
+use acemq_sql::{HandlerTransaction, PostgresIdempotency};
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, Postgres, SqlSafeStr as _, SqlStr};
+
+use crate::{
+    bench::{Bench, table_name},
+    countdown::Countdown,
+    rows::close,
+};
+
+pub(crate) const BATCH: u16 = 100;
+const BATCH_WAIT: Duration = Duration::from_millis(10);
+
+type Builder = ConsumerBuilder<Bytes, RawBytes>;
+type Transaction = HandlerTransaction<Postgres>;
+
+/// A table of idempotency keys and one of orders, in PostgreSQL.
+pub(crate) struct Orders {
+    pub(crate) pool: PgPool,
+    pub(crate) store: PostgresIdempotency,
+    pub(crate) keys: String,
+    orders: String,
+}
+
+impl Orders {
+    pub(crate) async fn create(bench: &Bench) -> Result<Self> {
+        Self::create_in(bench.postgres_pool().await?).await
+    }
+
+    pub(crate) async fn create_in(pool: PgPool) -> Result<Self> {
+        let (keys, orders) = (table_name(), table_name());
+        let store = PostgresIdempotency::new(pool.clone()).table(&keys)?;
+        store.create_table_if_absent().await?;
+        let create = format!("CREATE TABLE {orders} (id TEXT PRIMARY KEY, item TEXT NOT NULL)");
+        pool.execute(AssertSqlSafe(create)).await?;
+        Ok(Self { pool, store, keys, orders })
+    }
+
+    pub(crate) async fn remove(&self) -> Result<()> {
+        let drop = format!("DROP TABLE {}, {}", self.keys, self.orders);
+        self.pool.execute(AssertSqlSafe(drop)).await?;
+        self.pool.close().await;
+        Ok(())
+    }
+
+    /// Checks that there are a key and an order for each message, and removes them.
+    pub(crate) async fn check_and_clear(&self, messages: usize) -> Result<()> {
+        self.check_and_clear_keys(messages).await?;
+        self.clear(&self.orders, "true", messages).await
+    }
+
+    pub(crate) async fn check_and_clear_keys(&self, messages: usize) -> Result<()> {
+        self.clear(&self.keys, "state = 'CONFIRMED'", messages).await
+    }
+
+    async fn clear(&self, table: &str, condition: &str, messages: usize) -> Result<()> {
+        let count = AssertSqlSafe(format!("SELECT count(*) FROM {table} WHERE {condition}"));
+        let rows: i64 = sqlx::query_scalar(count).fetch_one(&self.pool).await?;
+        ensure!(usize::try_from(rows) == Ok(messages), "{rows} rows for {messages} messages");
+        self.pool.execute(AssertSqlSafe(format!("TRUNCATE {table}"))).await?;
+        Ok(())
+    }
+
+    pub(crate) fn insert_one(&self) -> SqlStr {
+        shared(format!("INSERT INTO {} (id, item) VALUES ($1, 'a book')", self.orders))
+    }
+
+    pub(crate) fn insert_many(&self) -> SqlStr {
+        shared(format!("INSERT INTO {} (id, item) SELECT unnest($1), 'a book'", self.orders))
+    }
+
+    /// Consumes that many messages, with a transaction for each.
+    pub(crate) async fn one_by_one(&self, builder: Builder, messages: usize) -> Result<()> {
+        let left = Countdown::new(messages);
+        let builder = builder.with_state((self.insert_one(), Arc::clone(&left)));
+        let consumer = builder.start_in_transaction(self.store.clone(), insert_one).await?;
+        left.ended().await;
+        close(&consumer, messages).await
+    }
+
+    /// Consumes that many messages, with a transaction for each batch.
+    pub(crate) async fn in_batches(&self, builder: Builder, messages: usize) -> Result<()> {
+        let left = Countdown::new(messages);
+        let state = (self.insert_many(), Arc::clone(&left));
+        let builder = builder.batch(BATCH, BATCH_WAIT).with_state(state);
+        let consumer = builder.start_in_transaction(self.store.clone(), insert_many).await?;
+        left.ended().await;
+        close(&consumer, messages).await
+    }
+}
+
+async fn insert_one(
+    (insert, left): (SqlStr, Arc<Countdown>),
+    message: Message<Bytes>,
+    mut transaction: Transaction,
+) -> sqlx::Result<Transaction> {
+    sqlx::query(insert).bind(message.id()).execute(&mut *transaction).await?;
+    left.count();
+    Ok(transaction)
+}
+
+async fn insert_many(
+    (insert, left): (SqlStr, Arc<Countdown>),
+    messages: Vec<Message<Bytes>>,
+    mut transaction: Transaction,
+) -> sqlx::Result<Transaction> {
+    let ids: Vec<&str> = messages.iter().map(Message::id).collect();
+    sqlx::query(insert).bind(ids).execute(&mut *transaction).await?;
+    messages.iter().for_each(|_| left.count());
+    Ok(transaction)
+}
+
+/// A statement that is not copied for each message.
+pub(crate) fn shared(sql: String) -> SqlStr {
+    AssertSqlSafe(Arc::<str>::from(sql)).into_sql_str()
+}
