@@ -33,14 +33,8 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         }
         let (mut session, sql) = self.table.prepared("claim keys").await?;
         let (token, span) = (self.name.token(), micros(self.held_for()));
-        let rows = NewRows {
-            keys: sorted(keys),
-            state: "CLAIMED",
-            token: &token,
-            span,
-            wait: LEASE_LOCK_WAIT,
-        };
-        let inserted = session.fetch(self.insert(&sql.claim_batch, rows)).await;
+        let rows = NewRows { keys: sorted(keys), state: "CLAIMED", token: &token, span };
+        let inserted = session.fetch(self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT)).await;
         let doing = || self.table.doing(&format!("claim {} keys", keys.len()));
         let mut found = Found::inserted::<DB>(&inserted.map_err(failed(doing))?);
         // An error would abandon the new leases. The single claim of the other keys reports it.
@@ -70,8 +64,8 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             return Ok(Vec::new());
         }
         let (token, span) = (self.name.token(), micros(self.retention));
-        let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span, wait };
-        let inserted = DialectOf::<DB>::fetch(connection, self.insert(sql, rows)).await?;
+        let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
+        let inserted = DialectOf::<DB>::fetch(connection, self.insert(sql, rows, wait)).await?;
         let mut found = Found::inserted::<DB>(&inserted);
         if let Some(look) = found.look(sql, keys) {
             found.confirmed = keys_of::<DB>(&DialectOf::<DB>::fetch(connection, look).await?);
@@ -79,8 +73,8 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
 
-    fn insert(&self, sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
-        self.table.kept(DialectOf::<DB>::claim_rows(sql, rows), Planned::InOnePiece)
+    fn insert(&self, sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
+        self.table.kept(DialectOf::<DB>::claim_rows(sql, rows, wait), Planned::InOnePiece)
     }
 }
 

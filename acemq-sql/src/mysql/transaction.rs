@@ -35,11 +35,11 @@ impl TransactionDialect<MySql> for MySqlDialect {
         statement.integer(retention).integer(seconds(wait))
     }
 
-    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
         let row = |key| format!("(${key}, $5, $4, {NOW}, {NOW} + INTERVAL $3 MICROSECOND)");
         let values: Vec<String> = (6..).take(rows.keys.len()).map(row).collect();
         let sql = sql.insert.replacen(ROWS, &values.join(", "), 1).into();
-        let statement = Statement::new(&sql).list(rows.keys.clone()).integer(seconds(rows.wait));
+        let statement = Statement::new(&sql).list(rows.keys.clone()).integer(seconds(wait));
         let statement = statement.integer(rows.span).text(rows.token).text(rows.state);
         rows.keys.into_iter().fold(statement, Statement::text)
     }

@@ -26,9 +26,8 @@ impl TransactionDialect<Postgres> for PostgresDialect {
         Statement::new(&sql.insert).text(key).integer(milliseconds(wait)).integer(retention)
     }
 
-    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
-        let statement =
-            Statement::new(&sql.insert).list(rows.keys).integer(milliseconds(rows.wait));
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
+        let statement = Statement::new(&sql.insert).list(rows.keys).integer(milliseconds(wait));
         statement.integer(rows.span).text(rows.token).text(rows.state)
     }
 

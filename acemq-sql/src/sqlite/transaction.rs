@@ -27,7 +27,7 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
         Statement::new(&sql.insert).text(key).integer(retention)
     }
 
-    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement {
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, _: Duration) -> Statement {
         let statement = Statement::new(&sql.insert).list(rows.keys);
         statement.integer(rows.span).text(rows.token).text(rows.state)
     }

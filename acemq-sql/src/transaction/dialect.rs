@@ -30,7 +30,7 @@ pub trait TransactionDialect<DB: sqlx::Database> {
     ) -> Statement;
 
     /// Inserts the absent keys in their order, and returns those.
-    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>) -> Statement;
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement;
 
     /// Locks the row of a key and returns its state, and 1 where it has expired.
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement;
@@ -86,8 +86,6 @@ pub struct NewRows<'a> {
     pub(crate) token: &'a str,
     /// How long until they expire, in microseconds.
     pub(crate) span: i64,
-    /// How long to wait for each lock.
-    pub(crate) wait: Duration,
 }
 
 /// What a failure means for a transaction.
