@@ -180,7 +180,7 @@ impl Pass<'_> {
 
     /// Waits until the rate limit allows the next copy.
     async fn pace(&mut self) -> Result<(), Stop> {
-        let wait = self.core.settings.rate_limit.as_ref().map(RateLimit::reserve);
+        let wait = self.core.settings.rate_limit.as_ref().map(|limit| limit.reserve(1));
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return Ok(()) };
         let due = sleep_until(Instant::now() + wait);
         if wait >= LONG_WAIT {
