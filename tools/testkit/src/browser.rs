@@ -4,7 +4,6 @@ use std::{
     env,
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
@@ -13,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::{
     eventually,
     ports::Port,
-    process::Process,
+    process::{Process, server_command},
     shared::{Server, may_start_servers, missing},
 };
 
@@ -42,7 +41,7 @@ impl ChromeDriver {
         let (driver, chromium) =
             found.filter(|_| may_start_servers()).or_else(|| missing(&CHROMIUM))?;
         let (mut process, port) = (Process::new(), Port::lease());
-        let mut command = Command::new(driver);
+        let mut command = server_command(driver);
         command.arg(format!("--port={}", port.number()));
         command.env("HOME", process.home()).env("TMPDIR", process.home());
         process.start(&mut command);
