@@ -88,7 +88,9 @@ impl Fault {
             }
             Self::Reset => line.reset(),
             Self::Truncate(direction) => {
-                line.truncate(direction, random.usize(0..3_000));
+                // About one message. The proxy may pick an idle connection, whose heartbeats
+                // must reach the cut before the wait ends.
+                line.truncate(direction, random.usize(0..400));
                 one_is_lost(connections).await;
             }
             Self::HalfClose(direction) => {
