@@ -2,7 +2,6 @@
 
 Unlike `cargo test`, this does not count a test as passed when it returned early for lack
 of a server. The tests of a binary share one process, and so can share private servers.
-Several binaries run at once, because most tests wait for servers and timers.
 """
 
 from __future__ import annotations
@@ -28,7 +27,8 @@ RULES = Path(__file__).with_name("tiers.txt")
 CARGO_TEST = ["cargo", "test", "--workspace", "--all-features"]
 SUMMARY = re.compile(r"test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored")
 LEFT_OUT = re.compile(r"LEFT OUT: (.+?) needs .*")
-JOBS = int(os.environ.get("ACEMQ_TEST_JOBS") or 2)
+# Binaries at a time, by tier. The fault tests of "all" need the CPU for their brokers.
+JOBS = {"quick": 2, "default": 2, "all": 1}
 # These start first, so that the run does not end with one of them alone.
 SLOWEST = [
     "acemq/behaviour",
@@ -201,7 +201,8 @@ def main() -> int:
 
     verbose = options.times or bool(options.names)
     started = time.monotonic()
-    with ThreadPoolExecutor(JOBS) as pool:
+    jobs = int(os.environ.get("ACEMQ_TEST_JOBS") or JOBS[options.tier])
+    with ThreadPoolExecutor(jobs) as pool:
         results = list(pool.map(lambda harness: run(harness, verbose), harnesses))
     total = sum(results, Counter[str]())
     failed = [h.label for h, counts in zip(harnesses, results) if counts["failed"]]
