@@ -16,7 +16,7 @@ const DEEPEST: usize = 16;
 /// A body without its compression and claim-check frame.
 pub(super) struct Decoded<'a> {
     pub(super) bytes: Cow<'a, [u8]>,
-    /// What was removed, or why the body cannot be read.
+    /// Names the compression or frame that was stripped, or the decoding error.
     pub(super) note: Option<String>,
     content_type: Option<&'a str>,
     /// Whether a consumer expects a frame or encryption that an edit would remove.
