@@ -219,15 +219,7 @@ impl Segment {
 
     /// If the channel is lost, [`close`](Self::close) reports it.
     fn acknowledge(&mut self) {
-        let settler = self.channel.settler();
-        self.to_ack.sort_unstable();
-        let first_held = self.held.iter().min().copied().unwrap_or(u64::MAX);
-        let (oldest, others) =
-            self.to_ack.split_at(self.to_ack.partition_point(|tag| *tag < first_held));
-        settler.ack_oldest(oldest);
-        for tag in others {
-            settler.ack(*tag);
-        }
+        self.channel.settler().ack_all(&self.to_ack);
         self.to_ack.clear();
     }
 

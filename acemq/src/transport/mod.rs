@@ -348,8 +348,8 @@ pub(crate) trait Settler: Send + Sync + fmt::Debug {
     /// `false` if the channel has ended, so that the delivery will come again.
     fn ack(&self, tag: u64) -> bool;
 
-    /// Acknowledges the channel's oldest unsettled deliveries, given in ascending order.
-    fn ack_oldest(&self, tags: &[u64]) -> bool {
+    /// Acknowledges several deliveries in as few frames as possible.
+    fn ack_all(&self, tags: &[u64]) -> bool {
         tags.iter().all(|tag| self.ack(*tag))
     }
 

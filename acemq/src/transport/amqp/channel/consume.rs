@@ -1,6 +1,7 @@
 //! Subscriptions, each on a channel of its own.
 
 mod channel;
+mod ledger;
 mod settle;
 mod tags;
 

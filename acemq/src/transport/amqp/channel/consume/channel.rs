@@ -14,6 +14,7 @@ use std::{
 use bytes::BytesMut;
 use tokio::sync::oneshot;
 
+use super::ledger::Ledger;
 use crate::transport::{
     ConsumeEnd, Delivery, Subscription,
     amqp::{
@@ -42,7 +43,7 @@ pub(super) struct SubscriptionChannel {
 pub(super) struct State {
     /// Frames for the socket.
     pub(super) out: BytesMut,
-    /// Whether the driver knows that `out` has frames.
+    /// Whether the driver knows that there are frames or acks to write.
     announced: bool,
     pub(super) arrived: VecDeque<Delivery>,
     partial: Assembly,
@@ -55,7 +56,7 @@ pub(super) struct State {
     /// Whether `channel.close` was queued.
     closing: bool,
     pub(super) closed: Option<CloseReason>,
-    pub(super) settled: u64,
+    pub(super) ledger: Ledger,
     /// The tags of the consumers that the broker has not cancelled.
     pub(super) consumers: Vec<String>,
     /// The last consumer's prefetch.
@@ -68,7 +69,7 @@ pub(super) struct State {
 pub(super) struct Drain {
     /// How long the queue took to commit.
     pub(super) commit: Duration,
-    /// The number of settlements sent before the cancel.
+    /// The number of ack and nack frames sent before the cancel.
     pub(super) settled: u64,
 }
 
@@ -87,7 +88,7 @@ impl SubscriptionChannel {
             number: id.number(),
             subscription,
             open: AtomicBool::new(true),
-            state: Mutex::default(),
+            state: Mutex::new(State { ledger: Ledger::new(id.number()), ..State::default() }),
         });
         encode::channel_open(&mut inner.lock().out, inner.number);
         connection.registry.register(id, Arc::clone(&inner) as Arc<dyn Channel>);
@@ -96,9 +97,7 @@ impl SubscriptionChannel {
 
     /// Closes the channel and waits for the broker's answer.
     pub(super) async fn close(&self) -> Result<(), CloseReason> {
-        let (sender, answer) = oneshot::channel();
-        self.write(|state, number| {
-            state.pending.push_back(sender);
+        let Pending(answer) = self.request(|state, number| {
             encode::channel_close(&mut state.out, number);
             // Any later frame on this channel would be a connection error.
             state.closing = true;
@@ -108,13 +107,14 @@ impl SubscriptionChannel {
         answer.await.map_err(|_| CloseReason::Closed)
     }
 
-    /// Queues a request. Await it with [`reply`](Self::reply).
+    /// Queues a request behind all earlier acks. Await it with [`reply`](Self::reply).
     pub(super) fn request(
         &self,
         request: impl FnOnce(&mut State, u16),
     ) -> Result<Pending, CloseReason> {
         let (sender, answer) = oneshot::channel();
         self.write(|state, number| {
+            state.encode_acks();
             state.pending.push_back(sender);
             request(state, number);
         })?;
@@ -146,7 +146,11 @@ impl SubscriptionChannel {
 
     fn on_method(self: &Arc<Self>, method: Method<'_>) {
         match method {
-            Method::Deliver { .. } => self.lock().partial.begin(method),
+            Method::Deliver { tag, .. } => {
+                let mut state = self.lock();
+                state.ledger.delivered(tag);
+                state.partial.begin(method);
+            }
             Method::QosOk | Method::ConsumeOk => self.lock().answer(),
             Method::CloseOk => {
                 self.lock().answer();
@@ -206,6 +210,7 @@ impl SubscriptionChannel {
             }
             state.closed = Some(closed);
             state.partial.clear();
+            state.ledger.clear();
             state.arrived.clear();
             state.pending.clear();
             final_frames(&mut state.out);
@@ -235,6 +240,11 @@ impl SubscriptionChannel {
 }
 
 impl State {
+    /// See [`Ledger::encode_acks`].
+    pub(super) fn encode_acks(&mut self) -> u64 {
+        self.ledger.encode_acks(&mut self.out)
+    }
+
     fn announce(&mut self) -> bool {
         !std::mem::replace(&mut self.announced, true)
     }
@@ -263,6 +273,7 @@ impl Channel for SubscriptionChannel {
     fn take_outgoing(&self, out: &mut WriteBuffer) {
         let mut state = self.lock();
         state.announced = false;
+        state.encode_acks();
         out.append_frames(&mut state.out);
     }
 

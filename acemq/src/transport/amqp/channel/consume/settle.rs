@@ -7,8 +7,6 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
-
 use super::channel::{Drain, State, SubscriptionChannel};
 use crate::transport::{
     Settler,
@@ -16,14 +14,14 @@ use crate::transport::{
 };
 
 impl SubscriptionChannel {
-    /// Settlements that the channel process forwards without buffering, with a margin.
+    /// Ack and nack frames that the channel process forwards without buffering, with a margin.
     const PASSED_ON: u64 = 16;
     /// The minimum time allowed for a commit.
     const PAUSE: Duration = Duration::from_millis(20);
 
     /// Stops deliveries and flushes earlier settlements.
     pub(super) async fn cancel(&self) -> Result<(), CloseReason> {
-        let (start, settled) = (Instant::now(), self.lock().settled);
+        let (start, settled) = (Instant::now(), self.lock().encode_acks());
         self.end_consumers().await?;
         self.lock().drain = Some(Drain { commit: start.elapsed(), settled });
         self.round_trip().await
@@ -32,7 +30,7 @@ impl SubscriptionChannel {
     /// Flushes all settlements.
     pub(super) async fn flush(&self) -> Result<(), CloseReason> {
         let Some(drain) = self.lock().drain else { return self.cancel().await };
-        if self.lock().settled - drain.settled > Self::PASSED_ON {
+        if self.lock().encode_acks() - drain.settled > Self::PASSED_ON {
             // After the cancel, no request is left that waits for a commit.
             self.wait_for_commit(Self::PAUSE.max(drain.commit * 2)).await?;
         }
@@ -68,14 +66,6 @@ impl SubscriptionChannel {
             |state: &mut State, number| encode::basic_qos(&mut state.out, number, state.prefetch);
         self.reply(self.request(qos)?).await
     }
-
-    fn settle(&self, write: impl FnOnce(&mut BytesMut, u16)) -> bool {
-        let settle = |state: &mut State, number| {
-            state.settled += 1;
-            write(&mut state.out, number);
-        };
-        self.write(settle).is_ok()
-    }
 }
 
 impl Settler for SubscriptionChannel {
@@ -84,16 +74,15 @@ impl Settler for SubscriptionChannel {
     }
 
     fn ack(&self, tag: u64) -> bool {
-        self.settle(|out, number| encode::basic_ack(out, number, tag, false))
+        self.ack_all(&[tag])
     }
 
-    /// One frame is one settlement, which the broker passes to a quorum queue without waiting.
-    fn ack_oldest(&self, tags: &[u64]) -> bool {
-        tags.last()
-            .is_none_or(|tag| self.settle(|out, number| encode::basic_ack(out, number, *tag, true)))
+    fn ack_all(&self, tags: &[u64]) -> bool {
+        self.write(|state, _| tags.iter().for_each(|tag| state.ledger.ack(&mut state.out, *tag)))
+            .is_ok()
     }
 
     fn nack(&self, tag: u64, requeue: bool) -> bool {
-        self.settle(|out, number| encode::basic_nack(out, number, tag, requeue))
+        self.write(|state, _| state.ledger.nack(&mut state.out, tag, requeue)).is_ok()
     }
 }

@@ -1,0 +1,166 @@
+//! Tracks a channel's unsettled deliveries, so that several acks can share one frame.
+//!
+//! RabbitMQ sends one message to the queue process for each `basic.ack` frame. A frame with the
+//! `multiple` flag also acknowledges every earlier delivery, so it may only cover tags below the
+//! oldest unsettled one.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+
+use crate::transport::amqp::frame::encode;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    channel: u16,
+    /// In ascending order.
+    unsettled: VecDeque<u64>,
+    /// Acks that are not encoded yet.
+    acks: Vec<u64>,
+    /// The number of ack and nack frames encoded.
+    frames: u64,
+}
+
+impl Ledger {
+    pub(super) fn new(channel: u16) -> Self {
+        Self { channel, ..Self::default() }
+    }
+
+    pub(super) fn delivered(&mut self, tag: u64) {
+        self.unsettled.push_back(tag);
+    }
+
+    /// Keeps the ack for [`encode_acks`](Self::encode_acks).
+    pub(super) fn ack(&mut self, out: &mut BytesMut, tag: u64) {
+        if self.remove(tag) {
+            self.acks.push(tag);
+        } else {
+            // The broker reports the unknown tag.
+            self.encode_ack(out, tag, false);
+        }
+    }
+
+    pub(super) fn nack(&mut self, out: &mut BytesMut, tag: u64, requeue: bool) {
+        self.encode_acks(out);
+        self.remove(tag);
+        self.frames += 1;
+        encode::basic_nack(out, self.channel, tag, requeue);
+    }
+
+    /// Encodes the kept acks. Returns the number of ack and nack frames encoded so far.
+    pub(super) fn encode_acks(&mut self, out: &mut BytesMut) -> u64 {
+        let oldest = self.unsettled.front().copied().unwrap_or(u64::MAX);
+        let (mut covered, mut highest) = (0, 0);
+        let mut acks = std::mem::take(&mut self.acks);
+        for tag in acks.drain(..) {
+            if tag < oldest {
+                (covered, highest) = (covered + 1, highest.max(tag));
+            } else {
+                self.encode_ack(out, tag, false);
+            }
+        }
+        self.acks = acks;
+        if covered > 0 {
+            self.encode_ack(out, highest, covered > 1);
+        }
+        self.frames
+    }
+
+    /// Forgets the deliveries of a closed channel, which the broker requeues.
+    pub(super) fn clear(&mut self) {
+        (self.unsettled, self.acks) = Default::default();
+    }
+
+    fn remove(&mut self, tag: u64) -> bool {
+        if self.unsettled.front() == Some(&tag) {
+            return self.unsettled.pop_front().is_some();
+        }
+        self.unsettled.binary_search(&tag).is_ok_and(|index| self.unsettled.remove(index).is_some())
+    }
+
+    fn encode_ack(&mut self, out: &mut BytesMut, tag: u64, multiple: bool) {
+        self.frames += 1;
+        encode::basic_ack(out, self.channel, tag, multiple);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use amq_protocol::{
+        frame::{AMQPFrame, parse_frame},
+        protocol::{AMQPClass, basic::AMQPMethod},
+    };
+
+    use super::*;
+
+    /// Settles deliveries as RabbitMQ does.
+    #[derive(Default)]
+    struct Broker {
+        unsettled: BTreeSet<u64>,
+        acked: BTreeSet<u64>,
+        frames: u64,
+    }
+
+    impl Broker {
+        fn read(&mut self, out: &mut BytesMut) {
+            let bytes = out.split();
+            let mut rest = &bytes[..];
+            while !rest.is_empty() {
+                let (after, frame) = parse_frame(rest).unwrap();
+                rest = after;
+                self.frames += 1;
+                match frame {
+                    AMQPFrame::Method(7, AMQPClass::Basic(AMQPMethod::Ack(ack))) => {
+                        let tag = ack.delivery_tag;
+                        assert!(self.unsettled.contains(&tag), "unknown delivery tag {tag}");
+                        let first = if ack.multiple { 0 } else { tag };
+                        self.acked.extend(self.unsettled.extract_if(first..=tag, |_| true));
+                    }
+                    AMQPFrame::Method(7, AMQPClass::Basic(AMQPMethod::Nack(nack))) => {
+                        assert!(!nack.multiple && self.unsettled.remove(&nack.delivery_tag));
+                    }
+                    other => panic!("{other:?}"),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_broker_acknowledges_exactly_the_acked_deliveries() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
+            let (mut broker, mut held, mut acked) =
+                (Broker::default(), Vec::new(), BTreeSet::new());
+            for tag in 1..200 {
+                ledger.delivered(tag);
+                broker.unsettled.insert(tag);
+                held.push(tag);
+                for _ in 0..random.usize(..3).min(held.len()) {
+                    let tag = held.remove(random.usize(..held.len().min(4)));
+                    if random.u8(..8) == 0 {
+                        ledger.nack(&mut out, tag, random.bool());
+                    } else {
+                        ledger.ack(&mut out, tag);
+                        acked.insert(tag);
+                    }
+                }
+                if random.u8(..5) == 0 {
+                    let frames = ledger.encode_acks(&mut out);
+                    broker.read(&mut out);
+                    assert_eq!((&broker.acked, broker.frames), (&acked, frames), "seed {seed}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn acks_below_the_oldest_unsettled_delivery_share_a_frame() {
+        let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
+        (1..=100).for_each(|tag| ledger.delivered(tag));
+        (1..=100).rev().filter(|tag| *tag != 98).for_each(|tag| ledger.ack(&mut out, tag));
+        assert_eq!(ledger.encode_acks(&mut out), 3, "1 to 97, 99 and 100");
+    }
+}
