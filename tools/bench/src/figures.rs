@@ -9,10 +9,12 @@ mod relay_memory;
 mod replay;
 mod scheduler_memory;
 
-use std::{fmt::Display, fs};
+use std::{fmt::Display, fs, process::Stdio};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use futures_util::future::LocalBoxFuture;
+use serde::de::DeserializeOwned;
+use tokio::process::Command;
 
 use crate::{
     Options,
@@ -97,6 +99,19 @@ fn row(
             |place| rounds.iter().filter_map(|round| round.get(place).copied()).collect();
         figures.iter().enumerate().map(|(place, figure)| figure.of(readings(place))).collect()
     })
+}
+
+/// Runs a [`measured_process`], and returns the JSON that it prints.
+async fn in_child<T: DeserializeOwned>(bench: &Bench, arguments: &[&str]) -> Result<T> {
+    let output = Command::new(std::env::current_exe()?)
+        .args(["--broker", &bench.broker, "--postgres", &bench.postgres])
+        .args(arguments)
+        .stderr(Stdio::inherit())
+        .kill_on_drop(true)
+        .output()
+        .await?;
+    ensure!(output.status.success(), "the measured process failed: {}", output.status);
+    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 /// What this process has to do, if a row has started it to measure it.

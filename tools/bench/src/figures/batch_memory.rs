@@ -1,12 +1,9 @@
 //! Whether the memory of a batch consumer grows with its backlog.
 
-use std::process::Stdio;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use sqlx::PgPool;
-use tokio::process::Command;
 
-use super::{Figure, Rounds, figure, memory};
+use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, declare, holds, send_all},
@@ -35,17 +32,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
 async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
     let queue = declare(&bench.mq, Classic).await?;
     send_all(bench.mq.clone(), queue.clone(), messages).await?;
-    let output = Command::new(std::env::current_exe()?)
-        .args(["--broker", &bench.broker, "--postgres", &bench.postgres, "--batches", &queue])
-        .args(["--messages", &messages.to_string()])
-        .stderr(Stdio::inherit())
-        .kill_on_drop(true)
-        .output()
-        .await?;
-    ensure!(output.status.success(), "the consuming process failed: {}", output.status);
+    let peak = in_child(bench, &["--batches", &queue, "--messages", &messages.to_string()]).await?;
     holds(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
-    Ok(serde_json::from_slice(&output.stdout)?)
+    Ok(peak)
 }
 
 /// Consumes a queue and prints the peak memory, for the process that measures.

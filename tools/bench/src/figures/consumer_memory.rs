@@ -1,7 +1,6 @@
 //! What a consumer's process takes while large messages wait for its handlers.
 
 use std::{
-    process::Stdio,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -10,11 +9,11 @@ use std::{
 };
 
 use acemq::{HandlerError, Message, RawBytes};
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use bytes::Bytes;
-use tokio::{process::Command, sync::Semaphore, time::sleep};
+use tokio::{sync::Semaphore, time::sleep};
 
-use super::{Figure, Rounds, figure, memory};
+use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, declare, holds, publisher},
@@ -47,17 +46,11 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
             to.send(&body).await?;
         }
         holds(&bench.mq, &queue, bench.messages).await?;
-        let output = Command::new(std::env::current_exe()?)
-            .args(["--broker", &bench.broker, "--hold", &queue])
-            .args(["--messages", &bench.messages.to_string()])
-            .stderr(Stdio::inherit())
-            .kill_on_drop(true)
-            .output()
-            .await?;
-        ensure!(output.status.success(), "the consuming process failed: {}", output.status);
+        let messages = bench.messages.to_string();
+        let figures = in_child(bench, &["--hold", &queue, "--messages", &messages]).await?;
         holds(&bench.mq, &queue, 0).await?;
         bench.mq.delete_queue(&queue).await?;
-        rounds.push(serde_json::from_slice(&output.stdout)?);
+        rounds.push(figures);
     }
     Ok(rounds)
 }

@@ -1,11 +1,11 @@
 //! What a client costs that does nothing.
 
-use std::{fs, process::Stdio, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use tokio::{process::Command, time::sleep};
+use tokio::time::sleep;
 
-use super::{Figure, Rounds, figure, memory};
+use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{Options, bench::Bench};
 
 pub(super) const ABOUT: &str = "how much more memory a process has for each of ten clients, of two \
@@ -25,14 +25,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);
     for _ in 0..bench.rounds {
-        let output = Command::new(std::env::current_exe()?)
-            .args(["--broker", &bench.broker, "--idle"])
-            .stderr(Stdio::inherit())
-            .kill_on_drop(true)
-            .output()
-            .await?;
-        ensure!(output.status.success(), "the idle process failed: {}", output.status);
-        rounds.push(serde_json::from_slice(&output.stdout)?);
+        rounds.push(in_child(bench, &["--idle"]).await?);
     }
     Ok(rounds)
 }

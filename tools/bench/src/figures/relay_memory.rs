@@ -1,13 +1,13 @@
 //! What a relay's process takes while it drains a large outbox.
 
-use std::{process::Stdio, time::Duration};
+use std::time::Duration;
 
 use acemq::{Client, ErrorKind, OutboxRelay, OutboxStore as _};
 use acemq_sql::PostgresOutbox;
 use anyhow::{Result, ensure};
-use tokio::{process::Command, time::sleep};
+use tokio::time::sleep;
 
-use super::{Figure, Rounds, figure, memory};
+use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, declare, holds},
@@ -32,18 +32,11 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
         for _ in 0..bench.rounds {
             let queue = declare(&bench.mq, Classic).await?;
             outbox.fill(&bench.mq, &queue, bench.messages).await?;
-            let output = Command::new(std::env::current_exe()?)
-                .args(["--broker", &bench.broker, "--postgres", &bench.postgres])
-                .args(["--drain", &outbox.table])
-                .stderr(Stdio::inherit())
-                .kill_on_drop(true)
-                .output()
-                .await?;
-            ensure!(output.status.success(), "the draining process failed: {}", output.status);
+            let figures = in_child(bench, &["--drain", &outbox.table]).await?;
             holds(&bench.mq, &queue, bench.messages).await?;
             ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
             delete(&bench.mq, &queue).await?;
-            rounds.push(serde_json::from_slice(&output.stdout)?);
+            rounds.push(figures);
         }
         Ok(rounds)
     })

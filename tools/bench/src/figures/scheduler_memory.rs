@@ -1,12 +1,12 @@
 //! What messages that wait cost the process that has scheduled them.
 
-use std::{process::Stdio, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::{process::Command, time::sleep};
+use tokio::time::sleep;
 
-use super::{Figure, Rounds, figure, memory};
+use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, body, declare, holds},
@@ -29,17 +29,11 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);
     for _ in 0..bench.rounds {
         let queue = declare(&bench.mq, Classic).await?;
-        let output = Command::new(std::env::current_exe()?)
-            .args(["--broker", &bench.broker, "--schedule", &queue])
-            .args(["--messages", &bench.messages.to_string()])
-            .stderr(Stdio::inherit())
-            .kill_on_drop(true)
-            .output()
-            .await?;
-        ensure!(output.status.success(), "the scheduling process failed: {}", output.status);
+        let messages = bench.messages.to_string();
+        let figures = in_child(bench, &["--schedule", &queue, "--messages", &messages]).await?;
         holds(&bench.mq, &queue, WARM_UP + bench.messages).await?;
         bench.mq.delete_queue(&queue).await?;
-        rounds.push(serde_json::from_slice(&output.stdout)?);
+        rounds.push(figures);
     }
     Ok(rounds)
 }
