@@ -1,6 +1,9 @@
 //! `acemq dlq export` and `acemq dlq import`.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
 
 use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -50,7 +53,7 @@ Examples:
 
 /// Add exported messages to a dead-letter queue
 ///
-/// A file is checked before anything is published. Importing twice adds the messages twice.
+/// A file is checked before anything is published.
 #[derive(Args, Debug)]
 #[command(after_help = IMPORT_EXAMPLES)]
 pub(super) struct Import {
@@ -59,6 +62,9 @@ pub(super) struct Import {
     queue: String,
     /// Output of `acemq dlq export`, or - for standard input
     file: PathBuf,
+    /// Skip messages that the queue already has, for example to resume an interrupted import
+    #[arg(long)]
+    skip_existing: bool,
     #[command(flatten)]
     queues: QueueArguments,
 }
@@ -105,15 +111,29 @@ impl Import {
         }
         let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
         let work = async |queues: &Queues<'_>| {
-            queues.inspect(&name).await?;
-            let mut imported = 0;
-            let result = self.publish(&name, queues, &mut imported, context).await;
-            let messages = counted(imported, "message");
-            ignore_broken_pipe(match output.is_json() {
-                true => output.object(&json!({ "queue": name, "imported": imported })),
-                false => output.line(format!("imported {messages} into {name}")),
+            let queue = queues.inspect(&name).await?;
+            let mut tally = Tally::default();
+            if self.skip_existing {
+                let add = |message| {
+                    tally.add_existing(&message);
+                    true
+                };
+                queues.scan(&queue, u64::MAX, add).await?;
+            }
+            let result = self.publish(&name, queues, &mut tally, context).await;
+            let Tally { imported, skipped, .. } = tally;
+            let summary = format!("imported {} into {name}", counted(imported, "message"));
+            ignore_broken_pipe(if output.is_json() {
+                output.object(&json!({ "queue": name, "imported": imported, "skipped": skipped }))
+            } else if skipped > 0 {
+                output.line(format!("{summary}, skipped {skipped} already there"))
+            } else {
+                output.line(summary)
             })?;
-            result
+            result.map_err(|failure| match imported {
+                0 => failure,
+                _ => failure.also("to resume, repeat the command with --skip-existing"),
+            })
         };
         self.queues.with(context, work).await
     }
@@ -122,7 +142,7 @@ impl Import {
         &self,
         name: &str,
         queues: &Queues<'_>,
-        imported: &mut u64,
+        tally: &mut Tally,
         context: &Context,
     ) -> Result {
         let (file, (sender, mut messages)) = (self.file.clone(), mpsc::channel(BATCH));
@@ -138,15 +158,41 @@ impl Import {
             if batch.is_empty() {
                 return reading.await.map_err(std::io::Error::from)?;
             }
+            batch.retain(|(message, _)| !tally.skip(message));
             let confirms = batch.iter().map(async |(message, place)| {
                 let confirmed = queues.mq.import(name, message).await;
                 confirmed.map_err(|error| Failure::from(error).during(place))
             });
             let confirms = join_all(confirms).await;
-            *imported += confirms.iter().flatten().count() as u64;
-            progress.set(*imported);
+            tally.imported += confirms.iter().flatten().count() as u64;
+            progress.set(tally.imported);
             confirms.into_iter().collect::<Result>()?;
         }
+    }
+}
+
+#[derive(Default)]
+struct Tally {
+    /// How many messages of each fingerprint the queue has that no input has matched yet.
+    existing: HashMap<String, u64>,
+    imported: u64,
+    skipped: u64,
+}
+
+impl Tally {
+    fn add_existing(&mut self, message: &QueuedMessage) {
+        *self.existing.entry(message.fingerprint()).or_default() += 1;
+    }
+
+    /// Each queued message matches one input, so identical messages keep their number.
+    fn skip(&mut self, message: &QueuedMessage) -> bool {
+        if self.existing.is_empty() {
+            return false;
+        }
+        let Some(left @ 1..) = self.existing.get_mut(&message.fingerprint()) else { return false };
+        *left -= 1;
+        self.skipped += 1;
+        true
     }
 }
 

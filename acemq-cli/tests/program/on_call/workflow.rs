@@ -129,6 +129,26 @@ async fn an_export_is_imported_with_its_bytes_properties_and_header_types() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_import_resumes_without_duplicates() {
+    on_every_site(async |site| {
+        let reasons = ["first", "twin", "twin", "last"];
+        site.fail(reasons.map(|reason| ("o-1".to_owned(), reason.to_owned()))).await;
+        let export = site.ends(0, "dlq export QUEUE").text();
+        let third = export.match_indices('\n').nth(1).unwrap().0 + 10;
+        let cut = site.command("dlq import QUEUE.parked -").fed(&export[..third]);
+        assert!(cut.code == Some(2) && cut.stderr.contains("--skip-existing"), "{cut:?}");
+        for (imported, skipped) in [(2, 2), (0, 4)] {
+            let mut resume = site.command("dlq import QUEUE.parked - --skip-existing --json");
+            let summary = resume.fed(&export).done().objects().remove(0);
+            assert_eq!([&summary["imported"], &summary["skipped"]], [imported, skipped]);
+        }
+        let (after, before) = (site.peek(&site.parked).await, site.peek(&site.dlq).await);
+        assert_eq!(fingerprints(&after), fingerprints(&before));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_fingerprint_takes_its_own_message_and_takes_it_once() {
     on_every_site(async |site| {
         let reasons = ["first", "twin", "twin", "last"];
