@@ -26,8 +26,8 @@ use crate::{bench::Bench, finding::Finding, row::Row};
 const SERIAL: &str = "publishing one message after the other, each persistent, mandatory and \
     confirmed";
 const PIPELINED: &str = "publishing with 1,000 confirms in flight, persistent and mandatory";
-const CONSUME: &str = "consuming with prefetch 200, as many handlers at once, and an \
-    acknowledgement for each message after its handler; all get identical messages, without headers";
+const CONSUME: &str = "consuming with prefetch 200, as many handlers at once, and \
+    each message acknowledged after its handler; all get identical messages, without headers";
 const REQUEST: &str = "one request after the other by direct reply-to, persistent, mandatory and \
     confirmed, to a responder on another connection that has its reply confirmed before it \
     acknowledges; a request ends with its reply, also before its confirm";
@@ -45,7 +45,7 @@ pub(crate) fn all() -> Vec<Row> {
     vec![
         row("peers/publish/serial", SERIAL, Kind::Publish, 1).messages(300),
         row("peers/publish/pipelined", PIPELINED, Kind::Publish, 1_000).messages(5_000),
-        row("peers/consume", CONSUME, Kind::Consume, 200).messages(10_000),
+        row("peers/consume", CONSUME, Kind::Consume, 200).rounds(9).messages(10_000),
         row("peers/request", REQUEST, Kind::Request, 20).messages(300),
         row("peers/retry", RETRY, Kind::Retry, 200).messages(3_000),
         row("peers/outbox/add", ADD, Kind::Add, 1).messages(500),

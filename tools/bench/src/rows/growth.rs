@@ -39,7 +39,7 @@ pub(super) fn rows() -> Vec<Row> {
     vec![
         Row::new("growth/queues", QUEUES, queues).messages(4_000),
         Row::new("growth/publishers", PUBLISHERS, publishers).messages(1_280),
-        Row::new("growth/bodies", BODIES, bodies).messages(2_000),
+        Row::new("growth/bodies", BODIES, bodies).rounds(9).messages(2_000),
         Row::new("growth/table", TABLE, table).messages(8_000),
     ]
 }

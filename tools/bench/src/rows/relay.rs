@@ -54,7 +54,9 @@ pub(super) fn rows() -> Vec<Row> {
     });
     let raw = [(Classic, 0.65), (Quorum, 0.50)].map(|(kind, limit)| {
         let pairs = async move |bench: &Bench| against_raw(bench, kind).await;
-        Row::compare(format!("relay/raw/{kind}"), RAW, at_least(limit), pairs).messages(10_000)
+        Row::compare(format!("relay/raw/{kind}"), RAW, at_least(limit), pairs)
+            .rounds(17)
+            .messages(10_000)
     });
     let postgres = [(Classic, 13.0), (Quorum, 18.0)].map(|(kind, limit)| {
         let pairs = async move |bench: &Bench| postgres_one_by_one(bench, kind).await;
