@@ -49,6 +49,8 @@ pub(super) enum Address {
     Queue {
         name: Arc<str>,
         losses: u64,
+        /// Closes before the reading task notices the loss.
+        channel: Arc<dyn Settler>,
     },
     /// Nowhere for the moment.
     Lost {
@@ -84,11 +86,10 @@ impl Source {
         }
     }
 
-    /// What acknowledges, where that is needed.
-    fn settler(&self) -> Option<Arc<dyn Settler>> {
+    fn settler(&self) -> Arc<dyn Settler> {
         match self {
-            Self::Queue(channel) => Some(channel.settler()),
-            Self::Direct(_) => None,
+            Self::Queue(channel) => channel.settler(),
+            Self::Direct(replies) => replies.settler(),
         }
     }
 
@@ -167,9 +168,13 @@ impl Replies {
     /// once the requester is closed.
     pub(super) async fn address(&self) -> Option<(Arc<str>, u64)> {
         let mut address = self.address.subscribe();
-        let known = address.wait_for(|address| !matches!(address, Address::Lost { .. })).await;
-        match known.as_deref() {
-            Ok(Address::Queue { name, losses }) => Some((Arc::clone(name), *losses)),
+        let is_known = |address: &Address| match address {
+            Address::Queue { channel, .. } => channel.is_open(),
+            Address::Lost { .. } => false,
+            Address::Closed => true,
+        };
+        match address.wait_for(is_known).await.as_deref() {
+            Ok(Address::Queue { name, losses, .. }) => Some((Arc::clone(name), *losses)),
             _ => None,
         }
     }
@@ -195,7 +200,8 @@ impl Replies {
         } else {
             Source::Queue(self.subscribe_to_queue().await?)
         };
-        self.set_address(Address::Queue { name: self.queue(), losses: self.losses() });
+        let (name, losses, channel) = (self.queue(), self.losses(), source.settler());
+        self.set_address(Address::Queue { name, losses, channel });
         Ok(source)
     }
 
@@ -273,9 +279,7 @@ impl Replies {
                 ConsumeEvent::Delivery(reply) => {
                     let tag = reply.tag;
                     self.give(reply);
-                    if let Some(settler) = &settler {
-                        settler.ack(tag);
-                    }
+                    settler.ack(tag);
                 }
                 ConsumeEvent::Ended(end) => return end.to_string(),
             }

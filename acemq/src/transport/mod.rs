@@ -337,6 +337,9 @@ pub(crate) const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 pub(crate) trait ReplyStream: Send + fmt::Debug {
     /// As [`ConsumeChannel::poll_next`].
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConsumeEvent>;
+
+    /// Reports whether replies can still arrive. Its acks and nacks send nothing.
+    fn settler(&self) -> Arc<dyn Settler>;
 }
 
 /// Settles deliveries of one channel. Nothing here waits, and what comes after the channel's end

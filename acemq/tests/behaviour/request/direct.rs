@@ -141,6 +141,45 @@ async fn a_lost_connection_fails_what_is_in_flight_at_once_and_the_next_request_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_waits_for_the_next_channel_before_the_requester_notices_a_loss() {
+    on_rabbitmq(async |broker| {
+        let bench = Bench::new(&broker).await;
+        let _responder = bench.shouter().await;
+        let mut proxy = Proxy::in_front_of(&broker.url).await;
+        let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
+        // The requester's task gets a runtime that stalls until `resume` is dropped.
+        let (resume, stalled) = std::sync::mpsc::channel::<()>();
+        let (started, requester) = tokio::sync::oneshot::channel();
+        let (_finish, finished) = tokio::sync::oneshot::channel::<()>();
+        let client = mq.clone();
+        tokio::task::spawn_blocking(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                let requester = client.requester().direct_reply_to().await.unwrap();
+                started.send(requester).unwrap();
+                stalled.recv().unwrap_err();
+                finished.await.unwrap_err();
+            });
+        });
+        let requester = requester.await.unwrap();
+        let requests = bench.requests(&requester);
+
+        proxy.cut().await;
+        proxy.restore().await;
+        let probes = format!("{}.dlq", bench.queue);
+        let is_connected = async || mq.send_to_queue(&probes, "probe").await.is_ok();
+        eventually("the client reconnects", SOON, is_connected).await;
+        let request = "after".to_owned();
+        let request = requests.request(&request).timeout(SOON).into_future();
+        let (reply, ()) = tokio::join!(biased; request, async { drop(resume) });
+        assert_eq!(reply.unwrap(), "AFTER");
+        mq.close().await.unwrap();
+        bench.mq.close().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reply_to_nobody_without_a_queue_is_not_noticed_and_its_request_is_done_with() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;

@@ -10,7 +10,7 @@ use std::{
 use tokio::sync::oneshot;
 
 use crate::transport::{
-    ConsumeEnd, ConsumeEvent, Delivery, Properties, ReplyStream,
+    ConsumeEnd, ConsumeEvent, Delivery, Properties, ReplyStream, Settler,
     amqp::frame::{assembly::Assembly, decode::Method},
 };
 
@@ -89,6 +89,21 @@ impl Inbox {
     }
 }
 
+/// The broker acknowledges direct replies itself.
+impl Settler for Inbox {
+    fn is_open(&self) -> bool {
+        self.lock().end.is_none()
+    }
+
+    fn ack(&self, _: u64) -> bool {
+        self.is_open()
+    }
+
+    fn nack(&self, _: u64, _: bool) -> bool {
+        self.is_open()
+    }
+}
+
 impl Arrived {
     fn wake(&mut self) {
         if let Some(reader) = self.reader.take() {
@@ -115,6 +130,10 @@ impl ReplyStream for DirectReplies {
         }
         arrived.reader = Some(context.waker().clone());
         Poll::Pending
+    }
+
+    fn settler(&self) -> Arc<dyn Settler> {
+        Arc::clone(&self.inbox) as Arc<dyn Settler>
     }
 }
 
