@@ -1,8 +1,15 @@
 use super::*;
 use crate::transport::ConsumeEnd;
 
-/// Acknowledges `count` messages at full speed and closes; how many come back.
-async fn come_back_after_close(url: &str, link: &Arc<dyn Link>, queue: &str, cancel: bool) -> u64 {
+/// Acknowledges all but the `kept` oldest messages at full speed and closes. Returns how many are
+/// requeued. Behind a kept message, each ack has its own frame.
+async fn come_back_after_close(
+    url: &str,
+    link: &Arc<dyn Link>,
+    queue: &str,
+    cancel: bool,
+    kept: usize,
+) -> u64 {
     const COUNT: usize = 10_000;
     let verdicts: Vec<_> =
         (0..COUNT).map(|number| send(link, message("", queue, &format!("m-{number}")))).collect();
@@ -18,7 +25,7 @@ async fn come_back_after_close(url: &str, link: &Arc<dyn Link>, queue: &str, can
         assert!(!delivery.redelivered);
         if cancel && number >= COUNT - 500 {
             held.push(delivery.tag);
-        } else {
+        } else if number >= kept {
             assert!(settler.ack(delivery.tag));
         }
     }
@@ -41,9 +48,9 @@ async fn nothing_acknowledged_comes_back_after_close() {
         let link = dial(&url).await;
         for cancel in [false, true] {
             let queue = declare(&link, quorum()).await;
-            for run in 0..2 {
-                let back = come_back_after_close(&url, &link, &queue, cancel).await;
-                assert_eq!(back, 0, "run {run}, cancelled first: {cancel}");
+            for kept in [0, 1, 2] {
+                let back = come_back_after_close(&url, &link, &queue, cancel, kept).await;
+                assert_eq!(back, kept as u64, "cancelled first: {cancel}");
             }
             link.delete_queue(&queue).await.unwrap();
         }
