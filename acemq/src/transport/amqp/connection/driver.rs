@@ -8,11 +8,15 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use arrayvec::ArrayVec;
 use bytes::BytesMut;
-use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::{
+    io::{AsyncRead as _, AsyncWrite as _, ReadBuf},
+    time::{Instant, Sleep, sleep_until},
+};
 
 use super::{handle::Connection, socket::Socket};
 use crate::transport::{
@@ -34,6 +38,9 @@ const TAKEOVER_ROUNDS: usize = 128;
 /// Two heartbeat timeouts, in ticks of half a timeout.
 const MAX_SILENT_TICKS: u8 = 4;
 
+/// The least time between two writes of deferred acks.
+const ACK_INTERVAL: Duration = Duration::from_millis(1);
+
 pub(super) const CLOSED: &str = "closed by the client";
 
 pub(super) struct Driver {
@@ -47,6 +54,8 @@ pub(super) struct Driver {
     closing: bool,
     read_buffer: Vec<u8>,
     splitter: Splitter,
+    /// Runs while deferred acks have to wait.
+    ack_timer: Option<Pin<Box<Sleep>>>,
     /// Heartbeat ticks since the last byte was read.
     silent_ticks: u8,
     /// Set by the task and cleared by the watchdog.
@@ -64,6 +73,7 @@ impl Driver {
             closing: false,
             read_buffer: vec![0; READ_SIZE],
             splitter: Splitter::default(),
+            ack_timer: None,
             silent_ticks: 0,
             polled: false,
         }
@@ -73,6 +83,7 @@ impl Driver {
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.polled = true;
         self.connection.registry.register_waker(context);
+        self.pace_acks(context);
         while self.transfer(context) {}
         if self.connection.has_ended() { Poll::Ready(()) } else { Poll::Pending }
     }
@@ -80,6 +91,7 @@ impl Driver {
     /// Does I/O without the runtime. Returns whether there was any.
     pub(super) fn take_over(&mut self) -> bool {
         let context = &mut Context::from_waker(Waker::noop());
+        self.connection.registry.announce_deferred();
         self.socket.bypass_reactor(true);
         let rounds = (0..TAKEOVER_ROUNDS).take_while(|_| self.transfer(context)).count();
         self.socket.bypass_reactor(false);
@@ -107,6 +119,7 @@ impl Driver {
     /// Queues `connection.close` behind all pending frames, which may include acks.
     pub(super) fn close(&mut self) {
         if !std::mem::replace(&mut self.closing, true) {
+            self.connection.registry.announce_deferred();
             self.connection.registry.take_outgoing(&mut self.out);
             control::close(&mut self.out.tail);
         }
@@ -125,6 +138,19 @@ impl Driver {
         self.socket.bypass_reactor(true);
         if self.write(context).is_ok() {
             let _ = Pin::new(&mut self.socket).poll_shutdown(context);
+        }
+    }
+
+    /// Releases deferred acks at most once per [`ACK_INTERVAL`]. After a pause, none waits.
+    fn pace_acks(&mut self, context: &mut Context<'_>) {
+        while self.ack_timer.as_mut().is_none_or(|timer| timer.as_mut().poll(context).is_ready())
+            && self.connection.registry.announce_deferred()
+        {
+            let deadline = Instant::now() + ACK_INTERVAL;
+            match &mut self.ack_timer {
+                Some(timer) => timer.as_mut().reset(deadline),
+                None => self.ack_timer = Some(Box::pin(sleep_until(deadline))),
+            }
         }
     }
 

@@ -36,6 +36,8 @@ struct State {
     registered: HashMap<u16, Registered>,
     /// Channels with pending frames, oldest first.
     announced: VecDeque<u16>,
+    /// Channels whose acks may wait for more.
+    deferred: VecDeque<u16>,
     ended: Option<String>,
     active: bool,
     idle_watchdog: Option<Thread>,
@@ -46,6 +48,14 @@ struct Registered {
     id: ChannelId,
     /// Whether to remove the channel once its pending frames are taken.
     closed: bool,
+}
+
+impl State {
+    fn announce_deferred(&mut self) -> bool {
+        let has_any = !self.deferred.is_empty();
+        self.announced.append(&mut self.deferred);
+        has_any
+    }
 }
 
 impl ChannelRegistry {
@@ -83,11 +93,28 @@ impl ChannelRegistry {
         self.waker.wake();
     }
 
-    /// Tells the driver that a channel has frames to write.
+    /// Tells the driver that a channel has frames to write. Deferred acks precede them.
     pub(crate) fn announce(&self, number: u16) {
+        self.notify(|state| {
+            state.announce_deferred();
+            state.announced.push_back(number);
+        });
+    }
+
+    /// Tells the driver that a channel has acks, which may wait for more.
+    pub(crate) fn defer(&self, number: u16) {
+        self.notify(|state| state.deferred.push_back(number));
+    }
+
+    /// Ends the wait of all deferred acks. Returns whether there were any.
+    pub(crate) fn announce_deferred(&self) -> bool {
+        self.lock().announce_deferred()
+    }
+
+    fn notify(&self, update: impl FnOnce(&mut State)) {
         let watchdog = {
             let mut state = self.lock();
-            state.announced.push_back(number);
+            update(&mut state);
             state.active = true;
             state.idle_watchdog.take()
         };

@@ -59,6 +59,32 @@ async fn nothing_acknowledged_comes_back_after_close() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_acks_reach_the_broker_without_further_traffic() {
+    const PREFETCH: u16 = 64;
+    for (_, url) in testkit::brokers() {
+        let link = dial(&url).await;
+        let queue = declare(&link, Headers::new()).await;
+        let sent: Vec<_> =
+            (0..PREFETCH * 2).map(|_| send(&link, message("", &queue, "m"))).collect();
+        for pending in sent {
+            verdict(pending).await.unwrap();
+        }
+        let mut channel = subscribe(&link, &queue, PREFETCH).await;
+        for _ in 0..PREFETCH {
+            next(&mut channel).await;
+        }
+        // The window is full, so each further delivery shows that one ack has arrived.
+        for tag in 1..=PREFETCH {
+            assert!(channel.settler().ack(tag.into()));
+            assert!(matches!(next(&mut channel).await, ConsumeEvent::Delivery(_)));
+        }
+        channel.close().await.unwrap();
+        link.delete_queue(&queue).await.unwrap();
+        link.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_queue_ends_its_consumer_and_nothing_else() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;

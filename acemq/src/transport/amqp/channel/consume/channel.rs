@@ -43,7 +43,7 @@ pub(super) struct SubscriptionChannel {
 pub(super) struct State {
     /// Frames for the socket.
     pub(super) out: BytesMut,
-    /// Whether the driver knows that there are frames or acks to write.
+    /// Whether the driver knows that it has to write `out` and the acks.
     announced: bool,
     pub(super) arrived: VecDeque<Delivery>,
     partial: Assembly,
@@ -127,21 +127,41 @@ impl SubscriptionChannel {
 
     /// Queues frames unless the channel is closing or closed.
     pub(super) fn write(&self, write: impl FnOnce(&mut State, u16)) -> Result<(), CloseReason> {
-        let announce = {
-            let mut state = self.lock();
-            if let Some(closed) = &state.closed {
-                return Err(closed.clone());
-            }
-            if state.closing {
-                return Err(CloseReason::Closed);
-            }
-            write(&mut state, self.number);
-            state.announce()
-        };
-        if announce {
-            self.connection.registry.announce(self.number);
+        let mut state = self.lock_open()?;
+        write(&mut state, self.number);
+        self.announce(state);
+        Ok(())
+    }
+
+    /// Queues acks unless the channel is closing or closed. A few may wait for more.
+    pub(super) fn write_acks(&self, tags: &[u64]) -> Result<(), CloseReason> {
+        let mut state = self.lock_open()?;
+        let State { ledger, out, prefetch, .. } = &mut *state;
+        let is_deferred = ledger.has_acks();
+        tags.iter().for_each(|tag| ledger.ack(out, *tag));
+        if ledger.is_due(*prefetch) || !out.is_empty() {
+            self.announce(state);
+        } else if !is_deferred {
+            drop(state);
+            self.connection.registry.defer(self.number);
         }
         Ok(())
+    }
+
+    fn lock_open(&self) -> Result<MutexGuard<'_, State>, CloseReason> {
+        let state = self.lock();
+        match &state.closed {
+            Some(closed) => Err(closed.clone()),
+            None if state.closing => Err(CloseReason::Closed),
+            None => Ok(state),
+        }
+    }
+
+    fn announce(&self, mut state: MutexGuard<'_, State>) {
+        if !std::mem::replace(&mut state.announced, true) {
+            drop(state);
+            self.connection.registry.announce(self.number);
+        }
     }
 
     fn on_method(self: &Arc<Self>, method: Method<'_>) {
@@ -243,10 +263,6 @@ impl State {
     /// See [`Ledger::encode_acks`].
     pub(super) fn encode_acks(&mut self) -> u64 {
         self.ledger.encode_acks(&mut self.out)
-    }
-
-    fn announce(&mut self) -> bool {
-        !std::mem::replace(&mut self.announced, true)
     }
 
     fn answer(&mut self) {

@@ -10,6 +10,9 @@ use bytes::BytesMut;
 
 use crate::transport::amqp::frame::encode;
 
+/// RabbitMQ 4.2 uses a fifth less CPU time with 16 acks per frame than with 3, and no less with 50.
+const MAX_DEFERRED: u16 = 32;
+
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     channel: u16,
@@ -38,6 +41,15 @@ impl Ledger {
             // The broker reports the unknown tag.
             self.encode_ack(out, tag, false);
         }
+    }
+
+    pub(super) fn has_acks(&self) -> bool {
+        !self.acks.is_empty()
+    }
+
+    /// Whether the kept acks must not wait for more, because they withhold an eighth of the prefetch.
+    pub(super) fn is_due(&self, prefetch: u16) -> bool {
+        self.acks.len() >= usize::from(MAX_DEFERRED.min(prefetch / 8))
     }
 
     pub(super) fn nack(&mut self, out: &mut BytesMut, tag: u64, requeue: bool) {

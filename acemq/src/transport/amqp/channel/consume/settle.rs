@@ -78,8 +78,7 @@ impl Settler for SubscriptionChannel {
     }
 
     fn ack_all(&self, tags: &[u64]) -> bool {
-        self.write(|state, _| tags.iter().for_each(|tag| state.ledger.ack(&mut state.out, *tag)))
-            .is_ok()
+        self.write_acks(tags).is_ok()
     }
 
     fn nack(&self, tag: u64, requeue: bool) -> bool {

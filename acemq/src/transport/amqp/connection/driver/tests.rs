@@ -214,6 +214,32 @@ async fn pending_frames_precede_the_close_and_none_follow_it() {
     tokio::join!(driver.close(), driver.close(), script);
 }
 
+#[tokio::test(start_paused = true)]
+async fn deferred_acks_wait_only_behind_recent_ones() {
+    let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(64));
+    let mut driver = Driver::new(Box::new(socket), Arc::clone(&connection));
+    let mut writes_after = |step: &dyn Fn(&mut Driver)| {
+        step(&mut driver);
+        assert!(driver.poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        broker.read(&mut [0; 64]).now_or_never().is_some()
+    };
+    let defer = |_: &mut Driver| connection.registry.defer(2);
+    assert!(writes_after(&defer));
+    assert!(!writes_after(&defer));
+    tokio::time::sleep(ACK_INTERVAL * 2).await;
+    assert!(writes_after(&|_| {}));
+
+    let another_channel = |_: &mut Driver| connection.registry.announce(1);
+    let watchdog = |driver: &mut Driver| assert!(driver.take_over());
+    for release in [&another_channel as &dyn Fn(&mut Driver), &watchdog] {
+        assert!(!writes_after(&defer));
+        assert!(writes_after(release));
+    }
+    assert!(!writes_after(&defer));
+    driver.close();
+    assert!(driver.out.to_vec().starts_with(b"words"));
+}
+
 #[tokio::test]
 async fn the_brokers_close_is_answered() {
     let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(64));
