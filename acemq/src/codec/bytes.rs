@@ -13,13 +13,20 @@ use crate::error::Result;
 #[derive(Clone, Debug)]
 pub struct RawBytes {
     content_type: String,
+    accepts_any: bool,
 }
 
 impl RawBytes {
     /// Uses the given content type, such as `application/pdf`.
     #[must_use]
     pub fn of_type(content_type: impl Into<String>) -> Self {
-        Self { content_type: content_type.into() }
+        Self { content_type: content_type.into(), accepts_any: false }
+    }
+
+    /// Reads messages of any content type, or without one. Writes `application/octet-stream`.
+    #[must_use]
+    pub fn any() -> Self {
+        Self { accepts_any: true, ..Self::default() }
     }
 }
 
@@ -61,7 +68,8 @@ impl Encode<[u8]> for RawBytes {
 
 impl Decode<Bytes> for RawBytes {
     fn accepts(&self, content_type: Option<&str>) -> bool {
-        content_type.is_some_and(|content_type| is_type(content_type, &self.content_type))
+        self.accepts_any
+            || content_type.is_some_and(|content_type| is_type(content_type, &self.content_type))
     }
 
     fn native_type(&self) -> Option<&str> {

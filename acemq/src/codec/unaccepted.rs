@@ -25,7 +25,8 @@ pub(crate) fn no_codec_reads(content_type: Option<&str>, codec: &str) -> Error {
         ),
         None => format!(
             "no codec here reads a message without a content type: the codec is `{codec}`; for \
-             JSON, set `Json` with `.codec(…)`, or publish with a content type"
+             JSON, set `Json` with `.codec(…)`; for bytes, `RawBytes::any()`; or publish with a \
+             content type"
         ),
     };
     Error::new(ErrorKind::Decode, text)

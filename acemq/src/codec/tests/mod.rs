@@ -68,7 +68,7 @@ fn json_reads_its_own_types_and_what_has_none() {
 }
 
 #[test]
-fn text_and_bytes_read_their_own_type_only() {
+fn text_and_bytes_read_only_their_own_type_by_default() {
     let text = |content_type| Decode::<String>::accepts(&Text, content_type);
     assert!(text(Some("text/plain; charset=utf-8")) && text(Some("TEXT/PLAIN")));
     assert!(!text(None) && !text(Some("text/html")));
@@ -78,6 +78,7 @@ fn text_and_bytes_read_their_own_type_only() {
     assert!(!bytes(None) && !bytes(Some("application/json")));
     let pdf = RawBytes::of_type("application/pdf");
     assert!(pdf.accepts(Some("application/pdf; v=1")) && !pdf.accepts(None));
+    assert!(RawBytes::any().accepts(None) && RawBytes::any().accepts(Some("image/png")));
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ async fn publish(mq: &Client, job: &Job, body: Bytes) -> Result<()> {
 }
 
 fn consumer(mq: &Client, job: &Job) -> ConsumerBuilder<Bytes, RawBytes> {
-    let consumer = mq.consumer::<Bytes>(&job.queue).codec(RawBytes::default());
+    let consumer = mq.consumer::<Bytes>(&job.queue).codec(RawBytes::any());
     consumer.prefetch(job.window).concurrency(job.window.into())
 }
 
