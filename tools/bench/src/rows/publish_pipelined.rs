@@ -20,7 +20,7 @@ const TASKS: &str = "1,000 tasks that `send().await` one message after the other
     against lapin with 1,000 confirms of the same messages in flight from one task and no write \
     awaited on its own; persistent and mandatory";
 const ENVELOPE: &str = "lapin publishing messages with the headers, id and content type \
-    that the family's wire format asks for, against lapin publishing bare bodies, both with 1,000 \
+    that acemq's wire format requires, against lapin publishing bare bodies, both with 1,000 \
     confirms in flight: what the format costs, whoever writes it";
 
 /// What `send_all` has in flight unless told otherwise.
