@@ -175,4 +175,16 @@ mod tests {
         (1..=100).rev().filter(|tag| *tag != 98).for_each(|tag| ledger.ack(&mut out, tag));
         assert_eq!(ledger.encode_acks(&mut out), 3, "1 to 97, 99 and 100");
     }
+
+    #[test]
+    fn deferred_acks_are_due_at_an_eighth_of_the_prefetch() {
+        for (prefetch, due_at) in [(1, 1), (15, 1), (16, 2), (200, 25), (u16::MAX, 32)] {
+            let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
+            for tag in 1..=due_at {
+                ledger.delivered(tag);
+                ledger.ack(&mut out, tag);
+                assert_eq!(ledger.is_due(prefetch), tag == due_at, "ack {tag} of {prefetch}");
+            }
+        }
+    }
 }
