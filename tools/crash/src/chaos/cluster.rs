@@ -90,6 +90,8 @@ impl Cluster {
                 ip(&format!("link set node{number} nomaster")).await?;
                 sleep(step.lasts).await;
                 ip(&format!("link set node{number} master hub")).await?;
+                // An ARP query that failed during the cut would refuse the next connection.
+                ip("neighbour flush all").await?;
             }
             Fault::NodePartition => {
                 black_holes("add", number, count).await?;
