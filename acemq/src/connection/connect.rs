@@ -290,6 +290,7 @@ impl Connect {
             owned: Mutex::default(),
             paused: tokio::sync::watch::Sender::new(false),
             suspect_lock: crate::sync::TryLock::default(),
+            moving_suspects: tokio_util::task::TaskTracker::new(),
             transport,
             publish_interceptors,
             consume_interceptors,

@@ -40,6 +40,7 @@ use tokio::{
     sync::{Semaphore, watch},
     time::Instant,
 };
+use tokio_util::task::TaskTracker;
 
 pub(crate) use self::{
     close::{HealthCheck, Owned},
@@ -91,6 +92,7 @@ pub(crate) struct Inner {
     owned: Mutex<Owned>,
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
+    moving_suspects: TaskTracker,
 }
 
 impl Client {
@@ -183,6 +185,11 @@ impl Client {
     /// Held for the one message in this client that is suspected of crashing the process.
     pub(crate) fn suspect_lock(&self) -> &TryLock {
         &self.0.suspect_lock
+    }
+
+    /// Has a token for each consumer that is moving suspects back to its queue.
+    pub(crate) fn moving_suspects(&self) -> &TaskTracker {
+        &self.0.moving_suspects
     }
 
     pub(crate) fn meters(&self) -> &Meters {

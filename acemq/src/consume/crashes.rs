@@ -24,11 +24,19 @@ pub(super) const SUSPECT: u32 = 2;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Screening {
     Clear,
+    /// It runs like any other, but may have caused the last crash.
+    CrashedOnce,
     /// Its count has risen, and has to be recorded by a copy.
     Record,
     /// It must run as the client's only suspect.
     Suspect,
     DeadLetter(String),
+}
+
+impl Screening {
+    pub(super) fn is_clear(&self) -> bool {
+        matches!(self, Self::Clear | Self::CrashedOnce)
+    }
 }
 
 pub(super) fn is_suspect(delivery: &Delivery) -> bool {
@@ -89,6 +97,10 @@ impl Crashes {
         }
         headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(crashes)));
         headers.remove(DEFERRED_AT);
-        if crashes < SUSPECT && deliveries.is_some() { Screening::Clear } else { Screening::Record }
+        if crashes < SUSPECT && deliveries.is_some() {
+            Screening::CrashedOnce
+        } else {
+            Screening::Record
+        }
     }
 }

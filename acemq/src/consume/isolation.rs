@@ -1,14 +1,14 @@
 //! Running a message that may crash the process without other suspects. See [`super::crashes`].
 
-use std::{sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::{
     control::Watcher, crashes::Screening, dispatch::Task, order::OrderKey, shared::Shared,
     subscription::Subscribed,
 };
-use crate::{error::Result, transport::Delivery};
+use crate::transport::{ConsumeEnd, ConsumeEvent, Delivery};
 
 /// Intake resumes after this long even if the suspect is still running, because it may hang.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
@@ -16,19 +16,50 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A cancelled subscription does not report the loss of its channel, so that is polled.
 const CHANNEL_POLL: Duration = Duration::from_millis(100);
 
-/// Cancels the subscription, and moves all suspects but one to the tail of the queue. Returns
-/// whether there were several.
+/// How long the first prefetched deliveries after a crash are collected before any of them runs.
+const COLLECT: Duration = Duration::from_millis(50);
+
+/// No suspect runs this soon after its consumer has started, when others are probably still starting.
+const STARTUP: Duration = Duration::from_secs(1);
+
+/// This many deliveries in a row without a suspect end a [`Probation`].
+const PROBATION_DELIVERIES: u8 = 20;
+
+/// The period after a suspect in which the prefetch is 1. If a new message crashes the process
+/// then, the crash does not count against a whole prefetch of suspects.
+pub(super) struct Probation {
+    pub(super) deadline: Instant,
+    remaining: u8,
+}
+
+impl Probation {
+    pub(super) fn new() -> Self {
+        Self { deadline: Instant::now() + LONGEST_PAUSE, remaining: PROBATION_DELIVERIES }
+    }
+
+    /// Counts a delivery that is not a suspect. Returns whether the probation is over.
+    pub(super) fn count_clear(&mut self) -> bool {
+        self.remaining = self.remaining.saturating_sub(1);
+        self.is_over()
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.remaining == 0 || Instant::now() >= self.deadline
+    }
+}
+
+/// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. Returns
+/// whether it has moved any. `started` is when the consumer started.
 pub(super) async fn isolate(
     shared: &Arc<Shared>,
     subscribed: &mut Subscribed,
     first: (Screening, Delivery),
-) -> Result<bool> {
-    let Shared { cx, crashes, dispatcher, .. } = &**shared;
-    let bound = cx.client.options().connect_timeout;
-    let mut arrived = vec![first];
-    let screen =
-        |mut delivery| arrived.push((crashes.screen(&mut delivery, cx.client.clock()), delivery));
-    subscribed.cancel(Instant::now() + bound, screen).await?;
+    started: Instant,
+) -> Result<bool, ConsumeEnd> {
+    let Shared { cx, dispatcher, .. } = &**shared;
+    let (bound, moving) = (cx.client.options().connect_timeout, cx.client.moving_suspects());
+    let token = moving.token();
+    let arrived = collect(shared, subscribed, first, bound).await?;
 
     let settler = subscribed.channel.settler();
     let mut permit = cx.client.suspect_lock().try_lock();
@@ -36,7 +67,7 @@ pub(super) async fn isolate(
     for (screening, delivery) in arrived {
         let mut task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
         match screening {
-            Screening::Clear => {}
+            Screening::Clear | Screening::CrashedOnce => {}
             Screening::DeadLetter(reason) => task.key = OrderKey::Invalid(reason),
             Screening::Suspect if permit.is_some() => task.suspect = permit.take(),
             Screening::Suspect | Screening::Record => {
@@ -54,10 +85,43 @@ pub(super) async fn isolate(
     if !matches!(timeout(bound, ping).await, Ok(Ok(()))) {
         tracing::debug!(queue = %cx.queue, "no response from the broker before running a suspect");
     }
+    drop(token);
+
+    // A crash would also count against the suspects that the client's other consumers still hold.
+    let others = async {
+        if ready.iter().any(|task| task.suspect.is_some()) {
+            sleep_until(started + STARTUP).await;
+        }
+        moving.close();
+        moving.wait().await;
+    };
+    let _ = timeout(bound, cx.lifecycle.unless_closing(others)).await;
     for task in ready {
         shared.spawn(dispatcher.add(task));
     }
     Ok(has_moved)
+}
+
+/// Screens the prefetched deliveries. The subscription is cancelled unless all are clear, because a
+/// cancel hands a single-active-consumer queue over.
+async fn collect(
+    shared: &Shared,
+    subscribed: &mut Subscribed,
+    first: (Screening, Delivery),
+    bound: Duration,
+) -> Result<Vec<(Screening, Delivery)>, ConsumeEnd> {
+    let screen = |mut it| (shared.crashes.screen(&mut it, shared.cx.client.clock()), it);
+    let (mut arrived, deadline) = (vec![first], Instant::now() + COLLECT);
+    while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
+        match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {
+            Ok(ConsumeEvent::Delivery(delivery)) => arrived.push(screen(delivery)),
+            Ok(ConsumeEvent::Ended(end)) => return Err(end),
+            Err(_) => return Ok(arrived),
+        }
+    }
+    let cancel = subscribed.cancel(Instant::now() + bound, |it| arrived.push(screen(it)));
+    cancel.await.map_err(|error| ConsumeEnd::Lost(error.to_string()))?;
+    Ok(arrived)
 }
 
 /// Keeps intake stopped while any consumer of the client runs a suspect.

@@ -13,7 +13,7 @@ use super::{
     control::{DesiredState, Watcher},
     crashes::{Screening, is_suspect},
     dispatch::Task,
-    isolation::{isolate, wait_for_suspect},
+    isolation::{Probation, isolate, wait_for_suspect},
     order::OrderKey,
     shared::Shared,
     subscription::Subscribed,
@@ -37,23 +37,25 @@ enum Stop {
 
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
-    /// Whether more suspects are expected, so that they are fetched one at a time.
-    expects_suspects: bool,
+    /// Set while more suspects are expected.
+    probation: Option<Probation>,
+    has_received: bool,
 }
 
 impl Supervisor {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, expects_suspects: false }
+        Self { shared, probation: None, has_received: false }
     }
 
     pub(super) async fn run(mut self, mut open: Option<Subscribed>) {
         let shared = Arc::clone(&self.shared);
         let Shared { cx, control, settings, .. } = &*shared;
         let mut changes = control.watch(settings);
-        let mut was_cancelled = false;
+        let (started, mut was_cancelled) = (Instant::now(), false);
         while !cx.lifecycle.is_closing() {
             let mut desired = changes.current();
-            if self.expects_suspects {
+            self.probation.take_if(|probation| probation.is_over());
+            if self.probation.is_some() {
                 desired.prefetch = 1;
             }
             if let Some(subscribed) = open.take() {
@@ -81,14 +83,17 @@ impl Supervisor {
                 Stop::Changed => continue,
                 Stop::Ended(end) => end,
                 Stop::Flagged(first) => {
-                    match cx.lifecycle.until_deadline(isolate(&shared, subscribed, *first)).await {
+                    let isolate = isolate(&shared, subscribed, *first, started);
+                    match cx.lifecycle.until_deadline(isolate).await {
                         None => break,
                         Some(Ok(has_moved)) => {
-                            self.expects_suspects |= has_moved;
                             wait_for_suspect(&shared, subscribed, &mut changes).await;
+                            if has_moved || self.probation.is_some() {
+                                self.probation = Some(Probation::new());
+                            }
                             continue;
                         }
-                        Some(Err(error)) => ConsumeEnd::Lost(error.to_string()),
+                        Some(Err(end)) => end,
                     }
                 }
             };
@@ -251,7 +256,13 @@ impl Supervisor {
         let Shared { cx, settings, crashes, dispatcher, .. } = &*self.shared;
         let Subscribed { channel, unkeyed, .. } = subscribed;
         let settler = channel.settler();
-        let mut changed = pin!(cx.lifecycle.unless_closing(changes.changed()));
+        let deadline = self.probation.as_ref().map(|probation| probation.deadline);
+        let mut changed = pin!(cx.lifecycle.unless_closing(async {
+            match deadline {
+                Some(deadline) => drop(timeout_at(deadline, changes.changed()).await),
+                None => changes.changed().await,
+            }
+        }));
         // The channel is read while all handlers are busy, so that its end is noticed at once. The
         // prefetch bounds the backlog.
         loop {
@@ -267,9 +278,12 @@ impl Supervisor {
                 ConsumeEvent::Delivery(delivery) => delivery,
                 ConsumeEvent::Ended(end) => return Stop::Ended(end),
             };
+            let is_first = !std::mem::replace(&mut self.has_received, true);
             let key = match settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
                     Screening::Clear => OrderKey::Unordered,
+                    // After a restart it may crash the process again, with suspects behind it.
+                    Screening::CrashedOnce if !is_first => OrderKey::Unordered,
                     flagged => return Stop::Flagged(Box::new((flagged, delivery))),
                 },
                 Some(Some(key)) => key,
@@ -283,7 +297,7 @@ impl Supervisor {
                 },
             };
             self.shared.spawn(dispatcher.add(Task::new(delivery, Arc::clone(&settler), key)));
-            if std::mem::take(&mut self.expects_suspects) {
+            if self.probation.as_mut().is_some_and(Probation::count_clear) {
                 return Stop::Changed;
             }
         }

@@ -8,14 +8,14 @@ use std::{
 };
 
 use acemq::{
-    Client, ConsumerBuilder, HandlerError, MemoryIdempotencyStore, Message, Queue, RetryPolicy,
-    testing::MemoryBroker,
+    Client, Consumer, ConsumerBuilder, HandlerError, MemoryIdempotencyStore, Message, Queue,
+    RetryPolicy, testing::MemoryBroker,
 };
 use testkit::eventually;
 use tokio::{
     process::Command,
     sync::Notify,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -126,9 +126,12 @@ impl Service {
 
     /// Healthy messages take longer than the poison, so that they are in flight at a crash.
     async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
-        if message.payload() == "poison" {
-            sleep(Duration::from_millis(10)).await;
-            self.crash.notify_one();
+        if message.payload().ends_with("poison") {
+            match message.payload().as_str() {
+                "instant poison" => self.broker.drop_connections(),
+                _ => sleep(Duration::from_millis(10)).await,
+            }
+            self.crash.notify_waiters();
             return std::future::pending().await;
         }
         sleep(Duration::from_secs(1)).await;
@@ -145,13 +148,13 @@ impl Service {
         // One client, because each has its own wall clock, which a paused runtime does not advance.
         let mq = acemq::connect(self.broker.url()).await.unwrap();
         for crashes in 0..20 {
-            let mut consumers = Vec::new();
+            let (crashed, mut consumers) = (self.crash.notified(), Vec::new());
             for queue in queues {
                 let builder = configure(mq.consumer(*queue).concurrency(4));
                 consumers.push(builder.with_state(self.clone()).start(Self::handle).await.unwrap());
             }
             tokio::select! {
-                () = self.crash.notified() => {}
+                () = crashed => {}
                 idle = self.broker.wait_until_idle(HOUR) => return idle.map(|()| crashes).unwrap(),
             }
             // First, so that the dropped consumers can neither settle nor publish.
@@ -161,6 +164,22 @@ impl Service {
             eventually("it has reconnected", HOUR, async || mq.is_ready()).await;
         }
         panic!("the crashes do not end");
+    }
+
+    /// Kills a service that has prefetched from `queue`, `times` over.
+    async fn kill(&self, queue: &str, times: u32) {
+        for _ in 0..times {
+            let mq = acemq::connect(self.broker.url()).await.unwrap();
+            let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
+            let _consumer = mq.consumer(queue).start(hang).await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+            self.broker.drop_connections();
+        }
+    }
+
+    async fn consume(&self, mq: &Client, queue: &str) -> Consumer {
+        let builder = mq.consumer(queue).concurrency(4).with_state(self.clone());
+        builder.start(Self::handle).await.unwrap()
     }
 
     async fn dead_letters(&self, queue: &str) -> Vec<String> {
@@ -187,6 +206,70 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
     assert_eq!(service.dead_letters("orders").await, ["poison"]);
     assert_eq!(service.dead_letters("mails").await, [""; 0]);
     assert_eq!(service.handled.lock().unwrap().len(), 60);
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn a_second_poison_message_is_not_blamed_on_the_suspects_of_the_first() {
+    let service = Service::default();
+    let payloads = poisoned().take(20).chain(["instant poison".to_owned()]);
+    service.fill(Queue::new("orders"), "orders", payloads).await;
+    service.run(&["orders"], |builder| builder.crash_limit(3)).await;
+    assert_eq!(service.dead_letters("orders").await, ["poison", "instant poison"]);
+    assert_eq!(service.handled.lock().unwrap().len(), 19);
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn a_suspect_waits_a_second_and_then_for_other_consumers() {
+    let service = Service::default();
+    for (queue, kills) in [("orders", 2), ("mails", 1)] {
+        service.fill(Queue::new(queue), queue, orders(queue).take(1)).await;
+        service.kill(queue, kills).await;
+    }
+    let mq = acemq::connect(service.broker.url()).await.unwrap();
+    let orders = service.consume(&mq, "orders").await;
+    sleep(Duration::from_millis(980)).await;
+    // It looks for suspects during its first 50 ms.
+    let _mails = service.consume(&mq, "mails").await;
+    for in_flight in [0, 1] {
+        sleep(Duration::from_millis(40)).await;
+        let counters = orders.counters();
+        assert_eq!((counters.in_flight, counters.acknowledged), (in_flight, 0));
+    }
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn after_a_suspect_20_messages_run_one_at_a_time_within_a_minute() {
+    // Each takes a second, and the 20th restores the concurrency of four.
+    for (pause, seconds) in [(0, 19 + 3), (60, 7)] {
+        let service = Service::default();
+        service.fill(Queue::new("orders"), "orders", orders("suspect").take(2)).await;
+        service.kill("orders", 2).await;
+        let mq = acemq::connect(service.broker.url()).await.unwrap();
+        let _consumer = service.consume(&mq, "orders").await;
+        service.broker.wait_until_idle(HOUR).await.unwrap();
+        sleep(Duration::from_secs(pause)).await;
+
+        let start = Instant::now();
+        service.fill(Queue::new("orders"), "orders", orders("o").take(28)).await;
+        service.broker.wait_until_idle(HOUR).await.unwrap();
+        assert_eq!(start.elapsed().as_secs(), seconds, "after a pause of {pause} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_active_consumer_stays_active_after_one_crash() {
+    let service = Service::default();
+    let queue = Queue::new("orders").argument("x-single-active-consumer", true);
+    service.fill(queue, "orders", orders("o")).await;
+    service.kill("orders", 1).await;
+    let mq = acemq::connect(service.broker.url()).await.unwrap();
+    let (active, _standby) =
+        (service.consume(&mq, "orders").await, service.consume(&mq, "orders").await);
+    service.broker.wait_until_idle(HOUR).await.unwrap();
+    assert_eq!(active.counters().acknowledged, 30);
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,7 +313,7 @@ async fn restarts_and_reconnects_never_dead_letter_a_slow_message() {
             service.broker.drop_connections();
             eventually("it has reconnected", SOON, async || mq.is_ready()).await;
         }
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(2)).await;
         assert!(timeout(HOUR, mq.close()).await.unwrap().is_err(), "a handler outlasts the drain");
         assert_eq!(consumer.counters().rejected, 0, "restart {restart}");
     }
