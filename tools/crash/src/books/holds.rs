@@ -24,6 +24,8 @@ pub(crate) struct Hold<'a> {
     claimed: Span,
     renewed: Vec<Span>,
     pub(crate) end: End,
+    /// Whether its end is noted on a later hold of the same life. Ledgers do not name the lease.
+    pub(crate) ended_as_later: bool,
     /// Whether the handler began.
     handled: bool,
     handler_failed: bool,
@@ -71,7 +73,8 @@ impl<'a> Holds<'a> {
                     if line.deed == Deed::Claimed {
                         let hold = Hold::new(&life.name, killed, Span::of(line));
                         // Its own lease may have run out, and it claims again.
-                        if let Some(before) = current.insert(id, hold) {
+                        if let Some(mut before) = current.insert(id, hold) {
+                            before.ended_as_later = before.handled && every_run_ends(lines, id);
                             holds.entry(id).or_default().push(before);
                         }
                     } else if let Some(hold) = current.get_mut(&**id) {
@@ -150,6 +153,18 @@ impl<'a> Holds<'a> {
     }
 }
 
+/// Whether each run of the handler for this order was followed by a confirmation or a release.
+fn every_run_ends(lines: &[Line], id: &str) -> bool {
+    let deeds =
+        lines.iter().flat_map(|line| line.ids.iter().filter(|it| *it == id).map(|_| line.deed));
+    let running = deeds.fold(0_usize, |running, deed| match deed {
+        Deed::Handling => running + 1,
+        Deed::Done | Deed::GivingBack | Deed::Unsure => running.saturating_sub(1),
+        _ => running,
+    });
+    running == 0
+}
+
 /// How often, of the holds on one order, a living holder's lease ran out before it was done.
 pub(crate) fn lapses(holds: &[Hold<'_>]) -> usize {
     let lapsed = |pair: &&[Hold<'_>]| {
@@ -172,6 +187,7 @@ impl<'a> Hold<'a> {
             claimed,
             renewed: Vec::new(),
             end: End::Open,
+            ended_as_later: false,
             handled: false,
             handler_failed: false,
             had_its_effect: None,

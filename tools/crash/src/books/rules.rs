@@ -122,7 +122,8 @@ pub(crate) fn holding(holds: &Holds<'_>, lease: Duration) -> Vec<String> {
 
 fn left_behind(holds: &Holds<'_>) -> Vec<String> {
     let all = holds.0.iter().flat_map(|(id, holds)| holds.iter().map(move |hold| (id, hold)));
-    let left = all.filter(|(_, hold)| hold.end == End::Open && !hold.holder_was_killed);
+    let open = all.filter(|(_, hold)| hold.end == End::Open && !hold.ended_as_later);
+    let left = open.filter(|(_, hold)| !hold.holder_was_killed);
     left.map(|(id, hold)| format!("{id}: {}", hold.life)).collect()
 }
 

@@ -189,6 +189,19 @@ fn a_lease_that_ran_out_in_living_hands_is_counted_and_excuses_a_copy() {
 }
 
 #[test]
+fn a_consumer_that_takes_over_its_own_expired_claim_has_to_end_both_runs() {
+    for (done, broken) in [("done a a", 0), ("done a", 1)] {
+        let mut books = books();
+        let (_, first) = books.lives.remove(3);
+        books.lives[3].1.splice(..0, first);
+        books.rewrite("consumer-2.1", "1000330 1000340 done a", &format!("1000330 1000340 {done}"));
+        let wrong = check(&books, LEASE);
+        assert_eq!(wrong.len(), broken, "{wrong:?}");
+        assert!(wrong.iter().all(|wrong| wrong.rule.ends_with("holds nothing")), "{wrong:?}");
+    }
+}
+
+#[test]
 fn a_claim_that_a_paused_relay_notes_late_may_have_been_the_first() {
     for (from, faults) in [(100, 0), (400_000, 2)] {
         let mut books = books();
