@@ -30,7 +30,7 @@ const CRASHED: i32 = 42;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A service that exits on the poison, and reports every other message to `{queue}.done`.
-async fn child(url: String, queue: String) {
+async fn child(url: String, queue: String, limit: Option<u32>) {
     let mq = acemq::connect(url).await.unwrap();
     let handle = async |(mq, done): (Client, String), message: Message<String>| {
         if message.payload() == "poison" {
@@ -40,14 +40,23 @@ async fn child(url: String, queue: String) {
     };
     let retries = RetryPolicy::exponential(5, Duration::from_secs(1), Duration::from_secs(10));
     let state = (mq.clone(), format!("{queue}.done"));
-    let _consumer =
-        mq.consumer(queue).retry(retries).with_state(state).start(handle).await.unwrap();
+    let mut builder = mq.consumer(queue).retry(retries);
+    if let Some(limit) = limit {
+        builder = builder.crash_limit(limit);
+    }
+    let _consumer = builder.with_state(state).start(handle).await.unwrap();
     sleep(SOON * 2).await;
 }
 
-async fn only_the_poison_is_dead_lettered(url: Option<String>, test: &str) {
+/// Sends 30 orders, with a poison message before each of those in `poisoned`.
+async fn only_the_poison_is_dead_lettered(
+    url: Option<String>,
+    test: &str,
+    poisoned: &[u32],
+    limit: Option<u32>,
+) {
     if let (Ok(url), Ok(queue)) = (std::env::var(CHILD_URL), std::env::var(CHILD_QUEUE)) {
-        return child(url, queue).await;
+        return child(url, queue, limit).await;
     }
     let Some(broker) = Broker::rabbitmq(url) else { return };
     let run = async |broker: Broker| {
@@ -57,8 +66,10 @@ async fn only_the_poison_is_dead_lettered(url: Option<String>, test: &str) {
         bench.mq.declare_queue(&Queue::new(&*done).classic()).await.unwrap();
         let (record, mut seen) = recorder::<String>();
         let _watcher = bench.mq.consumer(&*done).declare(false).start(record).await.unwrap();
-        bench.send("poison").await;
         for order in 0..30 {
+            if poisoned.contains(&order) {
+                bench.send("poison").await;
+            }
             bench.send(&format!("o-{order}")).await;
         }
 
@@ -80,16 +91,19 @@ async fn only_the_poison_is_dead_lettered(url: Option<String>, test: &str) {
             while handled.len() < 30 {
                 handled.insert(next(&mut seen).await.into_payload());
             }
-            bench.eventually_ready(&bench.dead_letters(), 1).await;
+            bench.eventually_ready(&bench.dead_letters(), poisoned.len() as _).await;
         };
         tokio::select! {
             () = restart_forever => {}
             () = all_settled => {}
         }
-        let dead = bench.take(&bench.dead_letters()).await;
-        assert_eq!(&dead.payload()[..], b"\"poison\"");
-        let reason = dead.envelope().error().unwrap();
-        assert_eq!(reason, "the process crashed 5 times while this message was in flight");
+        let times = limit.unwrap_or(5);
+        let reason = format!("the process crashed {times} times while this message was in flight");
+        for _ in poisoned {
+            let dead = bench.take(&bench.dead_letters()).await;
+            assert_eq!(&dead.payload()[..], b"\"poison\"");
+            assert_eq!(dead.envelope().error().unwrap(), reason);
+        }
         assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
         bench.mq.close().await.unwrap();
     };
@@ -98,13 +112,21 @@ async fn only_the_poison_is_dead_lettered(url: Option<String>, test: &str) {
 
 #[tokio::test]
 async fn on_rabbitmq_3() {
-    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3").await;
+    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], None).await;
 }
 
 // promise: RT-6
 #[tokio::test]
 async fn on_rabbitmq_4() {
-    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4").await;
+    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], None).await;
+}
+
+/// With a limit of 3, one crash beside a suspect dead-letters it.
+// promise: RT-6
+#[tokio::test]
+async fn a_second_poison_is_not_blamed_on_suspects() {
+    let test = "a_second_poison_is_not_blamed_on_suspects";
+    only_the_poison_is_dead_lettered(testkit::amqp4_url(), test, &[0, 19], Some(3)).await;
 }
 
 /// A service on the in-memory broker. A crash drops its connections and consumers.
@@ -126,11 +148,8 @@ impl Service {
 
     /// Healthy messages take longer than the poison, so that they are in flight at a crash.
     async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
-        if message.payload().ends_with("poison") {
-            match message.payload().as_str() {
-                "instant poison" => self.broker.drop_connections(),
-                _ => sleep(Duration::from_millis(10)).await,
-            }
+        if message.payload() == "poison" {
+            sleep(Duration::from_millis(10)).await;
             self.crash.notify_waiters();
             return std::future::pending().await;
         }
@@ -206,17 +225,6 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
     assert_eq!(service.dead_letters("orders").await, ["poison"]);
     assert_eq!(service.dead_letters("mails").await, [""; 0]);
     assert_eq!(service.handled.lock().unwrap().len(), 60);
-}
-
-// promise: RT-6
-#[tokio::test(start_paused = true)]
-async fn a_second_poison_message_is_not_blamed_on_the_suspects_of_the_first() {
-    let service = Service::default();
-    let payloads = poisoned().take(20).chain(["instant poison".to_owned()]);
-    service.fill(Queue::new("orders"), "orders", payloads).await;
-    service.run(&["orders"], |builder| builder.crash_limit(3)).await;
-    assert_eq!(service.dead_letters("orders").await, ["poison", "instant poison"]);
-    assert_eq!(service.handled.lock().unwrap().len(), 19);
 }
 
 // promise: RT-6
