@@ -53,7 +53,7 @@ impl Probation {
 pub(super) async fn isolate(
     shared: &Arc<Shared>,
     subscribed: &mut Subscribed,
-    first: (Screening, Delivery),
+    first: (Screening, Box<Delivery>),
     started: Instant,
 ) -> Result<bool, ConsumeEnd> {
     let Shared { cx, dispatcher, .. } = &**shared;
@@ -107,10 +107,11 @@ pub(super) async fn isolate(
 async fn collect(
     shared: &Shared,
     subscribed: &mut Subscribed,
-    first: (Screening, Delivery),
+    first: (Screening, Box<Delivery>),
     bound: Duration,
-) -> Result<Vec<(Screening, Delivery)>, ConsumeEnd> {
-    let screen = |mut it| (shared.crashes.screen(&mut it, shared.cx.client.clock()), it);
+) -> Result<Vec<(Screening, Box<Delivery>)>, ConsumeEnd> {
+    let screen =
+        |mut it: Box<Delivery>| (shared.crashes.screen(&mut it, shared.cx.client.clock()), it);
     let (mut arrived, deadline) = (vec![first], Instant::now() + COLLECT);
     while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
         match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {

@@ -21,7 +21,7 @@ pub(super) struct Subscribed {
     /// The subscription is cancelled, but the channel stays open for settlements.
     pub(super) paused: bool,
     /// A delivery whose ordering key has not been read yet.
-    pub(super) unkeyed: Option<Delivery>,
+    pub(super) unkeyed: Option<Box<Delivery>>,
 }
 
 impl Subscribed {
@@ -70,7 +70,7 @@ impl Subscribed {
     pub(super) async fn cancel(
         &mut self,
         deadline: Instant,
-        mut arrived: impl FnMut(Delivery),
+        mut arrived: impl FnMut(Box<Delivery>),
     ) -> Result<()> {
         self.paused = true;
         let channel = &mut self.channel;

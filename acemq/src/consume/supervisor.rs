@@ -31,7 +31,7 @@ enum Stop {
     /// The desired state has changed, or shutdown has begun.
     Changed,
     /// This delivery may have crashed a process.
-    Flagged(Box<(Screening, Delivery)>),
+    Flagged(Screening, Box<Delivery>),
     Ended(ConsumeEnd),
 }
 
@@ -82,8 +82,8 @@ impl Supervisor {
             let end = match self.pump(subscribed, &mut changes).await {
                 Stop::Changed => continue,
                 Stop::Ended(end) => end,
-                Stop::Flagged(first) => {
-                    let isolate = isolate(&shared, subscribed, *first, started);
+                Stop::Flagged(screening, delivery) => {
+                    let isolate = isolate(&shared, subscribed, (screening, delivery), started);
                     match cx.lifecycle.until_deadline(isolate).await {
                         None => break,
                         Some(Ok(has_moved)) => {
@@ -284,7 +284,7 @@ impl Supervisor {
                     Screening::Clear => OrderKey::Unordered,
                     // After a restart it may crash the process again, with suspects behind it.
                     Screening::CrashedOnce if !is_first => OrderKey::Unordered,
-                    flagged => return Stop::Flagged(Box::new((flagged, delivery))),
+                    flagged => return Stop::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,
                 Some(None) => tokio::select! {

@@ -57,7 +57,7 @@ impl Bench {
         };
         channel.settler().ack(delivery.tag);
         channel.close().await.unwrap();
-        delivery
+        *delivery
     }
 
     fn dead_letters(&self) -> String {

@@ -47,7 +47,7 @@ impl Shared {
     /// Moves deliveries to the tail of the queue without using an attempt or the delivery limit.
     pub(super) async fn requeue_copies(&self, tasks: impl IntoIterator<Item = Task>) {
         let requeue = async |Task { delivery, settler, .. }: Task| {
-            let received = self.read(delivery);
+            let received = self.read(*delivery);
             AckToken::new(self, &*settler, received.tag).requeue_copy(&received).await
         };
         join_all(tasks.into_iter().map(requeue)).await;
@@ -89,7 +89,7 @@ impl Shared {
                 self.dispatcher.done(&key);
                 continue;
             }
-            let received = Arc::new(self.read(delivery));
+            let received = Arc::new(self.read(*delivery));
             let mut token = AckToken::new(&self, &*settler, received.tag);
             token.is_suspect = suspect.is_some();
             let slot = WorkerSlot {
@@ -174,7 +174,7 @@ impl WorkerSlot<'_> {
         let (message_id, reason) = (received.envelope.id().to_owned(), reason.to_owned());
         let halt = Arc::new(Halt { message_id, attempts, reason, _gauged: cx.meter.halted() });
         let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
-        let task = Task::new(delivery, settler, self.key.clone());
+        let task = Task::new(Box::new(delivery), settler, self.key.clone());
         if !self.shared.dispatcher.halt(task, Arc::clone(&halt)) {
             return Settlement::Returned;
         }

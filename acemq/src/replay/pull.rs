@@ -121,7 +121,7 @@ impl Pull {
                     self.left -= 1;
                     self.left_in_window -= 1;
                     self.current.delivered += 1;
-                    return Ok(Some(delivery));
+                    return Ok(Some(*delivery));
                 }
                 Ok(ConsumeEvent::Ended(end)) => {
                     self.reading = Reading::Over;

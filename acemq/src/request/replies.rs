@@ -278,7 +278,7 @@ impl Replies {
             match poll_fn(|context| source.poll_next(context)).await {
                 ConsumeEvent::Delivery(reply) => {
                     let tag = reply.tag;
-                    self.give(reply);
+                    self.give(*reply);
                     settler.ack(tag);
                 }
                 ConsumeEvent::Ended(end) => return end.to_string(),

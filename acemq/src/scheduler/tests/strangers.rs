@@ -78,7 +78,7 @@ impl Bench {
                 panic!("the subscription ended")
             };
             if wanted(&delivery) {
-                break delivery;
+                break *delivery;
             }
         };
         channel.settler().ack(found.tag);

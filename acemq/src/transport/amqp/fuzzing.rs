@@ -91,7 +91,7 @@ pub(crate) fn delivery(fields: &[u8]) -> Option<Delivery> {
     let mut assembly = Assembly::default();
     let (exchange, routing_key) = ("".into(), "queue".into());
     assembly.begin(Method::Deliver { tag: 1, redelivered: false, exchange, routing_key });
-    assembly.properties(0, properties)
+    assembly.properties(0, properties).map(|delivery| *delivery)
 }
 
 fn properties_of(content_header: &[u8]) -> Option<Properties> {

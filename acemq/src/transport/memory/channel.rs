@@ -51,7 +51,7 @@ impl ConsumeChannel for MemoryChannel {
         let Some(next) = next else { return Poll::Pending };
         budget.made_progress();
         Poll::Ready(match next {
-            Next::Delivery(tag, stored) => ConsumeEvent::Delivery(delivery(tag, &stored)),
+            Next::Delivery(tag, stored) => ConsumeEvent::Delivery(Box::new(delivery(tag, &stored))),
             Next::Ended(end) => {
                 self.ended = true;
                 ConsumeEvent::Ended(end)

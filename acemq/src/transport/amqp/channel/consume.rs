@@ -51,7 +51,7 @@ pub(crate) async fn subscribe(
 struct AmqpConsume {
     inner: Arc<SubscriptionChannel>,
     /// A batch taken from the shared state under one lock.
-    taken: VecDeque<Delivery>,
+    taken: VecDeque<Box<Delivery>>,
     /// Whether `Ended` was returned.
     ended: bool,
 }

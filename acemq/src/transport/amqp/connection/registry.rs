@@ -1,7 +1,7 @@
 //! Maps numbers to channels and tracks which have frames to write.
 
 use std::{
-    collections::{HashMap, VecDeque, hash_map::Entry},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Context,
     thread::{self, Thread},
@@ -33,7 +33,8 @@ pub(crate) struct ChannelRegistry {
 
 #[derive(Default)]
 struct State {
-    registered: HashMap<u16, Registered>,
+    /// Searched for every frame, which costs less than hashing.
+    registered: BTreeMap<u16, Registered>,
     /// Channels with pending frames, oldest first.
     announced: VecDeque<u16>,
     /// Channels whose acks may wait for more.
@@ -126,12 +127,12 @@ impl ChannelRegistry {
 
     /// Tells every channel that the link has ended.
     pub(crate) fn end(&self, reason: &str) {
-        let channels: Vec<_> = {
+        let channels = {
             let mut state = self.lock();
             state.ended.get_or_insert_with(|| reason.to_owned());
-            state.registered.drain().map(|(_, registered)| registered).collect()
+            std::mem::take(&mut state.registered)
         };
-        for Registered { channel, .. } in channels {
+        for Registered { channel, .. } in channels.into_values() {
             channel.end(reason);
         }
     }

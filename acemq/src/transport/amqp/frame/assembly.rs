@@ -21,7 +21,7 @@ pub(crate) struct Assembly {
 
 #[derive(Debug)]
 struct Partial {
-    delivery: Delivery,
+    delivery: Box<Delivery>,
     body: Vec<u8>,
     /// `None` until the properties have come.
     size: Option<u64>,
@@ -31,14 +31,14 @@ impl Assembly {
     pub(crate) fn begin(&mut self, method: Method<'_>) {
         if let Method::Deliver { tag, redelivered, exchange, routing_key } = method {
             self.partial = Some(Partial {
-                delivery: Delivery {
+                delivery: Box::new(Delivery {
                     tag,
                     redelivered,
                     exchange: exchange.as_ref().into(),
                     routing_key: routing_key.as_ref().into(),
                     properties: Properties::default(),
                     body: Bytes::new(),
-                },
+                }),
                 body: Vec::new(),
                 size: None,
             });
@@ -46,7 +46,11 @@ impl Assembly {
     }
 
     /// Adds the content header. Returns the delivery if its body is empty.
-    pub(crate) fn properties(&mut self, size: u64, properties: Properties) -> Option<Delivery> {
+    pub(crate) fn properties(
+        &mut self,
+        size: u64,
+        properties: Properties,
+    ) -> Option<Box<Delivery>> {
         if let Some(partial) = &mut self.partial {
             partial.size = Some(size);
             partial.delivery.properties = properties;
@@ -59,7 +63,7 @@ impl Assembly {
     }
 
     /// Adds a body frame. Returns the delivery once it is complete.
-    pub(crate) fn body(&mut self, part: &[u8]) -> Option<Delivery> {
+    pub(crate) fn body(&mut self, part: &[u8]) -> Option<Box<Delivery>> {
         let partial = self.partial.as_mut()?;
         let size = partial.size?;
         let whole = partial.body.is_empty() && part.len() as u64 == size;

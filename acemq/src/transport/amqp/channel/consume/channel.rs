@@ -45,7 +45,7 @@ pub(super) struct State {
     pub(super) out: BytesMut,
     /// Whether the driver knows that it has to write `out` and the acks.
     announced: bool,
-    pub(super) arrived: VecDeque<Delivery>,
+    pub(super) arrived: VecDeque<Box<Delivery>>,
     partial: Assembly,
     /// The task waiting for a delivery.
     pub(super) reader: Option<Waker>,
@@ -277,7 +277,7 @@ impl State {
         }
     }
 
-    fn take(&mut self, delivery: Option<Delivery>) {
+    fn take(&mut self, delivery: Option<Box<Delivery>>) {
         if let Some(delivery) = delivery.filter(|_| !self.closing) {
             self.arrived.push_back(delivery);
             self.wake();

@@ -29,7 +29,7 @@ struct Inbox(Mutex<Arrived>);
 
 #[derive(Debug, Default)]
 struct Arrived {
-    replies: VecDeque<Delivery>,
+    replies: VecDeque<Box<Delivery>>,
     end: Option<ConsumeEnd>,
     reader: Option<Waker>,
 }
@@ -76,7 +76,7 @@ impl Listener {
 }
 
 impl Inbox {
-    fn take(&self, reply: Option<Delivery>) {
+    fn take(&self, reply: Option<Box<Delivery>>) {
         if let Some(reply) = reply {
             let mut arrived = self.lock();
             arrived.replies.push_back(reply);
