@@ -152,6 +152,8 @@ impl Consume {
             .prefetch(if self.count.is_some() { 1 } else { self.prefetch })
             // Looking into a queue makes none.
             .declare(false)
+            // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
+            .crash_limit(u32::MAX)
             .start(move |message| hand_over(message, sender.clone()))
             .await?;
         let mut printed = 0;

@@ -246,7 +246,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// reconnects do not count.
     ///
     /// On a classic queue, crashes are counted only if you call this, and every restart then moves
-    /// the redelivered messages to the tail. Ordered consumers do not count crashes.
+    /// the redelivered messages to the tail. Ordered consumers do not count crashes, and
+    /// `u32::MAX` turns counting off.
     pub fn crash_limit(mut self, crashes: u32) -> Self {
         self.settings.crash_limit = Some(crashes);
         self

@@ -82,6 +82,9 @@ impl Crashes {
         let is_crash =
             delivery.redelivered && is_counted && !self.has_requeued.load(Ordering::Relaxed);
         delivery.redelivered |= recorded > 0;
+        if self.limit == Some(u32::MAX) {
+            return Screening::Clear;
+        }
         if is_leased || !is_crash {
             let is_suspect = recorded >= SUSPECT && !is_leased;
             return if is_suspect { Screening::Suspect } else { Screening::Clear };
