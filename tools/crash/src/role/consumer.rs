@@ -43,7 +43,7 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
                 .prefetch(PREFETCH)
                 .concurrency(CONCURRENCY)
                 // A run aborts this handler so often that a healthy message would look like poison.
-                .crash_limit(ATTEMPTS)
+                .crash_limit(u32::MAX)
                 .retry(RetryPolicy::exponential(
                     ATTEMPTS,
                     Duration::from_millis(20),
