@@ -128,8 +128,8 @@ start_shared_servers() {
     export ACEMQ_TEST_AMQP_URL ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL ACEMQ_TEST_MARIADB_URL
 }
 
-# The browser tests of the console run only in the tier `all` of ./test.
-needs_browser() { [ "${tier:-}" = all ]; }
+# Whether this is ./test --ci or --all. Only these run the checks and the console's browser tests.
+runs_checks() { [[ ${tier:-} == @(ci|all) ]]; }
 
 # The same, and what only the tests need.
 start_servers() {
@@ -138,7 +138,7 @@ start_servers() {
     prepare_node
     prepare_mysql
     if can_install; then install_packages_for pgbouncer; fi
-    if needs_browser && can_install; then install_packages_for chromium; fi
+    if runs_checks && can_install; then install_packages_for chromium; fi
     require_servers
 }
 
@@ -189,7 +189,7 @@ require_servers() {
     fi
     [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
     [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
-    if needs_browser; then require+=,chromium; fi
+    if runs_checks; then require+=,chromium; fi
     if prepare_chaos; then require+=,namespaces; fi
     if rabbitmq4_is_installed; then
         export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root
@@ -222,7 +222,8 @@ print_plan() {
         if in_namespaces true; then needs+=(chaos); fi
     fi
     [ "$tier" = default ] || needs+=(shellcheck python node)
-    [ "$tier" != all ] || needs+=(valgrind chromium)
+    if runs_checks; then needs+=(chromium); fi
+    [ "$tier" != all ] || needs+=(valgrind)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
     if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi
 
@@ -248,5 +249,5 @@ print_plan() {
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
     [ "$tier" = default ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
-    [ "$tier" != all ] || say "will install" "cargo-deny into $cache, if missing"
+    if runs_checks; then say "will install" "cargo-deny into $cache, if missing"; fi
 }

@@ -3,7 +3,7 @@
 use std::{fs, sync::Arc};
 
 use acemq::{Queue, Topology};
-use testkit::{BrokerOptions, OwnBroker};
+use testkit::{BrokerVersion, VirtualHost};
 
 use crate::{
     broker::{Broker, on_every_broker},
@@ -79,10 +79,9 @@ async fn a_topology_is_planned_applied_and_validated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_management_interface_tells_of_bindings() {
-    let options =
-        BrokerOptions { plugins: vec!["rabbitmq_management"], ..BrokerOptions::default() };
-    let Some(own) = OwnBroker::start_with(options).await else { return };
-    let mq = acemq::connect(own.url()).await.unwrap();
+    let Some(host) = VirtualHost::create(BrokerVersion::V3).await else { return };
+    let node = host.node();
+    let mq = acemq::connect(host.url()).await.unwrap();
     let declared = Topology::new()
         .queue(Queue::new("orders.new"))
         .exchange(acemq::Exchange::topic("orders"))
@@ -96,8 +95,8 @@ async fn the_management_interface_tells_of_bindings() {
          bindings: [{queue: orders.new, exchange: orders, routing-key: order.*}]\n",
     );
     let plan = acemq(["topology", "plan", &file, "--json"])
-        .env("ACEMQ_URL", own.url())
-        .env("ACEMQ_MANAGEMENT_URL", own.management_url())
+        .env("ACEMQ_URL", host.url())
+        .env("ACEMQ_MANAGEMENT_URL", host.management_url())
         .ended()
         .done();
     let plan = &plan.objects()[0];
@@ -117,8 +116,8 @@ async fn the_management_interface_tells_of_bindings() {
             String::from(url)
         };
         let mut command = acemq(["topology"]);
-        command.env("ACEMQ_URL", at(&own.url()));
-        command.env("ACEMQ_MANAGEMENT_URL", at(&own.management_url()));
+        command.env("ACEMQ_URL", at(&host.url()));
+        command.env("ACEMQ_MANAGEMENT_URL", at(&host.management_url()));
         command.args(arguments).ended().done()
     };
     let has_nothing_to_do = |vhost: &str, file: &str| {
@@ -128,8 +127,8 @@ async fn the_management_interface_tells_of_bindings() {
         assert!(plan["other_bindings"].as_array().is_none_or(Vec::is_empty), "{plan:#}");
     };
     for vhost in ["first", "second"] {
-        own.ctl(&["add_vhost", vhost]).await;
-        own.ctl(&["set_permissions", "-p", vhost, "guest", ".*", ".*", ".*"]).await;
+        node.ctl(&["add_vhost", vhost]).await;
+        node.ctl(&["set_permissions", "-p", vhost, "guest", ".*", ".*", ".*"]).await;
     }
     run("first", &["apply", &file]);
     run("first", &["validate", &file]);
@@ -142,8 +141,8 @@ async fn the_management_interface_tells_of_bindings() {
     has_nothing_to_do("second", &file);
 
     // RabbitMQ's own export has every virtual host.
-    let all = own.folder().join("definitions.json");
-    own.ctl(&["export_definitions", all.to_str().unwrap()]).await;
+    let all = node.folder().join("definitions.json");
+    node.ctl(&["export_definitions", all.to_str().unwrap()]).await;
     has_nothing_to_do("second", all.to_str().unwrap());
 }
 

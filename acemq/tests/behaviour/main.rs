@@ -12,6 +12,7 @@
 
 #[cfg(feature = "actuator")]
 mod actuator;
+mod bad_input;
 mod claim_check;
 mod connection;
 mod consumer;
@@ -25,6 +26,15 @@ mod management;
 mod ordered;
 mod pipeline;
 mod publish;
+#[cfg(all(
+    feature = "avro",
+    feature = "encryption",
+    feature = "protobuf",
+    feature = "toml",
+    feature = "xml",
+    feature = "yaml"
+))]
+mod python;
 mod relay;
 mod replay;
 mod request;

@@ -6,7 +6,7 @@ use acemq::{
     Client, ConnectionState, Consumer, ConsumerState, ErrorKind, Exchange, HandlerError, Message,
     Queue, StateWatch, Topology,
 };
-use testkit::{OwnBroker, unique};
+use testkit::{Node, unique};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
     time::timeout,
@@ -15,13 +15,13 @@ use tokio::{
 use crate::{line::line, load::impatient, network::back, node::SOON, on_both};
 
 /// A user with a virtual host of its own.
-struct Tenant {
-    broker: &'static OwnBroker,
+struct Tenant<'a> {
+    broker: &'a Node,
     name: String,
 }
 
-impl Tenant {
-    async fn new(broker: &'static OwnBroker) -> Self {
+impl<'a> Tenant<'a> {
+    async fn new(broker: &'a Node) -> Self {
         let tenant = Self { broker, name: unique("tenant") };
         tenant.add_vhost().await;
         tenant.add_user().await;
@@ -99,9 +99,9 @@ pub(crate) async fn receiving(mq: &Client, queue: &str) -> (Consumer, UnboundedR
 on_both! {
     // promise: BX-9
     async fn a_login_that_is_revoked_ends_its_connections_and_everything_goes_on_when_it_is_back(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
-        let tenant = Tenant::new(broker).await;
+        let tenant = Tenant::new(&broker).await;
         let mq = impatient(&tenant.url()).await.unwrap();
         mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
         let (consumer, mut seen) = receiving(&mq, "orders").await;
@@ -129,9 +129,9 @@ on_both! {
 
     // promise: BX-9
     async fn a_permission_that_one_queue_lacks_harms_no_other_queue(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
-        let tenant = Tenant::new(broker).await;
+        let tenant = Tenant::new(&broker).await;
         let (mut proxy, near) = line(&tenant.url()).await;
         let mq = impatient(&near).await.unwrap();
         for queue in ["open", "secret"] {
@@ -175,9 +175,9 @@ on_both! {
     }
 
     async fn an_exchange_that_is_forbidden_is_refused_by_name_and_its_neighbours_go_out(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
-        let tenant = Tenant::new(broker).await;
+        let tenant = Tenant::new(&broker).await;
         let mq = impatient(&tenant.url()).await.unwrap();
         let closed = Exchange::fanout("closed");
         mq.declare(&Topology::new().exchange(closed).queue(Queue::new("open"))).await.unwrap();
@@ -202,9 +202,9 @@ on_both! {
 
     // promise: BX-9
     async fn a_virtual_host_that_is_deleted_and_made_again_is_gone_on_with(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
-        let tenant = Tenant::new(broker).await;
+        let tenant = Tenant::new(&broker).await;
         let mq = impatient(&tenant.url()).await.unwrap();
         let queue = Queue::new("orders").dead_letters();
         mq.declare_queue(&queue).await.unwrap();

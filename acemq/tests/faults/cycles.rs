@@ -25,8 +25,14 @@ async fn through_fifty_cycles_of_faults_on_rabbitmq_4_every_confirmed_message_ha
 
 // promise: BX-9, ID-1, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn through_cycles_of_faults_on_rabbitmq_3_every_confirmed_message_has_one_effect() {
-    cycles(BrokerVersion::V3, 12).await;
+async fn every_fault_on_rabbitmq_4_leaves_one_effect_per_confirmed_message() {
+    cycles(BrokerVersion::V4, Fault::ALL.len()).await;
+}
+
+// promise: BX-9, ID-1, ID-3
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_fault_on_rabbitmq_3_leaves_one_effect_per_confirmed_message() {
+    cycles(BrokerVersion::V3, Fault::ALL.len()).await;
 }
 
 /// Goes through so many cycles, unless the environment says how many.
@@ -53,7 +59,7 @@ async fn cycles(version: BrokerVersion, count: usize) {
     let mut deck = Vec::new();
     for cycle in 1..=count {
         if deck.is_empty() {
-            deck = Fault::deck();
+            deck = Fault::ALL.to_vec();
             random.shuffle(&mut deck);
         }
         let fault = deck.pop().unwrap();

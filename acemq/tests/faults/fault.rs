@@ -29,33 +29,27 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// One of each, and two of those that take no time.
-    pub(crate) fn deck() -> Vec<Self> {
-        use Direction::{ToClient, ToServer};
-        let lines = [
-            Self::Cut,
-            Self::Stall,
-            Self::Delay,
-            Self::Slow,
-            Self::Reset,
-            Self::Truncate(ToServer),
-            Self::Truncate(ToClient),
-            Self::HalfClose(ToServer),
-            Self::HalfClose(ToClient),
-        ];
-        let rest = [
-            Self::Lose(ToServer),
-            Self::Lose(ToClient),
-            Self::CloseConnections,
-            Self::Pause,
-            Self::LongPause,
-            Self::Kill,
-            Self::Restart,
-            Self::Alarm(Alarm::Memory),
-            Self::Alarm(Alarm::Disk),
-        ];
-        [&lines[..], &lines, &rest].concat()
-    }
+    /// One of each.
+    pub(crate) const ALL: [Self; 18] = [
+        Self::Cut,
+        Self::Stall,
+        Self::Delay,
+        Self::Slow,
+        Self::Reset,
+        Self::Truncate(Direction::ToServer),
+        Self::Truncate(Direction::ToClient),
+        Self::HalfClose(Direction::ToServer),
+        Self::HalfClose(Direction::ToClient),
+        Self::Lose(Direction::ToServer),
+        Self::Lose(Direction::ToClient),
+        Self::CloseConnections,
+        Self::Pause,
+        Self::LongPause,
+        Self::Kill,
+        Self::Restart,
+        Self::Alarm(Alarm::Memory),
+        Self::Alarm(Alarm::Disk),
+    ];
 
     /// Happens, lasts a moment, and is over; of a connection that it ends, the end has been seen.
     pub(crate) async fn happen(self, site: &mut Site, load: &Load, random: &mut fastrand::Rng) {

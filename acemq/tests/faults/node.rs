@@ -6,8 +6,7 @@ use std::{
 };
 
 use acemq::Queue;
-use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
-use tokio::sync::OnceCell;
+use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker};
 
 use crate::load::Load;
 
@@ -21,12 +20,9 @@ pub(crate) async fn own(version: BrokerVersion) -> Option<OwnBroker> {
     OwnBroker::start_with(BrokerOptions { version, ..BrokerOptions::default() }).await
 }
 
-/// A node that tests share which add users, virtual hosts and queues of their own, and neither stop
-/// it nor fill it. It goes with the process.
-pub(crate) async fn shared(version: BrokerVersion) -> Option<&'static OwnBroker> {
-    static NODES: [OnceCell<OwnBroker>; 2] = [OnceCell::const_new(), OnceCell::const_new()];
-    // Absence is not cached, so that every test reports that it was left out.
-    NODES[version as usize].get_or_try_init(async || own(version).await.ok_or(())).await.ok()
+/// A node for tests that add their own users, virtual hosts and queues, and neither stop nor fill it.
+pub(crate) async fn shared(version: BrokerVersion) -> Option<Node> {
+    Node::managed(version).await
 }
 
 /// An address with a short heartbeat.

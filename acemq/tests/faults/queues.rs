@@ -10,7 +10,7 @@ use std::{
 };
 
 use acemq::{ConsumerState, ErrorKind, Exchange, HandlerError, Message, Queue, Topology};
-use testkit::{OwnBroker, eventually, unique};
+use testkit::{Node, eventually, unique};
 
 use crate::{
     access::{next, receives, receiving, tries_in_vain},
@@ -26,7 +26,7 @@ const STOP: &str = "{dictionary, Entries} = process_info(Process, dictionary),
     proc_lib:stop(hd(proplists:get_value('$ancestors', Entries)), shutdown, infinity)";
 
 /// Runs Erlang in the node, in which `Process` is that classic queue's.
-async fn do_to(broker: &OwnBroker, queue: &str, erlang: &str) {
+async fn do_to(broker: &Node, queue: &str, erlang: &str) {
     let code = format!(
         r#"{{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"{queue}">>)),
         Process = amqqueue:get_pid(Queue), {erlang}."#
@@ -37,7 +37,7 @@ async fn do_to(broker: &OwnBroker, queue: &str, erlang: &str) {
 on_both! {
     // promise: BX-9
     async fn a_dead_letter_queue_that_does_not_answer_keeps_no_consumer_from_coming_back(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let (proxy, near) = line(&broker.url()).await;
         let (mq, other) =
@@ -46,27 +46,27 @@ on_both! {
         other.declare_queue(&Queue::new(&*queue).dead_letters()).await.unwrap();
         let (consumer, mut seen) = receiving(&mq, &queue).await;
 
-        do_to(broker, &format!("{queue}.dlq"), "sys:suspend(Process)").await;
+        do_to(&broker, &format!("{queue}.dlq"), "sys:suspend(Process)").await;
         proxy.reset();
         eventually("it has lost its channel", SOON, async || consumer.counters().losses > 0).await;
         receives(&consumer).await;
         other.send_to_queue(&queue, "o-1").await.unwrap();
         assert_eq!(next(&mut seen).await, "o-1");
-        do_to(broker, &format!("{queue}.dlq"), "sys:resume(Process)").await;
+        do_to(&broker, &format!("{queue}.dlq"), "sys:resume(Process)").await;
         mq.close().await.unwrap();
         other.close().await.unwrap();
     }
 
     // promise: BX-9
     async fn a_dead_letter_queue_that_is_down_keeps_no_consumer_from_starting_or_coming_back(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let (proxy, near) = line(&broker.url()).await;
         let mq = acemq::connect(near).await.unwrap();
         let name = unique("orders");
         let (queue, dead_letters) = (Queue::new(&*name).dead_letters(), format!("{name}.dlq"));
         mq.declare_queue(&queue).await.unwrap();
-        do_to(broker, &dead_letters, STOP).await;
+        do_to(&broker, &dead_letters, STOP).await;
         let error = mq.inspect_queue(&dead_letters).await.unwrap_err();
         assert!(error.is_transient() && error.to_string().contains("it exists"), "{error}");
 
@@ -85,7 +85,7 @@ on_both! {
 
     // promise: BX-9
     async fn a_queue_that_is_deleted_under_load_is_missed_by_name_and_gone_on_with_once_it_is_back(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let mq = impatient(&broker.url()).await.unwrap();
         let (goes, stays) = (unique("goes"), unique("stays"));
@@ -132,7 +132,7 @@ on_both! {
 
     // promise: BX-9
     async fn an_exclusive_queue_that_somebody_else_takes_meanwhile_is_waited_for(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let (mut proxy, near) = line(&broker.url()).await;
         let mq = impatient(&near).await.unwrap();
@@ -164,7 +164,7 @@ on_both! {
 
     // promise: BX-9
     async fn a_consumer_that_is_alone_waits_for_another_one_that_came_first(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let (mut proxy, near) = line(&broker.url()).await;
         let (mine, theirs) =
@@ -199,7 +199,7 @@ on_both! {
     }
 
     async fn a_message_that_a_full_queue_rejects_may_be_in_another_queue_and_its_error_says_so(
-        broker: &'static OwnBroker
+        broker: Node
     ) from shared {
         let mq = impatient(&broker.url()).await.unwrap();
         let (exchange, full, roomy) = (unique("orders"), unique("full"), unique("roomy"));

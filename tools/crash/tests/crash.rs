@@ -27,8 +27,7 @@ fn run(arguments: &[&str]) -> Option<Numbers> {
         .output()
         .expect("run the program");
     if output.status.code() == Some(LEFT_OUT) {
-        // Past the harness, which would keep the lines of a passing test to itself.
-        // ./test counts the tests that were left out by their names.
+        // Bypasses the harness, which hides the output of a passing test.
         let test = format!("LEFT OUT: {}", std::thread::current().name().unwrap_or("main"));
         let lines = String::from_utf8_lossy(&output.stderr).replace("LEFT OUT: main", &test);
         std::io::stderr().write_all(lines.as_bytes()).ok();

@@ -3,12 +3,14 @@
 mod certificates;
 mod host;
 mod install;
+mod node;
+mod shared;
 
 use std::fs;
 use std::net::Ipv4Addr;
+use std::ops::Deref;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -19,34 +21,30 @@ use tokio::time::{Instant, sleep, timeout};
 pub use self::certificates::{Authority, Identity, TlsFiles};
 pub use self::host::{Host, namespaces_and_faketime};
 use self::install::Install;
+pub use self::node::Node;
+pub use self::shared::VirtualHost;
 use crate::ports::Port;
-use crate::process::{Process, server_command};
+use crate::process::Process;
 use crate::unique;
 
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(90);
 const STOP: Duration = Duration::from_secs(60);
 
-/// Several nodes share the machine: each has one scheduler, which does not spin while it waits.
-const ONE_SCHEDULER: &str = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none";
-const ON_LOOPBACK: &str = "-kernel inet_dist_use_interface {127,0,0,1}";
-/// A quorum queue repeats a dead letter that was not confirmed, by default after three minutes.
-const REPEATS_SOON: &str = "-rabbit dead_letter_worker_publisher_confirm_timeout 5000";
-
-/// What an [`OwnBroker`] is.
-#[derive(Debug, Default)]
+/// The configuration of an [`OwnBroker`] or a [shared](Node::shared) node.
+#[derive(Clone, Debug, Default)]
 pub struct BrokerOptions {
     /// Which RabbitMQ runs.
     pub version: BrokerVersion,
     /// Lines of `rabbitmq.conf` to add.
     pub config: String,
     /// Whether it listens for TLS as well, with a certificate for `localhost` and
-    /// `127.0.0.1` by an authority of its own ([`OwnBroker::ca_file`]).
+    /// `127.0.0.1` by an authority of its own ([`Node::ca_file`]).
     pub tls: bool,
     /// What it is given for TLS instead, which it then listens for.
     pub tls_files: Option<TlsFiles>,
     /// The plugins that it runs. `rabbitmq_management` listens at
-    /// [`OwnBroker::management_url`], for TLS where the broker does.
+    /// [`Node::management_url`], for TLS where the broker does.
     pub plugins: Vec<&'static str>,
     /// The network namespace that it runs in, without TLS and management.
     pub host: Option<Host>,
@@ -71,15 +69,17 @@ pub enum BrokerVersion {
 /// The user is `guest` with password `guest`, the virtual host `/`.
 #[derive(Debug)]
 pub struct OwnBroker {
-    install: Install,
+    node: Node,
     process: Process,
-    host: Option<Host>,
-    node: String,
-    scheduler_flags: &'static str,
-    amqp: Port,
-    amqps: Option<Port>,
-    management: Option<Port>,
-    distribution: Port,
+    ports: [Port; 4],
+}
+
+impl Deref for OwnBroker {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
 }
 
 impl OwnBroker {
@@ -100,99 +100,18 @@ impl OwnBroker {
     /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
     /// `own-rabbitmq` (for 4.x: `own-rabbitmq4`).
     pub async fn start_with(options: BrokerOptions) -> Option<Self> {
-        let BrokerOptions { version, config, tls, tls_files, plugins, host, all_schedulers } =
-            options;
-        let install = Install::find(version)?;
-        let own = || Authority::new("acemq test authority").files();
-        let tls_files = tls_files.or_else(|| tls.then(own));
-        let process = Process::new();
-        if host.is_some() {
+        let install = Install::find(options.version)?;
+        let (process, ports) = (Process::new(), [(); 4].map(|()| Port::lease()));
+        if options.host.is_some() {
             host::mount_disk(process.home());
         }
-        let mut broker = Self {
-            node: host
-                .as_ref()
-                .map_or_else(|| format!("{}@localhost", unique("acemq")), Host::node),
-            host,
-            scheduler_flags: if all_schedulers { "" } else { ONE_SCHEDULER },
-            amqp: Port::lease(),
-            amqps: tls_files.is_some().then(Port::lease),
-            management: plugins.contains(&"rabbitmq_management").then(Port::lease),
-            distribution: Port::lease(),
-            install,
-            process,
-        };
-        broker.prepare(&config, tls_files.as_ref(), &plugins);
+        let node = Node::new(install, &options, process.home(), ports.each_ref().map(Port::number));
+        let own = || Authority::new("acemq test authority").files();
+        let tls_files = options.tls_files.or_else(|| options.tls.then(own));
+        let mut broker = Self { node, process, ports: ports };
+        broker.prepare(&options.config, tls_files.as_ref(), &options.plugins);
         broker.run().await;
         Some(broker)
-    }
-
-    /// Where it listens, with credentials.
-    pub fn url(&self) -> String {
-        format!("amqp://guest:guest@{}:{}", self.address(), self.amqp.number())
-    }
-
-    /// The folder of its data and its log.
-    pub fn folder(&self) -> &Path {
-        self.process.home()
-    }
-
-    /// Where it listens for TLS, with credentials.
-    ///
-    /// # Panics
-    ///
-    /// When it was started without TLS.
-    pub fn tls_url(&self) -> String {
-        let port = self.amqps.as_ref().expect("BrokerOptions::tls is off");
-        format!("amqps://guest:guest@localhost:{}", port.number())
-    }
-
-    /// Where its management interface listens, with credentials and the virtual host `/`.
-    ///
-    /// # Panics
-    ///
-    /// When it was started without the plugin `rabbitmq_management`.
-    pub fn management_url(&self) -> String {
-        let port = self.management.as_ref().expect("BrokerOptions::plugins is without it");
-        let at = if self.amqps.is_some() {
-            "https://guest:guest@localhost"
-        } else {
-            "http://guest:guest@127.0.0.1"
-        };
-        format!("{at}:{}", port.number())
-    }
-
-    /// The PEM file of the authority that signed the broker's certificate.
-    pub fn ca_file(&self) -> PathBuf {
-        self.process.home().join(certificates::AUTHORITY)
-    }
-
-    /// The broker's log, for assertions and for the message of a failure.
-    pub fn log(&self) -> String {
-        let path = self.process.home().join("log").join(format!("{}.log", self.node));
-        fs::read_to_string(path).unwrap_or_default()
-    }
-
-    /// Runs `rabbitmqctl` with `arguments`, and gives what it printed, without headings.
-    ///
-    /// # Panics
-    ///
-    /// When it fails.
-    pub async fn ctl(&self, arguments: &[&str]) -> String {
-        let mut command = self.command(&self.install.home.join("sbin/rabbitmqctl"));
-        command.args(["-q", "-n", &self.node]).args(arguments);
-        let output = tokio::process::Command::from(command)
-            .kill_on_drop(true)
-            .output()
-            .await
-            .expect("run rabbitmqctl");
-        assert!(
-            output.status.success(),
-            "rabbitmqctl {arguments:?}: {}{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Shuts it down in order. Its data and its ports stay.
@@ -244,7 +163,7 @@ impl OwnBroker {
 
     /// Writes what the node reads at its start.
     fn prepare(&self, extra: &str, tls: Option<&TlsFiles>, plugins: &[&str]) {
-        let home = self.process.home();
+        let home = self.folder();
         self.install.link_needed_plugins(home, plugins);
         if let Some(files) = tls {
             certificates::write(home, files);
@@ -259,15 +178,14 @@ impl OwnBroker {
     }
 
     fn configuration(&self, extra: &str) -> String {
-        let home = self.process.home();
-        let mut lines =
-            vec![format!("listeners.tcp.1 = {}:{}", self.address(), self.amqp.number())];
+        let home = self.folder();
+        let mut lines = vec![format!("listeners.tcp.1 = {}:{}", self.address(), self.amqp)];
         lines.extend(self.host.iter().flat_map(Host::configuration));
         let file = |name| home.join(name).display().to_string();
         if let Some(port) = &self.management {
             let kind = if self.amqps.is_some() { "ssl" } else { "tcp" };
             lines.push(format!("management.{kind}.ip = 127.0.0.1"));
-            lines.push(format!("management.{kind}.port = {}", port.number()));
+            lines.push(format!("management.{kind}.port = {port}"));
             if self.amqps.is_some() {
                 lines
                     .push(format!("management.ssl.certfile = {}", file(certificates::CERTIFICATE)));
@@ -276,7 +194,7 @@ impl OwnBroker {
         }
         if let Some(port) = &self.amqps {
             lines.extend([
-                format!("listeners.ssl.1 = 127.0.0.1:{}", port.number()),
+                format!("listeners.ssl.1 = 127.0.0.1:{port}"),
                 format!("ssl_options.cacertfile = {}", file(certificates::AUTHORITY)),
                 format!("ssl_options.certfile = {}", file(certificates::CERTIFICATE)),
                 format!("ssl_options.keyfile = {}", file(certificates::KEY)),
@@ -303,7 +221,7 @@ impl OwnBroker {
     }
 
     async fn run(&mut self) {
-        let home = self.process.home();
+        let home = self.folder();
         let mut command = self.command(&home.join("server/sbin/rabbitmq-server"));
         self.process.start(&mut command);
         let end = Instant::now() + START;
@@ -323,65 +241,15 @@ impl OwnBroker {
     }
 
     async fn answers(&self) -> bool {
-        if !greets(self.address(), self.amqp.number()).await {
+        if !greets(self.address(), self.amqp).await {
             return false;
         }
         for port in self.amqps.iter().chain(&self.management) {
-            if TcpStream::connect(("127.0.0.1", port.number())).await.is_err() {
+            if TcpStream::connect(("127.0.0.1", *port)).await.is_err() {
                 return false;
             }
         }
         true
-    }
-
-    fn address(&self) -> Ipv4Addr {
-        self.host.as_ref().map_or(Ipv4Addr::LOCALHOST, |host| host.address)
-    }
-
-    /// One of RabbitMQ's programs, on the node's host and with its environment.
-    fn command(&self, program: &Path) -> Command {
-        let mut command = server_command(program);
-        if let Some(host) = &self.host {
-            command = host.enter(&command);
-        }
-        self.set_environment(&mut command);
-        if self.host.is_some() {
-            command
-                .env_remove("ERL_EPMD_ADDRESS")
-                .env("ERL_FLAGS", self.scheduler_flags)
-                .env("RABBITMQ_CTL_ERL_ARGS", ONE_SCHEDULER)
-                .env("RABBITMQ_USE_LONGNAME", "true");
-        }
-        command
-    }
-
-    fn set_environment(&self, command: &mut Command) {
-        let home = self.process.home();
-        command
-            .env_clear()
-            .env("PATH", &self.install.path)
-            .env("LANG", "C.UTF-8")
-            // The Erlang cookie is read from here.
-            .env("HOME", home)
-            // The start script replaces itself by the server where this is set, so that
-            // the process started is the one to signal.
-            .env("detached", "true")
-            .env("ERL_EPMD_ADDRESS", "127.0.0.1")
-            .env("ERL_FLAGS", [self.scheduler_flags, ON_LOOPBACK, REPEATS_SOON].join(" "))
-            // The rabbitmqctl of 4.2 overwrites ERL_FLAGS.
-            .env("RABBITMQ_CTL_ERL_ARGS", [ONE_SCHEDULER, ON_LOOPBACK].join(" "))
-            .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
-            // Else the distribution's settings would be read.
-            .env("RABBITMQ_CONF_ENV_FILE", home.join("environment"))
-            .env("RABBITMQ_ADVANCED_CONFIG_FILE", home.join("advanced.config"))
-            .env("RABBITMQ_CONFIG_FILE", home.join("rabbitmq"))
-            .env("RABBITMQ_CONFIG_FILES", home.join("conf.d/*.conf"))
-            .env("RABBITMQ_DIST_PORT", self.distribution.number().to_string())
-            .env("RABBITMQ_ENABLED_PLUGINS_FILE", home.join("plugins"))
-            .env("RABBITMQ_LOG_BASE", home.join("log"))
-            .env("RABBITMQ_MNESIA_BASE", home.join("data"))
-            .env("RABBITMQ_NODENAME", &self.node)
-            .env("RABBITMQ_SCRIPTS_DIR", home.join("server/sbin"));
     }
 }
 

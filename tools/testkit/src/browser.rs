@@ -19,7 +19,7 @@ use crate::{
 const CHROMIUM: Server = Server {
     name: "chromium",
     title: "Chromium with ChromeDriver",
-    remedy: "install chromium and chromium-driver, as ./test --all does",
+    remedy: "install chromium and chromium-driver, as ./test --ci does",
 };
 
 /// A WebDriver server of the test's own, which stops when it is dropped.

@@ -1,7 +1,8 @@
 //! Starts, stops and reaches the servers that the tests need.
 //!
 //! Two kinds of server. *Shared* ones are named by environment variables that
-//! `./test` sets; a test makes names of its own on them ([`unique`]) and harms
+//! `./test` sets, or started once per run ([`Node::shared`]);
+//! a test makes names of its own on them ([`unique`]) and harms
 //! nobody else. A server of the *test's own* ([`OwnBroker`], [`OwnPostgres`]) has
 //! private ports and folders and may be killed, paused and restarted.
 //!
@@ -31,6 +32,7 @@ mod ports;
 mod postgres;
 mod process;
 mod proxy;
+mod run;
 #[cfg(feature = "s3")]
 mod s3;
 mod shared;
@@ -38,8 +40,8 @@ mod shared;
 pub mod traces;
 
 pub use broker::{
-    Authority, BrokerOptions, BrokerVersion, Host, Identity, OwnBroker, TlsFiles,
-    namespaces_and_faketime,
+    Authority, BrokerOptions, BrokerVersion, Host, Identity, Node, OwnBroker, TlsFiles,
+    VirtualHost, namespaces_and_faketime,
 };
 pub use browser::ChromeDriver;
 pub use causes::said_once;

@@ -1,15 +1,15 @@
-//! A MySQL server of the test's own, and the one that the tests of a process share.
+//! A MySQL server of the test's own, and the one that the tests of a run share.
 
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::ports::Port;
 use crate::process::{Process, server_command};
+use crate::run::SharedServer;
 use crate::shared::{Server, may_start_servers, missing, variable};
 
 const SHARED: Server = Server {
@@ -29,22 +29,28 @@ CREATE USER acemq_test IDENTIFIED BY 'acemq_test';
 GRANT ALL ON `acemq\\_test%`.* TO acemq_test;
 ";
 
-/// `ACEMQ_TEST_MYSQL_URL`, or else a MySQL that runs until this process exits, or `None` after
+/// `ACEMQ_TEST_MYSQL_URL`, or else a MySQL that the tests of this run share, or `None` after
 /// saying that the test is left out. Its user may create databases named `acemq_test…`.
 ///
 /// # Panics
 ///
 /// When it does not start, or is missing and `ACEMQ_TEST_REQUIRE` lists `mysql`.
 pub fn mysql_url() -> Option<String> {
-    static SERVER: OnceLock<OwnMySql> = OnceLock::new();
-    let start = |root: PathBuf| SERVER.get_or_init(|| OwnMySql::run(&root, false)).url();
+    let start = |root: PathBuf| {
+        let mut shared = SharedServer::lock("mysql");
+        shared.address().unwrap_or_else(|| {
+            let server = OwnMySql::run(&root, false);
+            let url = server.url();
+            shared.keep(server.process, url)
+        })
+    };
     variable("ACEMQ_TEST_MYSQL_URL").or_else(|| root().map(start)).or_else(|| missing(&SHARED))
 }
 
 /// A MySQL server with a private port and data. Dropping it removes it all.
 #[derive(Debug)]
 pub struct OwnMySql {
-    _process: Process,
+    process: Process,
     port: Port,
 }
 
@@ -109,7 +115,7 @@ impl OwnMySql {
             assert!(is_starting, "MySQL did not start:\n{}", process.output());
             std::thread::sleep(Duration::from_millis(50));
         }
-        Self { _process: process, port }
+        Self { process, port }
     }
 }
 

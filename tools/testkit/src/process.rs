@@ -1,4 +1,4 @@
-//! A server process with a folder of its own, neither of which outlives the test.
+//! A server process with a folder of its own, neither of which outlives the test run.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -32,13 +32,16 @@ pub(crate) fn server_command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Reads the id of the process to end, a line each time it changes, until the test
-/// process is gone: also when that was killed, and for servers kept in a static.
+/// Kills the server and removes its folder once the test process is gone, even if that was killed.
+///
+/// Each line of input replaces the server's process ID. A shared server's line also has the
+/// process that it may live as long as, and a file to remove with it.
 const WATCHDOG: &str = r#"
     trap "" HUP INT TERM
-    while read -r id; do process=$id; done
-    if [ -n "$process" ]; then kill -9 "$process" && sleep 0.5; fi 2>/dev/null
-    rm -rf "$1"
+    while read -r a b c; do process=$a owner=$b file=$c; done
+    while [ -n "$owner" ] && kill -0 "$owner"; do sleep 0.5; done
+    if [ -n "$process" ]; then kill -9 "$process" && sleep 0.5; fi
+    rm -rf "$1" ${file:+"$file"}
 "#;
 
 /// One server: its folder, and its process while it runs.
@@ -89,6 +92,13 @@ impl Process {
             .unwrap_or_else(|error| panic!("start {command:?}: {error}"));
         self.tell_watchdog(&child.id().to_string());
         self.child = Some(child);
+    }
+
+    /// Leaves the server running until the process `owner` exits. `file` is removed with it.
+    pub(crate) fn detach(mut self, owner: Pid, file: &Path) {
+        let [server, owner] = [self.id(), owner].map(Pid::as_raw_nonzero);
+        self.tell_watchdog(&format!("{server} {owner} {}", file.display()));
+        std::mem::forget(self);
     }
 
     /// Sends `signal`.
@@ -154,9 +164,9 @@ impl Process {
         self.tell_watchdog("");
     }
 
-    fn tell_watchdog(&mut self, id: &str) {
+    fn tell_watchdog(&mut self, line: &str) {
         if let Some(input) = &mut self.watchdog.stdin {
-            writeln!(input, "{id}").ok();
+            writeln!(input, "{line}").ok();
         }
     }
 }

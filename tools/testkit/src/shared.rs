@@ -1,5 +1,6 @@
 //! The servers that tests share, and the rule for one that is not there.
 
+use std::fs::File;
 use std::io::Write as _;
 use std::thread;
 
@@ -119,8 +120,14 @@ pub(crate) fn missing<T>(server: &Server) -> Option<T> {
     match absence(server, &required, test) {
         Absence::Fails(message) => panic!("{message}"),
         Absence::LeavesOut(line) => {
-            // Past the harness, which would keep the line of a passing test to itself.
+            // Bypasses the harness, which hides the output of a passing test.
             writeln!(std::io::stderr(), "{line}").ok();
+            if let Some(report) = variable("ACEMQ_TEST_LEFT_OUT") {
+                let report = File::options().append(true).open(report);
+                let written =
+                    report.and_then(|mut it| it.write_all(format!("{line}\n").as_bytes()));
+                written.expect("append to ACEMQ_TEST_LEFT_OUT");
+            }
             None
         }
     }

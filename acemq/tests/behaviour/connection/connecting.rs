@@ -5,7 +5,7 @@ use std::time::Duration;
 use acemq::{
     ConnectionState, ErrorKind, HandlerError, MemoryOutboxStore, Message, OutboxRelay, Queue,
 };
-use testkit::{OwnBroker, eventually, unique};
+use testkit::{BrokerVersion, Node, eventually, unique};
 use tokio::runtime::Handle;
 
 use crate::on_every_broker;
@@ -87,19 +87,21 @@ on_every_broker! {
     }
 }
 
-async fn connections(broker: &OwnBroker) -> String {
-    broker.ctl(&["list_connections", "client_properties"]).await
+async fn connections(broker: &Node, name: &str) -> String {
+    let all = broker.ctl(&["list_connections", "client_properties"]).await;
+    all.lines().filter(|line| line.contains(name)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_has_two_named_connections_and_none_once_it_is_gone() {
-    let Some(broker) = OwnBroker::start().await else { return };
+    let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
+    let shop = unique("shop");
     for dropped in [false, true] {
-        let mq = acemq::connect(broker.url()).client_name("shop").await.unwrap();
-        let listed = connections(&broker).await;
+        let mq = acemq::connect(broker.url()).client_name(&*shop).await.unwrap();
+        let listed = connections(&broker, &shop).await;
         assert_eq!(listed.matches("\"connection_name\"").count(), 2, "{listed}");
-        for name in ["shop (publishing)", "shop (consuming)"] {
-            assert!(listed.contains(name), "{name}: {listed}");
+        for name in [format!("{shop} (publishing)"), format!("{shop} (consuming)")] {
+            assert!(listed.contains(&name), "{name}: {listed}");
         }
         if dropped {
             drop(mq);
@@ -107,7 +109,7 @@ async fn a_client_has_two_named_connections_and_none_once_it_is_gone() {
             mq.close().await.unwrap();
         }
         eventually("no connection is left", SOON, async || {
-            !connections(&broker).await.contains("shop")
+            connections(&broker, &shop).await.is_empty()
         })
         .await;
     }

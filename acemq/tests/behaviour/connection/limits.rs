@@ -6,7 +6,7 @@ use acemq::{
     Client, ConnectionState, ConsumerState, ErrorKind, Exchange, HandlerError, HeaderValue,
     Headers, HealthStatus, Message, Queue, Result, RetryPolicy, Topology,
 };
-use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy};
+use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, VirtualHost};
 use tokio::sync::Mutex;
 
 use crate::{
@@ -309,8 +309,7 @@ async fn a_broker_s_small_frames_are_kept_to() {
 async fn an_exclusive_queue_that_the_broker_has_no_room_for_keeps_no_other_consumer_away() {
     let soon = Duration::from_secs(60);
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let options = BrokerOptions { version, ..BrokerOptions::default() };
-        let Some(broker) = OwnBroker::start_with(options).await else { continue };
+        let Some(broker) = VirtualHost::create(version).await else { continue };
         let mut proxy = Proxy::in_front_of(&broker.url()).await;
         let mq = acemq::connect(proxy.url_for(&broker.url())).await.unwrap();
         mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -322,7 +321,7 @@ async fn an_exclusive_queue_that_the_broker_has_no_room_for_keeps_no_other_consu
         };
         let (_orders, exclusive) = (start("orders").await, start(&own).await);
 
-        broker.ctl(&["set_vhost_limits", "-p", "/", r#"{"max-queues": 1}"#]).await;
+        broker.ctl(&["set_vhost_limits", r#"{"max-queues": 1}"#]).await;
         let mut states = exclusive.states();
         proxy.cut().await;
         mq.consuming().wait_for(|state| *state != ConnectionState::Connected).await;
@@ -333,7 +332,7 @@ async fn an_exclusive_queue_that_the_broker_has_no_room_for_keeps_no_other_consu
         mq.send_to_queue("orders", "o-1").await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), "o-1");
 
-        broker.ctl(&["clear_vhost_limits", "-p", "/"]).await;
+        broker.ctl(&["clear_vhost_limits"]).await;
         let receives = states.wait_for(|state| *state == ConsumerState::Receiving);
         tokio::time::timeout(soon, receives).await.unwrap().unwrap();
         mq.send_to_queue(&own, "o-2").await.unwrap();

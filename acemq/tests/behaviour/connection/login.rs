@@ -9,7 +9,7 @@ use std::{
 };
 
 use acemq::{ConnectionState, Credentials, CredentialsProvider, ErrorKind, StateWatch};
-use testkit::{OwnBroker, Proxy, amqp_url};
+use testkit::{BrokerVersion, Node, Proxy, VirtualHost, amqp_url, unique};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -19,20 +19,21 @@ async fn wait_for(states: &mut StateWatch, wanted: impl FnMut(&ConnectionState) 
 
 #[tokio::test]
 async fn a_login_that_was_changed_is_used_from_the_next_connection_on() {
-    let Some(broker) = OwnBroker::start().await else { return };
-    broker.ctl(&["add_user", "ada", "one:hush"]).await;
-    broker.ctl(&["set_permissions", "ada", ".*", ".*", ".*"]).await;
+    let Some(broker) = VirtualHost::create(BrokerVersion::V3).await else { return };
+    let user = unique("ada");
+    broker.node().ctl(&["add_user", &user, "one:hush"]).await;
+    broker.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("login");
-    std::fs::write(&file, "ada:one:hush\n").unwrap();
+    std::fs::write(&file, format!("{user}:one:hush\n")).unwrap();
     let (log, _guard) = testkit::logs::of_this_thread();
     let mq =
         acemq::connect(broker.url()).credentials(CredentialsProvider::file(&file)).await.unwrap();
     let mut states = mq.publishing();
     let address = states.address().unwrap();
-    assert!(address.starts_with("amqp://ada@"), "{address}");
+    assert!(address.starts_with(&format!("amqp://{user}@")), "{address}");
 
-    broker.ctl(&["change_password", "ada", "two hush"]).await;
+    broker.node().ctl(&["change_password", &user, "two hush"]).await;
     broker.ctl(&["close_all_connections", "the password was changed"]).await;
     wait_for(
         &mut states,
@@ -44,7 +45,7 @@ async fn a_login_that_was_changed_is_used_from_the_next_connection_on() {
     };
     assert!(reason.contains("check the user and the password"), "{reason}");
 
-    std::fs::write(&file, "ada:two hush").unwrap();
+    std::fs::write(&file, format!("{user}:two hush")).unwrap();
     wait_for(&mut states, |state| *state == ConnectionState::Connected).await;
     mq.declare_queue(&acemq::Queue::new("orders")).await.unwrap();
     mq.send_to_queue("orders", "o-1").await.unwrap();
@@ -54,7 +55,7 @@ async fn a_login_that_was_changed_is_used_from_the_next_connection_on() {
 
 #[tokio::test]
 async fn a_password_may_hold_any_character() {
-    let Some(broker) = OwnBroker::start().await else { return };
+    let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
     let at = broker.url().split_once('@').unwrap().1.to_owned();
     let password = " p@ss/w:ö,rd?#%[]\"'&=+\\ ";
     broker.ctl(&["add_user", "a b/c", password]).await;

@@ -6,19 +6,20 @@ use std::{
 };
 
 use acemq::{Message, RetryPolicy};
-use testkit::{BrokerVersion, OwnBroker};
+use testkit::{BrokerOptions, BrokerVersion, Node};
 
 use super::{
     bench::{Bench, next, recorder, settled},
-    losses::{consumes_again, is_recovering, own_broker, reason},
+    losses::{consumes_again, is_recovering, reason},
 };
 use crate::support::Broker;
 
 /// A broker that takes deliveries back after a second, and looks for them all the time.
-pub(crate) async fn impatient(version: BrokerVersion) -> Option<OwnBroker> {
-    let broker = own_broker(version, "").await?;
-    let settings = "application:set_env(rabbit, consumer_timeout, 1000), \
-         application:set_env(rabbit, channel_tick_interval, 200).";
+pub(crate) async fn impatient(version: BrokerVersion) -> Option<Node> {
+    let config = "consumer_timeout = 1000".to_owned();
+    let broker =
+        Node::shared(BrokerOptions { version, config, ..BrokerOptions::default() }).await?;
+    let settings = "application:set_env(rabbit, channel_tick_interval, 200).";
     broker.ctl(&["eval", settings]).await;
     Some(broker)
 }

@@ -243,21 +243,21 @@ on_every_rabbitmq! {
 }
 
 async fn waits_for_its_permission(version: BrokerVersion) {
-    let Some(broker) = own_broker(version, "").await else { return };
+    let Some(broker) = testkit::VirtualHost::create(version).await else { return };
     let bench = Bench::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
-    broker.ctl(&["add_user", "ada", "secret"]).await;
+    let user = broker.node().add_user().await;
     let may = async |what: &str| {
-        broker.ctl(&["set_permissions", "ada", what, what, what]).await;
+        broker.ctl(&["set_permissions", &user, what, what, what]).await;
     };
     may(".*").await;
-    let url = broker.url().replace("guest:guest", "ada:secret");
+    let url = broker.url().replace("guest:guest", &format!("{user}:secret"));
     let mq = acemq::connect(url).await.unwrap();
     let (record, mut seen) = recorder::<String>();
     let builder = mq.consumer::<String>(&*bench.queue).declare(false);
     let consumer = builder.start(record).await.unwrap();
 
     may("^$").await;
-    broker.ctl(&["close_all_connections", "ada may nothing any more"]).await;
+    broker.ctl(&["close_all_connections", "permissions were revoked"]).await;
     let refused =
         |state: &ConsumerState| tries_again(state) && reason(state).contains("ACCESS_REFUSED");
     state(&consumer, refused).await;

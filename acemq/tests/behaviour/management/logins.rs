@@ -1,38 +1,40 @@
 //! Who may read what.
 
 use acemq::{Credentials, ErrorKind, Tls, management::Management};
-use testkit::{BrokerOptions, OwnBroker};
+use testkit::{BrokerOptions, Node, OwnBroker};
 
-use super::{management, management_of, on_every_own_broker};
+use super::{management, management_of, on_both_versions};
 
-on_every_own_broker! {
-    async fn a_login_that_is_wrong_and_one_that_may_not_are_told_apart(broker: OwnBroker) {
-        for user in ["nobody", "ada", "monitor"] {
-            broker.ctl(&["add_user", user, "s3cret"]).await;
-        }
-        broker.ctl(&["set_user_tags", "ada", "management"]).await;
-        broker.ctl(&["set_user_tags", "monitor", "monitoring"]).await;
+on_both_versions! {
+    Node::managed;
+
+    async fn a_login_that_is_wrong_and_one_that_may_not_are_told_apart(broker: Node) {
+        let nobody = broker.add_user().await;
+        let (ada, monitor) = (broker.add_user().await, broker.add_user().await);
+        let login = |user: &str| format!("{user}:secret");
+        broker.ctl(&["set_user_tags", &ada, "management"]).await;
+        broker.ctl(&["set_user_tags", &monitor, "monitoring"]).await;
         broker.ctl(&["add_vhost", "theirs"]).await;
-        broker.ctl(&["set_permissions", "ada", ".*", ".*", ".*"]).await;
+        broker.ctl(&["set_permissions", &ada, ".*", ".*", ".*"]).await;
 
         let wrong = management_of(&broker, "guest:wr0ng", "").cluster().await.unwrap_err();
         assert_eq!(wrong.kind(), ErrorKind::Authentication, "{wrong}");
         assert!(!format!("{wrong} {wrong:?}").contains("wr0ng"), "{wrong:?}");
 
-        let untagged = management_of(&broker, "nobody:s3cret", "").cluster().await.unwrap_err();
+        let untagged = management_of(&broker, &login(&nobody), "").cluster().await.unwrap_err();
         assert_eq!(untagged.kind(), ErrorKind::Refused, "{untagged}");
 
-        let ada = Management::at(broker.management_url());
-        let ada = ada.credentials(&Credentials::new("ada", "s3cret")).build().unwrap();
-        ada.cluster().await.unwrap();
-        ada.queues().await.unwrap();
-        assert_eq!(ada.user().await.unwrap().tags, ["management"]);
+        let own = Management::at(broker.management_url());
+        let own = own.credentials(&Credentials::new(&*ada, "secret")).build().unwrap();
+        own.cluster().await.unwrap();
+        own.queues().await.unwrap();
+        assert_eq!(own.user().await.unwrap().tags, ["management"]);
         // For which they would need `monitoring` and `administrator`.
-        assert_eq!(ada.nodes().await.unwrap_err().kind(), ErrorKind::Refused);
-        assert_eq!(ada.permissions().await.unwrap_err().kind(), ErrorKind::Refused);
-        management_of(&broker, "monitor:s3cret", "").nodes().await.unwrap();
+        assert_eq!(own.nodes().await.unwrap_err().kind(), ErrorKind::Refused);
+        assert_eq!(own.permissions().await.unwrap_err().kind(), ErrorKind::Refused);
+        management_of(&broker, &login(&monitor), "").nodes().await.unwrap();
 
-        let theirs = management_of(&broker, "ada:s3cret", "theirs");
+        let theirs = management_of(&broker, &login(&ada), "theirs");
         for refused in [
             theirs.queues().await.map(drop),
             theirs.queue("q").await.map(drop),
@@ -47,7 +49,7 @@ on_every_own_broker! {
         let nowhere = management_of(&broker, "guest:guest", "nowhere").queues().await;
         assert_eq!(nowhere.unwrap_err().kind(), ErrorKind::NotFound);
 
-        let root = management(&broker);
+        let root = management(&broker.management_url());
         let permissions = root.permissions().await.unwrap().unwrap();
         assert_eq!([permissions.configure, permissions.write, permissions.read], [".*"; 3]);
         assert!(management_of(&broker, "guest:guest", "theirs").permissions().await.unwrap().is_none());

@@ -1,13 +1,13 @@
-//! What the management interface shows, on brokers of the test's own that have the plugin.
+//! What the management interface shows.
 
 mod logins;
 mod planning;
 mod reading;
 
 use acemq::management::Management;
-use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
+use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker};
 
-async fn start(version: BrokerVersion) -> Option<OwnBroker> {
+async fn own_broker(version: BrokerVersion) -> Option<OwnBroker> {
     OwnBroker::start_with(BrokerOptions {
         version,
         plugins: vec!["rabbitmq_management"],
@@ -17,40 +17,37 @@ async fn start(version: BrokerVersion) -> Option<OwnBroker> {
     .await
 }
 
-fn management(broker: &OwnBroker) -> Management {
-    Management::at(broker.management_url()).build().unwrap()
+fn management(url: &str) -> Management {
+    Management::at(url).build().unwrap()
 }
 
-/// The same place with another login and virtual host.
-fn management_of(broker: &OwnBroker, login: &str, vhost: &str) -> Management {
-    let url = broker.management_url().replace("guest:guest", login);
-    Management::at(format!("{url}/{vhost}")).build().unwrap()
+/// A client of the same node with other credentials and another virtual host.
+fn management_of(node: &Node, login: &str, vhost: &str) -> Management {
+    management(&format!("{}/{vhost}", node.management_url().replace("guest:guest", login)))
 }
 
-/// Stamps a test for brokers with the plugin, of RabbitMQ 3.x and 4.x.
-macro_rules! on_every_own_broker {
-    ($(async fn $name:ident($broker:ident: OwnBroker) $body:block)*) => {$(
+/// Stamps tests for RabbitMQ 3.x and 4.x. `$start` takes the version and returns the argument.
+macro_rules! on_both_versions {
+    ($start:path; $(async fn $name:ident($broker:ident: $kind:ty) $body:block)*) => {$(
         mod $name {
             use super::*;
 
-            async fn behaviour($broker: testkit::OwnBroker) $body
+            async fn behaviour($broker: $kind) $body
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn on_rabbitmq_3() {
-                let started = crate::management::start(testkit::BrokerVersion::V3).await;
-                if let Some(broker) = started {
+                if let Some(broker) = $start(testkit::BrokerVersion::V3).await {
                     behaviour(broker).await;
                 }
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn on_rabbitmq_4() {
-                let started = crate::management::start(testkit::BrokerVersion::V4).await;
-                if let Some(broker) = started {
+                if let Some(broker) = $start(testkit::BrokerVersion::V4).await {
                     behaviour(broker).await;
                 }
             }
         }
     )*};
 }
-pub(crate) use on_every_own_broker;
+pub(crate) use on_both_versions;

@@ -2,14 +2,18 @@
 
 use acemq::{ErrorKind, Exchange, PlannedStatus, Queue, Topology, management::Management};
 use serde_json::{Value, json};
+use testkit::VirtualHost;
 
-use super::{management, management_of, on_every_own_broker};
+use super::{management, management_of, on_both_versions};
 
 const SOON: std::time::Duration = std::time::Duration::from_secs(30);
 
-on_every_own_broker! {
-    async fn bindings_that_are_there_are_present_and_others_are_named(broker: OwnBroker) {
-        let (mq, management) = (acemq::connect(broker.url()).await.unwrap(), management(&broker));
+on_both_versions! {
+    VirtualHost::create;
+
+    async fn bindings_that_are_there_are_present_and_others_are_named(broker: VirtualHost) {
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
         let topology = Topology::new()
             .exchange(Exchange::topic("orders"))
             .queue(Queue::new("orders.new").dead_letters())
@@ -57,8 +61,9 @@ on_every_own_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn drift_that_a_broker_does_not_refuse_is_shown(broker: OwnBroker) {
-        let (mq, management) = (acemq::connect(broker.url()).await.unwrap(), management(&broker));
+    async fn drift_that_a_broker_does_not_refuse_is_shown(broker: VirtualHost) {
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
         let exchange = |note: &str| Topology::from(Exchange::topic("orders").argument("x-note", note));
         mq.declare(&exchange("old")).await.unwrap();
         assert!(!mq.plan(&exchange("new")).await.unwrap().has_drift());
@@ -88,8 +93,9 @@ on_every_own_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn policies_that_set_something_are_named(broker: OwnBroker) {
-        let (mq, management) = (acemq::connect(broker.url()).await.unwrap(), management(&broker));
+    async fn policies_that_set_something_are_named(broker: VirtualHost) {
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
         let topology = Topology::from(Exchange::topic("orders")).queue(Queue::new("orders.new"));
         mq.declare(&topology).await.unwrap();
         let set = [r#"{"max-length":5}"#, r#"{"alternate-exchange":"amq.fanout"}"#];
@@ -107,15 +113,16 @@ on_every_own_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn one_who_may_not_declare_is_told_the_form_of_what_is_there(broker: OwnBroker) {
+    async fn one_who_may_not_declare_is_told_the_form_of_what_is_there(broker: VirtualHost) {
         let admin = acemq::connect(broker.url()).await.unwrap();
         let topology = Topology::from(Exchange::topic("orders")).queue(Queue::new("orders.new"));
         admin.apply(&topology).await.unwrap();
-        broker.ctl(&["add_user", "ada", "secret"]).await;
-        broker.ctl(&["set_user_tags", "ada", "management"]).await;
-        broker.ctl(&["set_permissions", "ada", "^$", ".*", ".*"]).await;
-        let service = acemq::connect(broker.url().replace("guest:guest", "ada:secret")).await.unwrap();
-        let management = management_of(&broker, "ada:secret", "");
+        let user = broker.node().add_user().await;
+        broker.node().ctl(&["set_user_tags", &user, "management"]).await;
+        broker.ctl(&["set_permissions", &user, "^$", ".*", ".*"]).await;
+        let login = format!("{user}:secret");
+        let service = acemq::connect(broker.url().replace("guest:guest", &login)).await.unwrap();
+        let management = management_of(broker.node(), &login, broker.name());
         let blind = service.plan(&topology).await.unwrap();
         let is_unknown = |it: &acemq::PlannedObject| matches!(it.status, PlannedStatus::Unknown { .. });
         assert!(blind.objects().iter().all(is_unknown), "{blind}");
@@ -128,18 +135,18 @@ on_every_own_broker! {
         admin.close().await.unwrap();
     }
 
-    async fn an_interface_of_another_place_is_not_believed(broker: OwnBroker) {
-        broker.ctl(&["add_vhost", "other"]).await;
+    async fn an_interface_of_another_place_is_not_believed(broker: VirtualHost) {
+        broker.node().ctl(&["add_vhost", "other"]).await;
         let mq = acemq::connect(broker.url()).await.unwrap();
         let topology = Topology::from(Queue::new("orders.new"));
-        let elsewhere = management_of(&broker, "guest:guest", "other");
+        let elsewhere = management_of(broker.node(), "guest:guest", "other");
         mq.apply(&topology).await.unwrap();
         let error = mq.plan_with(&elsewhere, &topology).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains("/other has not"), "{error}");
 
         // The port of AMQP.
-        let amqp = Management::at(broker.url().replace("amqp", "http")).build().unwrap();
+        let amqp = Management::at(broker.node().url().replace("amqp", "http")).build().unwrap();
         mq.plan_with(&amqp, &topology).await.unwrap_err();
         mq.plan(&topology).await.unwrap();
         mq.close().await.unwrap();

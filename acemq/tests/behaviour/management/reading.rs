@@ -5,9 +5,9 @@ use std::time::Duration;
 use acemq::{
     Exchange, HandlerError, HeaderValue, Message, Queue, Topology, management::QueueDetails,
 };
-use testkit::eventually;
+use testkit::{OwnBroker, eventually};
 
-use super::{management, on_every_own_broker};
+use super::{management, on_both_versions, own_broker};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -15,9 +15,12 @@ fn names(queues: &[QueueDetails]) -> Vec<&str> {
     queues.iter().map(|queue| &*queue.name).collect()
 }
 
-on_every_own_broker! {
+on_both_versions! {
+    own_broker;
+
     async fn what_a_broker_has_is_read_with_its_types(broker: OwnBroker) {
-        let (mq, management) = (acemq::connect(broker.url()).await.unwrap(), management(&broker));
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
         let odd = "a/b ?#%ä";
         mq.declare(
             &Topology::new()
@@ -104,7 +107,8 @@ on_every_own_broker! {
     }
 
     async fn more_queues_than_an_answer_holds_are_all_read(broker: OwnBroker) {
-        let (mq, management) = (acemq::connect(broker.url()).await.unwrap(), management(&broker));
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
         let mut all: Vec<String> = (0..1_100).map(|number| format!("queue.{number}")).collect();
         for name in &all {
             mq.declare_queue(&Queue::new(&**name).classic()).await.unwrap();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acemq::{Client, ErrorKind, PeekHazard, Queue, RetryPolicy, Topology};
-use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
+use testkit::{BrokerVersion, VirtualHost};
 
 use crate::{consumer::bench::recorder, on_every_broker, support::Broker};
 
@@ -41,13 +41,15 @@ on_every_broker! {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_default_type_changes_no_classic_queue_and_loses_no_dead_letter() {
-    let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
-    let Some(server) = OwnBroker::start_with(options).await else { return };
+    let Some(server) = VirtualHost::create(BrokerVersion::V4).await else { return };
     let mq = acemq::connect(server.url()).await.unwrap();
     let before = Queue::new("before").classic().dead_letters();
     mq.declare_queue(&before).await.unwrap();
     mq.scheduler().await.unwrap().close().await.unwrap();
-    server.ctl(&["update_vhost_metadata", "/", "--default-queue-type", "quorum"]).await;
+    server
+        .node()
+        .ctl(&["update_vhost_metadata", server.name(), "--default-queue-type", "quorum"])
+        .await;
     server.ctl(&["set_policy", "limit", ".*", r#"{"delivery-limit":2}"#]).await;
     mq.scheduler().await.unwrap().close().await.unwrap();
 

@@ -157,15 +157,17 @@ on_every_rabbitmq! {
 
 #[tokio::test]
 async fn a_service_that_may_not_declare_validates_that_all_is_there() {
-    let Some(broker) = testkit::OwnBroker::start().await else { return };
+    let Some(broker) = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await else {
+        return;
+    };
     let admin = acemq::connect(broker.url()).await.unwrap();
     let topology =
         Topology::new().exchange(Exchange::topic("orders")).queue(Queue::new("orders.new"));
     admin.apply(&topology).await.unwrap();
     let at = broker.url().split_once('@').unwrap().1.to_owned();
-    broker.ctl(&["add_user", "ada", "secret"]).await;
-    broker.ctl(&["set_permissions", "ada", "^$", ".*", ".*"]).await;
-    let service = acemq::connect(format!("amqp://ada:secret@{at}")).await.unwrap();
+    let user = broker.node().add_user().await;
+    broker.ctl(&["set_permissions", &user, "^$", ".*", ".*"]).await;
+    let service = acemq::connect(format!("amqp://{user}:secret@{at}")).await.unwrap();
     service.validate(&topology).await.unwrap();
     let plan = service.plan(&topology).await.unwrap();
     assert!(matches!(status(&plan, "orders.new"), PlannedStatus::Unknown { exists: true, .. }));

@@ -217,7 +217,7 @@ impl Contestant {
     fn pinned(&self) -> Result<Vec<String>> {
         // The file, and what stands before and after a package's name there, up to its version.
         let (file, before, after) = match self.program {
-            Program::BuiltIn(_) => ("../Cargo.lock", "name = \"", "\"\nversion = \""),
+            Program::BuiltIn(_) => ("bench/Cargo.lock", "name = \"", "\"\nversion = \""),
             Program::Rust => ("peers/rust/Cargo.lock", "name = \"", "\"\nversion = \""),
             Program::Python(_) => ("peers/python/requirements.txt", "\n", "=="),
             Program::Node(_) => ("peers/node/package.json", "\"", "\": \""),

@@ -1,6 +1,6 @@
 use std::time::Instant;
 
-use testkit::{BrokerOptions, OwnBroker, Proxy};
+use testkit::{BrokerOptions, Node, OwnBroker, Proxy};
 use tokio::{
     io::AsyncReadExt as _,
     net::{TcpListener, TcpStream},
@@ -92,8 +92,7 @@ async fn nobody_there_is_a_connect_error() {
 #[tokio::test]
 async fn a_refused_login_says_whether_it_is_the_password_or_the_virtual_host() {
     for version in [testkit::BrokerVersion::V3, testkit::BrokerVersion::V4] {
-        let options = BrokerOptions { version, ..BrokerOptions::default() };
-        let Some(broker) = OwnBroker::start_with(options).await else { continue };
+        let Some(broker) = Node::managed(version).await else { continue };
         broker.ctl(&["add_vhost", "shop"]).await;
         let at = broker.url();
         let at = at.split_once('@').unwrap().1;
@@ -136,7 +135,7 @@ async fn a_certificate_has_to_be_for_this_host_and_from_a_trusted_authority() {
         return;
     }
     let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
-    let Some(broker) = OwnBroker::start_with(options).await else { return };
+    let Some(broker) = Node::shared(options).await else { return };
     let url = broker.tls_url();
     let error = refused(&url).await;
     assert_eq!(error.kind(), ErrorKind::Tls, "{error:?}");

@@ -1,0 +1,43 @@
+//! The places of streams' readers on every database, one suite.
+
+#[path = "."]
+mod mariadb {
+    use crate::support::mariadb as database;
+
+    #[path = "mysql_alone.rs"]
+    mod alone;
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
+mod mysql {
+    use crate::support::mysql as database;
+
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "mysql_alone.rs"]
+    mod alone;
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
+mod postgres {
+    use crate::support::postgres as database;
+
+    #[path = "postgres_alone.rs"]
+    mod alone;
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "suite/mod.rs"]
+    mod suite;
+}
+
+#[path = "."]
+mod sqlite {
+    use crate::support::sqlite as database;
+
+    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
+    #[path = "suite/mod.rs"]
+    mod suite;
+}

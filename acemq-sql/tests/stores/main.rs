@@ -1,0 +1,15 @@
+//! Every store on every database. One binary, so that the generic code of sqlx is compiled once.
+
+#![expect(
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "what goes wrong here is a failure of the test"
+)]
+
+mod checkpoints;
+mod idempotency;
+mod outbox;
+mod saga;
+mod schemas;
+mod support;
+mod transaction;

@@ -1,0 +1,95 @@
+//! Logins, and the privileges that the guide lists.
+
+use std::time::Duration;
+
+use acemq::{Discard, ErrorKind, OutboxRelay, OutboxStore, RelayOrder};
+use acemq_sql::{SqlDatabase, SqlOutbox};
+use sqlx::{Executor, MySqlPool, PgPool, Pool};
+use testkit::{OwnMySql, OwnPostgres};
+
+use super::{STORES, add, broker, create_tables, execute, exercise};
+
+const GUIDE: &str = include_str!("../../../../../docs/guide/databases.md");
+
+#[tokio::test]
+async fn the_documented_grants_are_enough_on_postgres() {
+    let Some(server) = OwnPostgres::start().await else { return };
+    let owner = PgPool::connect(&server.url()).await.unwrap();
+    let url = |user: &str| server.url().replace("acemq_test@", &format!("{user}@"));
+    with_documented_grants(&owner, 2, url).await;
+
+    execute(&owner, "ALTER TABLE acemq_outbox ENABLE ROW LEVEL SECURITY").await;
+    let restricted = PgPool::connect(&url("for_status")).await.unwrap();
+    for (pool, is_warned) in [(owner, false), (restricted, true)] {
+        let warnings = SqlOutbox::new(pool).inspect(None).await.unwrap().warnings;
+        assert_eq!(warnings.concat().contains("row-level security"), is_warned, "{warnings:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_documented_grants_are_enough_on_mysql_and_a_refused_login_says_why() {
+    let Some(server) = OwnMySql::start() else { return };
+    let root = MySqlPool::connect(&server.root_url()).await.unwrap();
+    let url = |user: &str| server.root_url().replace("root@", &format!("{user}@"));
+    with_documented_grants(&root, 3, url).await;
+
+    let users = "CREATE USER locked ACCOUNT LOCK; CREATE USER expired PASSWORD EXPIRE";
+    execute(&root, users).await;
+    for (url, said) in [
+        // This user has not logged in yet, so the server has not cached its password.
+        (format!("{}?ssl-mode=disabled", server.url()), "remove ssl-mode=disabled"),
+        (url("locked"), "locked"),
+        (url("expired"), "password"),
+    ] {
+        let outbox = SqlOutbox::new(MySqlPool::connect_lazy(&url).unwrap());
+        let error = outbox.pending_count().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Authentication, "{error}");
+        assert!(error.to_string().contains(said), "{error}");
+    }
+}
+
+/// Runs each use of the guide's table as a user with only the privileges in `column`.
+async fn with_documented_grants<DB: SqlDatabase>(
+    owner: &Pool<DB>,
+    column: usize,
+    url: impl Fn(&str) -> String,
+) where
+    for<'p> &'p Pool<DB>: Executor<'p, Database = DB>,
+{
+    create_tables(owner).await;
+    let user = async |purpose: &str| {
+        let name = format!("for_{}", purpose.to_lowercase());
+        execute(owner, &format!("CREATE USER {name}")).await;
+        for row in GUIDE.lines().filter(|line| line.starts_with(&format!("| {purpose} "))) {
+            let cells: Vec<_> =
+                row.split('|').skip(1).map(|it| it.trim_matches([' ', '`'])).collect();
+            execute(owner, &format!("GRANT {} ON {} TO {name}", cells[column], cells[1])).await;
+        }
+        Pool::<DB>::connect(&url(&name)).await.unwrap()
+    };
+    for store in STORES {
+        exercise(store, &user(store).await).await.unwrap();
+    }
+
+    let writer = user("Adding").await;
+    let adding = SqlOutbox::new(writer.clone());
+    adding.create_table_if_absent().await.unwrap();
+    let relaying = SqlOutbox::new(user("Relaying").await);
+    let (_broker, mq) = broker().await;
+    for order in [RelayOrder::Relaxed, RelayOrder::Strict] {
+        add(&writer, &adding, 2).await;
+        let relay = OutboxRelay::builder(&mq, relaying.clone()).order(order).build();
+        assert_eq!(relay.drain().await.unwrap(), 2);
+    }
+    add(&writer, &adding, 1).await;
+    execute(owner, "UPDATE acemq_outbox SET attempts = 10").await;
+    let status = SqlOutbox::new(user("Status").await);
+    assert_eq!(status.counts().await.unwrap().exhausted, 1);
+    let stuck = status.stuck(1).await.unwrap().remove(0);
+    assert_eq!(relaying.retry_all().await.unwrap(), 1);
+    let purging = SqlOutbox::new(user("Purging").await);
+    assert_eq!(purging.purge_published(Duration::ZERO).await.unwrap(), 4);
+    assert_eq!(purging.discard(&stuck.id).await.unwrap(), Discard::Removed);
+    assert_eq!(status.pending_count().await.unwrap(), 0);
+    mq.close().await.unwrap();
+}

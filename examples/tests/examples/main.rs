@@ -1,0 +1,14 @@
+//! Runs each example as a program.
+
+#![expect(
+    clippy::expect_used,
+    clippy::panic,
+    reason = "what goes wrong here is a failure of the test"
+)]
+
+mod booking;
+mod frameworks;
+mod fulfilment;
+mod order_flow;
+mod pricing;
+mod support;

@@ -1,0 +1,102 @@
+//! Configured nodes that the tests of a run share, and a test's own virtual host on one.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::path::Path;
+
+use super::{BrokerOptions, BrokerVersion, Node, OwnBroker, install::Install};
+use crate::ports::Port;
+use crate::run::SharedServer;
+use crate::unique;
+
+impl Node {
+    /// The node that all tests with these options share, or `None` after saying that the test is
+    /// left out. The first caller starts it, and it runs until the test run ends.
+    ///
+    /// Use unique names on it. A test that raises an alarm, closes the connections of others or
+    /// stops the node needs an [`OwnBroker`].
+    ///
+    /// # Panics
+    ///
+    /// As [`OwnBroker::start_with`] does.
+    pub async fn shared(options: BrokerOptions) -> Option<Self> {
+        let install = Install::find(options.version)?;
+        let key = BuildHasherDefault::<DefaultHasher>::new().hash_one(format!("{options:?}"));
+        let mut shared = SharedServer::lock(&format!("rabbitmq-{key:x}"));
+        let address = match shared.address() {
+            Some(address) => address,
+            None => {
+                let OwnBroker { process, ports, .. } =
+                    OwnBroker::start_with(options.clone()).await?;
+                let [a, b, c, d] = ports.each_ref().map(Port::number);
+                let address = format!("{a} {b} {c} {d} {}", process.home().display());
+                shared.keep(process, address)
+            }
+        };
+        let mut fields = address.splitn(5, ' ');
+        let mut field = || fields.next().expect("four ports and a folder");
+        let ports = [(); 4].map(|()| field().parse().expect("a port"));
+        Some(Self::new(install, &options, Path::new(field()), ports))
+    }
+
+    /// The [shared](Self::shared) node with the management plugin, which hosts every
+    /// [`VirtualHost`].
+    pub async fn managed(version: BrokerVersion) -> Option<Self> {
+        Self::shared(BrokerOptions {
+            version,
+            plugins: vec!["rabbitmq_management"],
+            config: "collect_statistics_interval = 500".to_owned(),
+            ..BrokerOptions::default()
+        })
+        .await
+    }
+
+    /// Adds a user with a unique name and the password `secret`, and returns the name.
+    pub async fn add_user(&self) -> String {
+        let name = unique("user");
+        self.ctl(&["add_user", &name, "secret"]).await;
+        name
+    }
+}
+
+/// An empty virtual host on a shared node, for a test that needs fixed names, users, policies,
+/// limits or the management API. The user `guest` has all permissions in it.
+#[derive(Debug)]
+pub struct VirtualHost {
+    node: Node,
+    name: String,
+}
+
+impl VirtualHost {
+    /// Creates one on [`Node::managed`], or says that the test is left out.
+    pub async fn create(version: BrokerVersion) -> Option<Self> {
+        let host = Self { node: Node::managed(version).await?, name: unique("vhost") };
+        host.node.ctl(&["add_vhost", &host.name]).await;
+        host.ctl(&["set_permissions", "guest", ".*", ".*", ".*"]).await;
+        Some(host)
+    }
+
+    /// The node that hosts it.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its AMQP URL, with the credentials `guest:guest`.
+    pub fn url(&self) -> String {
+        format!("{}/{}", self.node.url(), self.name)
+    }
+
+    /// Its management URL, with the credentials `guest:guest`.
+    pub fn management_url(&self) -> String {
+        format!("{}/{}", self.node.management_url(), self.name)
+    }
+
+    /// Runs [`Node::ctl`] with `-p` and this virtual host.
+    pub async fn ctl(&self, arguments: &[&str]) -> String {
+        self.node.ctl(&[&["-p", &self.name], arguments].concat()).await
+    }
+}
