@@ -169,7 +169,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```compile_fail,E0277
     /// # use acemq_sql::SqliteOutbox;
     /// # async fn example(outbox: SqliteOutbox, mut pool: sqlx::SqlitePool, record: acemq::OutboxRecord) {
-    /// // promise: OB-2
+    /// # // promise: OB-2
     /// outbox.add(&mut pool, &record).await.unwrap();
     /// # }
     /// ```
@@ -177,7 +177,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```compile_fail,E0277
     /// # use acemq_sql::SqliteOutbox;
     /// # async fn example(outbox: SqliteOutbox, connection: &mut sqlx::SqliteConnection, record: acemq::OutboxRecord) {
-    /// // promise: OB-2
+    /// # // promise: OB-2
     /// outbox.add(connection, &record).await.unwrap();
     /// # }
     /// ```

@@ -63,7 +63,7 @@ const BESIDE_THE_STATE: u64 = 4_096;
 /// ```compile_fail,E0277
 /// # use acemq_sql::SqliteSagaStore;
 /// # async fn example(saga: acemq::DurableSaga<u32, u32, SqliteSagaStore>, mut pool: sqlx::SqlitePool) {
-/// // promise: SG-6
+/// # // promise: SG-6
 /// saga.begin(&mut pool, "trip-1", &7).await.unwrap();
 /// # }
 /// ```

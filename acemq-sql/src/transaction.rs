@@ -87,7 +87,7 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// ```compile_fail,E0308
 /// # use acemq::{HandlerError, Message};
 /// # use acemq_sql::HandlerTransaction;
-/// // promise: BX-8
+/// # // promise: BX-8
 /// async fn forgets(
 ///     _message: Message<i64>,
 ///     _transaction: HandlerTransaction<sqlx::Sqlite>,
@@ -99,7 +99,7 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// ```compile_fail,E0599
 /// # use acemq::HandlerError;
 /// # use acemq_sql::HandlerTransaction;
-/// // promise: BX-8
+/// # // promise: BX-8
 /// async fn commits(transaction: HandlerTransaction<sqlx::Sqlite>) -> Result<(), HandlerError> {
 ///     transaction.commit().await?;
 ///     Ok(())

@@ -46,7 +46,7 @@ const MAX_REASON_CHARS: usize = 1_000;
 /// # use acemq::{MemoryOutboxStore, OutboxRecord};
 /// # struct Transaction;
 /// # fn example(transaction: &mut Transaction, record: &OutboxRecord) {
-/// // promise: OB-30
+/// # // promise: OB-30
 /// MemoryOutboxStore::new().add(transaction, record);
 /// # }
 /// ```

@@ -86,7 +86,7 @@ pub type StepCodec = (Json, AnyFormat);
 ///
 /// ```compile_fail,E0631
 /// # use acemq::{Client, HandlerError, Message};
-/// // promise: PL-2
+/// # // promise: PL-2
 /// async fn count(words: Message<String>) -> Result<Option<usize>, HandlerError> {
 ///     Ok(Some(words.payload().len()))
 /// }
@@ -102,7 +102,7 @@ pub type StepCodec = (Json, AnyFormat);
 ///
 /// ```compile_fail,E0599
 /// # use acemq::Client;
-/// // promise: PL-2
+/// # // promise: PL-2
 /// fn example(mq: &Client) {
 ///     let _ = mq.pipeline::<String>("words").concurrency(4);
 /// }
@@ -110,7 +110,7 @@ pub type StepCodec = (Json, AnyFormat);
 ///
 /// ```compile_fail,E0599
 /// # use acemq::{Client, HandlerError, Message};
-/// // promise: PL-2
+/// # // promise: PL-2
 /// async fn print(words: Message<String>) -> Result<(), HandlerError> {
 ///     Ok(println!("{}", words.payload()))
 /// }

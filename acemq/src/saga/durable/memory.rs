@@ -28,7 +28,7 @@ const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// # use acemq::{DurableSaga, MemorySagaStore};
 /// # struct Transaction;
 /// # async fn example(saga: DurableSaga<u32, u32, MemorySagaStore>, transaction: &mut Transaction) {
-/// // promise: SG-6
+/// # // promise: SG-6
 /// saga.begin(transaction, "o-1", &1).await.unwrap();
 /// # }
 /// ```
