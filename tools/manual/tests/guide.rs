@@ -169,6 +169,78 @@ example!(durable_saga, "guide_sagas", 2, |mq| {
     ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
 });
 
+example!(fan_out, "guide_recipes", 1, |mq| {
+    let (mail, analytics) = (subscribe(&mq, "mail").await?, subscribe(&mq, "analytics").await?);
+    announce(&mq, &"o-1".to_owned()).await?;
+    acknowledges(&mail, 1).await;
+    acknowledges(&analytics, 1).await;
+});
+
+example!(process_manager, "guide_recipes", 2, |mq| {
+    let (pool, outbox) = database().await?;
+    let table = include_str!(concat!(env!("OUT_DIR"), "/guide_recipes-1.sql"));
+    sqlx::raw_sql(table).execute(&pool).await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    mq.declare_queue(&Queue::new("shipping").dead_letters()).await?;
+    let events = [
+        ("o-1", "order.paid"),
+        ("o-2", "order.packed"),
+        ("o-3", "order.paid"),
+        ("o-3", "order.paid"),
+        ("o-1", "order.packed"),
+        ("o-2", "order.paid"),
+        ("o-1", "order.paid"),
+    ];
+    for (order, kind) in events {
+        mq.send_to_queue("shipping", order).message_type(kind).await?;
+    }
+    acknowledges(&start(&mq, inbox, outbox).await?, 7).await;
+    let ready = sqlx::query_scalar("SELECT CAST(body AS TEXT) FROM acemq_outbox ORDER BY 1");
+    let ready: Vec<String> = ready.fetch_all(&pool).await?;
+    ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
+});
+
+example!(saga_replies, "guide_recipes", 3, |mq| {
+    use acemq::{Envelope, OutboxStore, Saga};
+    let (pool, outbox) = database().await?;
+    let store = SqliteSagaStore::new(pool);
+    store.create_table_if_absent().await?;
+    let (hotel, city) = (mq.publisher::<String>("", "rooms.wanted"), "Lima".to_owned());
+    let trip: Trip = Saga::durable("trip", store.outbox(outbox.clone()))
+        .step_by_message("room", move |city: String, _| {
+            let hotel = hotel.clone();
+            async move { Ok([hotel.record(&city).await?]) }
+        })
+        .build()?;
+    let reply = async |correlation: &str, room: Option<u32>, expected: &str| {
+        let envelope = Envelope::new("room").with_correlation_id(correlation);
+        let ack = on_reply(trip.clone(), Message::for_test(room).with_envelope(envelope)).await;
+        ensure!(format!("{ack:?}").contains(expected), "expected {expected}, got {ack:?}");
+        Ok(())
+    };
+
+    for id in ["t-1", "t-2"] {
+        ensure!(trip.start(id, &city).await? == acemq::SagaBegun::New);
+    }
+    reply("trip/t-1", Some(101), "Retry").await?;
+    let _worker = trip.worker().owned_by(&mq).start();
+    let sent = async || matches!(outbox.pending_count().await, Ok(2));
+    eventually("both rooms are requested", DEADLINE, sent).await;
+
+    mq.declare_queue(&Queue::new("rooms.answered").dead_letters()).await?;
+    mq.send_to_queue("rooms.answered", &101).correlation_id("trip/t-1").await?;
+    acknowledges(&start(&mq, trip.clone()).await?, 1).await;
+    reply("trip/t-1", Some(102), "Accept").await?;
+    ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
+
+    reply("trip/t-2", None, "Accept").await?;
+    reply("trip/t-2", None, "Accept").await?;
+    reply("trip/t-2", Some(103), "a trip that has failed").await?;
+    reply("trip/t-3", Some(104), "no such trip").await?;
+    reply("other", Some(105), "names no trip").await?;
+});
+
 example!(codecs, "guide_codecs", 1, |mq| {
     send(&mq, &Order { lines: vec!["book".into()] }).await?;
     acknowledges(&mq.consumer::<Order>("orders").start(async |_| Ok(())).await?, 4).await;
