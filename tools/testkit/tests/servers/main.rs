@@ -10,3 +10,4 @@ mod broker;
 mod mariadb;
 mod postgres;
 mod proxy;
+mod shared;
