@@ -56,7 +56,7 @@ async fn main() -> Result<()> {
     let mq = acemq::connect("memory://sea_orm_shop").await?;
     let topology = Topology::new()
         .exchange(Exchange::topic("shop"))
-        .queue(Queue::new("shop.packing"))
+        .queue(Queue::new("shop.packing").dead_letters())
         .bind("shop.packing", "shop", "order.placed");
     mq.declare(&topology).await?;
 

@@ -10,7 +10,11 @@
 //! curl -i localhost:3000/health
 //! ```
 
-use acemq::{Client, Exchange, HealthStatus, Message, OutboxRelay, Publisher, Queue, Topology};
+use std::time::Duration;
+
+use acemq::{
+    Client, Exchange, HealthStatus, Message, OutboxRelay, Publisher, Queue, RetryPolicy, Topology,
+};
 use acemq_sql::SqliteOutbox;
 use anyhow::Result;
 use axum::{
@@ -74,13 +78,14 @@ async fn main() -> Result<()> {
     let running = mq.run_until_signal(); // from here on, a signal starts a graceful shutdown
     let topology = Topology::new()
         .exchange(Exchange::topic("shop"))
-        .queue(Queue::new("shop.packing"))
+        .queue(Queue::new("shop.packing").dead_letters())
         .bind("shop.packing", "shop", "order.placed");
     mq.declare(&topology).await?;
 
     // A clone of the outbox that the requests use, so that they wake the relay.
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
-    let _packing = mq.consumer("shop.packing").try_start(pack).await?;
+    let retry = RetryPolicy::exponential(5, Duration::from_secs(1), Duration::from_secs(20));
+    let _packing = mq.consumer("shop.packing").retry(retry).try_start(pack).await?;
 
     let shop = Shop {
         placed: mq.publisher("shop", "order.placed"),
@@ -123,9 +128,8 @@ async fn health(State(shop): State<Shop>) -> (StatusCode, String) {
 
 /// `POST /orders`
 async fn place(State(shop): State<Shop>, Json(order): Json<Order>) -> Result<StatusCode, Failure> {
-    // Encode before the transaction opens, to keep it short. The order ID is the message ID, so
-    // consumers can deduplicate.
-    let record = shop.placed.record(&order).id(&order.id).await?;
+    // The message ID names the event, not just the order, because consumers deduplicate by it.
+    let record = shop.placed.record(&order).id(format!("{}:placed", order.id)).await?;
 
     // On an early return or a client disconnect, the transaction is dropped and rolls back,
     // including the outbox record.
@@ -137,12 +141,12 @@ async fn place(State(shop): State<Shop>, Json(order): Json<Order>) -> Result<Sta
         .await?;
     shop.outbox.add(&mut transaction, &record).await?;
     transaction.commit().await?;
-    shop.outbox.wake();
+    shop.outbox.wake(); // optional: the relay publishes now instead of at its next poll
     Ok(StatusCode::CREATED)
 }
 
 async fn pack(message: Message<Order>) -> Result<()> {
-    println!("packing {} for order {}", message.payload().item, message.id());
+    println!("packing {} for order {}", message.payload().item, message.payload().id);
     Ok(())
 }
 
