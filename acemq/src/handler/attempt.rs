@@ -80,12 +80,22 @@ impl<'a> Attempt<'a> {
         })
     }
 
+    /// Records that something other than the message keeps this attempt from finishing.
+    pub(super) fn record_deferral(&self) {
+        let cx = self.job.cx;
+        cx.deferrals.record(cx, self.received.envelope.id(), self.started);
+    }
+
     /// Settles the delivery or decides to retry it in place, and reports the attempt.
     pub(crate) async fn settle(&mut self, verdict: &Verdict) -> Option<Box<Retry>> {
         let Job { cx, source, attempts, .. } = *self.job;
         let interceptors = cx.client.consume_interceptors();
         if let (Some(context), Some(reason)) = (&self.intercepted, verdict.reason()) {
             interceptor::on_error(interceptors, context, reason);
+        }
+        match verdict {
+            Verdict::InProgress | Verdict::CommitUnknown => self.record_deferral(),
+            _ => cx.deferrals.remove(self.received.envelope.id()),
         }
         let retry = in_place::retry(self.job, &self.received, verdict);
         let settlement = match &retry {

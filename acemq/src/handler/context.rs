@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     counters::{Counters, count},
+    deferrals::Deferrals,
     middleware::Middleware,
     pacing::Pacing,
     state::ConsumerState,
@@ -43,6 +44,7 @@ pub(crate) struct HandlerContext {
     pub(super) store_waiters: AtomicU64,
     /// The number of stalled handlers.
     pub(super) stalled: AtomicU64,
+    pub(super) deferrals: Deferrals,
     /// Announces that the broker's consumer timeout, of this length, has expired.
     pub(super) broker_timeouts: watch::Sender<Duration>,
     /// The number of handlers that the drain cancelled.
@@ -68,6 +70,7 @@ impl HandlerContext {
             unsubscribing: watch::Sender::new(false),
             store_waiters: AtomicU64::new(0),
             stalled: AtomicU64::new(0),
+            deferrals: Deferrals::default(),
             broker_timeouts: watch::Sender::default(),
             cancelled: OnceLock::new(),
         }

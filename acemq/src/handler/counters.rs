@@ -24,7 +24,8 @@ pub struct ConsumerCounters {
     pub dead_lettered: u64,
     /// Messages parked.
     pub parked: u64,
-    /// Times a message was deferred because it was in progress elsewhere.
+    /// Times a message was deferred because it was in progress elsewhere, or because its
+    /// transaction kept conflicting with others.
     pub in_progress: u64,
     /// Deliveries requeued or lost with their channel. For an ordered consumer, also the times a
     /// message was held because publishing its result failed.

@@ -11,6 +11,7 @@ mod context;
 pub(crate) mod copies;
 mod counters;
 mod decode;
+mod deferrals;
 mod destination;
 mod forward;
 mod idempotency;

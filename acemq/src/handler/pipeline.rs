@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{backoff::Backoff, codec::Decode, error::Result, transport::BoxFuture};
 
-/// How often a handler runs before a transaction conflict fails the attempt.
+/// How often a handler runs before a conflict defers the message or fails the attempt.
 const RUNS: u32 = 5;
 const FIRST_RERUN: Duration = Duration::from_millis(10);
 const LAST_RERUN: Duration = Duration::from_millis(80);
@@ -74,10 +74,18 @@ pub(crate) trait Stages<T>: Send + Sync {
     fn lease(&self) -> Option<Duration> {
         None
     }
+
+    fn pool_size(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// Why the database rolled a transaction back. The handler may rerun without using an attempt.
-pub(crate) struct Conflict(pub(super) String);
+pub(crate) struct Conflict {
+    pub(super) reason: String,
+    /// Whether other transactions caused it, so that the message cannot be at fault.
+    pub(super) is_contention: bool,
+}
 
 pub(crate) type MakeOrderKey<T> = Box<dyn Fn(&T) -> String + Send + Sync>;
 
@@ -94,6 +102,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
         let received = Arc::clone(&attempt.received);
         let process = async {
             let (mut run, mut backoff) = (1, Backoff::new(FIRST_RERUN, LAST_RERUN));
+            let mut is_contended = false;
             loop {
                 let payload = decode(codec, &received).await?;
                 let (mut claim, payload) = stages.claim(job, &received, payload).await?;
@@ -104,14 +113,20 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
                     }
                     Err(refused) => refused,
                 };
-                match stages.confirm(job, claim, verdict).await {
-                    Ok(verdict) => return Ok(verdict),
-                    Err(Conflict(reason)) if run == RUNS => return Ok(Verdict::failed(reason)),
-                    Err(Conflict(reason)) => tracing::info!(
-                        run,
-                        reason,
-                        "the database rolled back a handler's transaction; rerunning the handler"
-                    ),
+                let Conflict { reason, is_contention } =
+                    match stages.confirm(job, claim, verdict).await {
+                        Ok(verdict) => return Ok(verdict),
+                        Err(conflict) => conflict,
+                    };
+                tracing::info!(run, reason, "the database rolled back a handler's transaction");
+                if is_contention {
+                    is_contended = true;
+                    attempt.record_deferral();
+                }
+                match run {
+                    RUNS if is_contended => return Ok(Verdict::InProgress),
+                    RUNS => return Ok(Verdict::failed(reason)),
+                    _ => {}
                 }
                 run += 1;
                 backoff.pause().await;
@@ -150,6 +165,11 @@ pub(crate) trait Processor: Send + Sync {
 
     /// How long a claim outlives a crashed process.
     fn lease(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The size of the pool from which each running handler holds a connection.
+    fn pool_size(&self) -> Option<usize> {
         None
     }
 
@@ -196,6 +216,10 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for Pipeline<T, C, S> {
 
     fn lease(&self) -> Option<Duration> {
         self.stages.lease()
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        self.stages.pool_size()
     }
 }
 

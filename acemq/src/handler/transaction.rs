@@ -49,6 +49,24 @@ pub trait TransactionalStore: Send + Sync + 'static {
     /// If so, the handler may rerun immediately without using an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 
+    /// Whether other transactions caused the error, as with a serialization failure, a deadlock or
+    /// a lock timeout. If reruns do not help, the message is deferred and uses no attempt.
+    /// Default: `false`.
+    fn is_contention(&self, _error: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    /// Receives the consumer's handler timeout, if it has one, before the first transaction. A
+    /// transaction that is idle for longer has lost its client, and the store may have the database
+    /// end it. Does nothing by default.
+    fn set_handler_timeout(&mut self, _timeout: Duration) {}
+
+    /// The size of the connection pool. A consumer warns at startup unless it exceeds the
+    /// concurrency. Default: `None`, for unknown.
+    fn pool_size(&self) -> Option<usize> {
+        None
+    }
+
     /// Checks the store once when a consumer starts. Succeeds by default.
     ///
     /// # Errors

@@ -27,6 +27,9 @@ use crate::{
 
 /// Caps the wait for a competing transaction, whatever the in-progress wait.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
+/// The wait while messages are being deferred. The keys of a frozen replica would otherwise take
+/// turns occupying every handler.
+const WAIT_WHILE_DEFERRING: Duration = Duration::from_millis(50);
 /// After this, the hold is dropped and the transaction ends with its connection.
 const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
 
@@ -41,8 +44,42 @@ pub(crate) struct Open<S: TransactionalStore> {
     hold: S::Hold,
     /// `None` while the handler has it, and if the handler did not return it.
     transaction: Option<S::Transaction>,
-    /// Set if the handler returned an error: whether that was a conflict.
-    conflict: Option<bool>,
+    /// Set if the handler returned an error.
+    cause: Option<Cause>,
+}
+
+/// Why a transaction failed.
+#[derive(Clone, Copy, PartialEq)]
+enum Cause {
+    Contention,
+    /// Any other conflict, such as a lost connection, which the message may have caused.
+    Conflict,
+    Other,
+}
+
+impl Cause {
+    fn of(store: &impl TransactionalStore, error: &(dyn std::error::Error + 'static)) -> Self {
+        if store.is_contention(error) {
+            Self::Contention
+        } else if store.is_conflict(error) {
+            Self::Conflict
+        } else {
+            Self::Other
+        }
+    }
+
+    fn verdict(self, reason: String, delay: Option<Duration>) -> Result<Verdict, Conflict> {
+        match self {
+            Self::Other => Ok(Verdict::Failed(reason, delay)),
+            _ => Err(Conflict { reason, is_contention: self == Self::Contention }),
+        }
+    }
+}
+
+/// How long a claim waits for a competing transaction.
+fn lock_wait(job: &Job<'_>) -> Duration {
+    let limit = if job.cx.deferrals.is_deferring() { WAIT_WHILE_DEFERRING } else { LONGEST_WAIT };
+    job.cx.in_progress_wait.min(limit)
 }
 
 impl<T, S, F, Fut> Stages<T> for Transactional<T, S, F>
@@ -61,10 +98,10 @@ where
         payload: T,
     ) -> Result<(Open<S>, T), Verdict> {
         let (key, payload) = self.key.of(payload, received)?;
-        let (store, wait) = (&self.store, job.cx.in_progress_wait.min(LONGEST_WAIT));
+        let (store, wait) = (&self.store, lock_wait(job));
         match wait_for_store(job, || bounded(|| store.begin(&key, wait))).await? {
             TransactionClaim::Owned { transaction, hold } => {
-                Ok((Open { hold, transaction: Some(transaction), conflict: None }, payload))
+                Ok((Open { hold, transaction: Some(transaction), cause: None }, payload))
             }
             TransactionClaim::AlreadyConfirmed => Err(Verdict::Duplicate),
             TransactionClaim::InProgress => Err(Verdict::InProgress),
@@ -91,6 +128,10 @@ where
     fn retention(&self) -> Option<Duration> {
         self.store.retention()
     }
+
+    fn pool_size(&self) -> Option<usize> {
+        self.store.pool_size()
+    }
 }
 
 impl<T, S, F, H, Fut> BatchStages<T, H> for Transactional<T, S, F>
@@ -108,10 +149,10 @@ where
     }
 
     async fn claim_batch(&self, job: &Job<'_>, keys: &[&str]) -> Result<(Open<S>, Vec<KeyClaim>)> {
-        let wait = job.cx.in_progress_wait.min(LONGEST_WAIT);
+        let wait = lock_wait(job);
         let BatchClaim { transaction, hold, keys } =
             bounded(|| self.store.begin_batch(keys, wait)).await?;
-        Ok((Open { hold, transaction: Some(transaction), conflict: None }, keys))
+        Ok((Open { hold, transaction: Some(transaction), cause: None }, keys))
     }
 
     async fn run_batch(
@@ -123,7 +164,7 @@ where
     ) -> Verdict {
         let verdict = open.invoke(job, &self.store, handler, batch).await;
         let finished = open.finish(job, &self.store, verdict).await;
-        finished.unwrap_or_else(|Conflict(reason)| Verdict::failed(reason))
+        finished.unwrap_or_else(|conflict| Verdict::failed(conflict.reason))
     }
 
     async fn release_batch(&self, open: Open<S>) {
@@ -154,7 +195,7 @@ impl<S: TransactionalStore> Open<S> {
                 Verdict::Accepted
             }
             Ok(Err(error)) => {
-                self.conflict = Some(store.is_conflict(error.cause()));
+                self.cause = Some(Cause::of(store, error.cause()));
                 error.into()
             }
             Err(verdict) => verdict,
@@ -163,16 +204,16 @@ impl<S: TransactionalStore> Open<S> {
 
     /// Commits an accepted handler's transaction, and otherwise rolls it back.
     async fn finish(self, job: &Job<'_>, store: &S, verdict: Verdict) -> Result<Verdict, Conflict> {
-        let Self { hold, transaction, conflict } = self;
+        let Self { hold, transaction, cause } = self;
         if let (Verdict::Accepted, Some(transaction)) = (&verdict, transaction) {
             return commit(job, store, hold, transaction).await;
         }
         // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
         // transaction with its connection.
-        let Some(is_conflict) = conflict else { return Ok(verdict) };
+        let Some(cause) = cause else { return Ok(verdict) };
         let _ = timeout(LONGEST_ROLLBACK, store.roll_back(hold)).await;
         match verdict {
-            Verdict::Failed(reason, _) if is_conflict => Err(Conflict(reason)),
+            Verdict::Failed(reason, delay) => cause.verdict(reason, delay),
             verdict => Ok(verdict),
         }
     }
@@ -192,8 +233,7 @@ async fn commit<S: TransactionalStore>(
         Ok(Err(CommitError::RolledBack(error))) => {
             let reason = format!("its transaction was not committed: {}", chain(&error));
             return match error.is_transient() {
-                true if store.is_conflict(&error) => Err(Conflict(reason)),
-                true => Ok(Verdict::failed(reason)),
+                true => Cause::of(store, &error).verdict(reason, None),
                 false => Ok(Verdict::Rejected(reason)),
             };
         }

@@ -12,7 +12,7 @@ pub(crate) const REJECTED: &str = "the handler rejected it: ";
 pub(crate) enum Verdict {
     Accepted,
     Duplicate,
-    /// Another consumer holds the idempotency claim.
+    /// Another consumer holds the idempotency claim, or the transaction keeps losing to others.
     InProgress,
     /// A transient failure, to which the retry policy applies. The handler may have set the delay.
     Failed(String, Option<Duration>),
@@ -84,7 +84,8 @@ pub enum Settlement {
     DeadLettered,
     /// Moved to the parking queue.
     Parked,
-    /// In progress elsewhere, so requeued or held in place.
+    /// In progress elsewhere or in contention with other transactions, so requeued or held in
+    /// place.
     InProgress,
     /// Requeued or lost with its channel, and will be redelivered. An ordered consumer may instead
     /// hold it, if publishing its result failed.

@@ -64,13 +64,14 @@ impl HandlerContext {
         }
     }
 
-    /// The health that the consumer's state and its stalled handlers give.
+    /// The health that the consumer's state, its stalled handlers and its deferred messages give.
     pub(crate) fn condition(&self) -> Condition {
         match (self.state.borrow().condition(), self.stalled.load(Ordering::Relaxed)) {
             (Condition::Up(_), stalled @ 1..) => Condition::Degraded(format!(
                 "stalled: {} running for over {STALLED_AFTER:?}",
                 counted(stalled, "handler")
             )),
+            (up @ Condition::Up(None), _) => self.deferrals.condition(self).unwrap_or(up),
             (condition, _) => condition,
         }
     }

@@ -3,9 +3,10 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
-use acemq::{IdempotencyStore, Lease, Result};
+use acemq::{HealthStatus, IdempotencyStore, Lease, Result};
 use testkit::eventually;
 
 use crate::{
@@ -60,4 +61,31 @@ async fn a_store_of_four_methods_tells_a_claim_in_progress_from_a_duplicate() {
     bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
     eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
     assert!(seen.try_recv().is_err(), "the handler ran twice");
+}
+
+// promise: HE-11
+#[tokio::test(start_paused = true)]
+async fn message_deferred_for_long_degrades_health_until_it_is_handled() {
+    let broker = Broker::memory();
+    let bench = Bench::new(&broker).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let store = Keys::default();
+    let theirs = Lease::new(format!("{}/id-1", bench.queue), "");
+    assert!(store.claim(theirs.key()).await.unwrap());
+    let (record, _seen) = recorder::<String>();
+    let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store.clone());
+    let consumer = builder.start(record).await.unwrap();
+    bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(bench.mq.health().await.status, HealthStatus::Up);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    let health = bench.mq.health().await;
+    assert_eq!(health.status, HealthStatus::Degraded);
+    assert!(health.to_string().contains("1 message deferred for over 30s, the oldest being id-1"));
+    assert_eq!(log.lines_with(&["WARN", "deferred", "id-1"]).len(), 1);
+
+    store.confirm(&theirs).await.unwrap();
+    eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
+    assert_eq!(bench.mq.health().await.status, HealthStatus::Up);
 }

@@ -1,0 +1,96 @@
+//! Tracks deferred messages, which use no attempt and so could circulate unnoticed.
+
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use super::context::HandlerContext;
+use crate::{connection::Condition, counted::counted, sync::Mutex};
+
+/// A message that is still being deferred after this long is reported.
+const OVERDUE: Duration = Duration::from_secs(30);
+/// A message that has not been deferred again for this long may have been handled elsewhere.
+const RECENT: Duration = Duration::from_secs(30);
+const CAPACITY: usize = 1_000;
+
+const CAUSES: &str = "check for a frozen or crashed consumer that holds the key, for locked rows \
+                      and for an exhausted connection pool";
+
+#[derive(Default)]
+pub(super) struct Deferrals {
+    /// By message id.
+    messages: Mutex<HashMap<String, Deferred>>,
+    /// Whether `messages` has entries. It spares the usual path the lock.
+    is_tracking: AtomicBool,
+    latest: Mutex<Option<Instant>>,
+}
+
+struct Deferred {
+    first: Instant,
+    last: Instant,
+}
+
+impl Deferred {
+    fn is_overdue(&self) -> bool {
+        self.last - self.first >= OVERDUE
+    }
+
+    fn is_recent(&self, cx: &HandlerContext) -> bool {
+        self.last.elapsed() < RECENT.saturating_add(cx.in_progress_wait)
+    }
+}
+
+impl Deferrals {
+    /// Records that the attempt that began at `started` could not proceed.
+    pub(super) fn record(&self, cx: &HandlerContext, message_id: &str, started: Instant) {
+        *self.latest.lock() = Some(Instant::now());
+        let mut messages = self.messages.lock();
+        if messages.len() == CAPACITY && !messages.contains_key(message_id) {
+            messages.retain(|_, it| it.is_recent(cx));
+            if messages.len() == CAPACITY {
+                return;
+            }
+        }
+        self.is_tracking.store(true, Ordering::Relaxed);
+        let new = Deferred { first: started, last: started };
+        let deferred = messages.entry(message_id.to_owned()).or_insert(new);
+        let was_overdue = deferred.is_overdue();
+        deferred.last = Instant::now();
+        let became_overdue = !was_overdue && deferred.is_overdue();
+        drop(messages);
+        if became_overdue {
+            tracing::warn!(
+                queue = %cx.queue, message_id,
+                "a message has been deferred for over {OVERDUE:?}; {CAUSES}"
+            );
+        }
+    }
+
+    pub(super) fn remove(&self, message_id: &str) {
+        if self.is_tracking.load(Ordering::Relaxed) {
+            let mut messages = self.messages.lock();
+            messages.remove(message_id);
+            self.is_tracking.store(!messages.is_empty(), Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the latest deferral is recent, so that more are likely.
+    pub(super) fn is_deferring(&self) -> bool {
+        self.is_tracking.load(Ordering::Relaxed)
+            && self.latest.lock().is_some_and(|latest| latest.elapsed() < RECENT)
+    }
+
+    pub(super) fn condition(&self, cx: &HandlerContext) -> Option<Condition> {
+        let messages = self.messages.lock();
+        let overdue = messages.iter().filter(|(_, it)| it.is_overdue() && it.is_recent(cx));
+        let (oldest, _) = overdue.clone().min_by_key(|(_, it)| it.first)?;
+        Some(Condition::Degraded(format!(
+            "{} deferred for over {OVERDUE:?}, the oldest being {oldest}; {CAUSES}",
+            counted(overdue.count(), "message")
+        )))
+    }
+}
