@@ -393,14 +393,17 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// records, and then acknowledges the message. An error, panic or timeout rolls it back and
     /// applies the retry policy; [`HandlerError::fatal`] dead-letters the message.
     ///
-    /// After a deadlock, serialization failure or lost transaction, the handler reruns immediately,
-    /// up to five runs per attempt. Side effects outside the transaction must therefore be
-    /// idempotent. While the database is unavailable, messages wait as with
+    /// After a deadlock, serialization failure, lock timeout or lost transaction, the handler reruns
+    /// immediately, up to five runs. Side effects outside the transaction must therefore be
+    /// idempotent. Five lost transactions fail the attempt; otherwise the message is deferred and
+    /// uses none. While the database is unavailable, messages wait as with
     /// [`idempotent`](Self::idempotent). If a commit's outcome is unknown, the message is requeued
     /// and deduplicated on redelivery.
     ///
-    /// Each running handler holds a connection. Size the pool to at least the
-    /// [`concurrency`](Self::concurrency), or handlers wait for one.
+    /// Each running handler holds a connection. Make the pool larger than the
+    /// [`concurrency`](Self::concurrency), or handlers wait for one. Set a
+    /// [`handler_timeout`](Self::handler_timeout), so that the database can end the transactions of
+    /// a frozen process.
     ///
     /// # Errors
     /// See [`start`](Self::start). Also [`ErrorKind::Config`] if combined with
@@ -420,9 +423,9 @@ impl<T, C> ConsumerBuilder<T, C> {
         StartConsumer::new(settings, pipeline)
     }
 
-    pub(super) fn into_transactional<S, F>(
+    pub(super) fn into_transactional<S: TransactionalStore, F>(
         self,
-        store: S,
+        mut store: S,
         handler: F,
     ) -> Parts<T, C, Transactional<T, S, F>> {
         let Self { mut settings, store: leases, key, order_key, codec } = self;
@@ -431,6 +434,9 @@ impl<T, C> ConsumerBuilder<T, C> {
                 "it is both idempotent and transactional; remove `idempotent`, because the \
                  transaction already deduplicates",
             );
+        }
+        if let Some(timeout) = settings.handler_timeout {
+            store.set_handler_timeout(timeout);
         }
         let stages = Transactional { key, store, handler: Arc::new(handler) };
         (settings, Pipeline { codec, stages, order_key })

@@ -53,6 +53,7 @@ impl StartConsumer {
         let Settings { client, queue, policy, declares, .. } = &self.settings;
         self.settings.check()?;
         self.warn_about_retention();
+        self.warn_about_pool_size();
         let rungs = policy.rungs(queue);
         if rungs.iter().any(|rung| !rung.is_quorum) {
             tracing::warn!(
@@ -91,6 +92,17 @@ impl StartConsumer {
                 queue = %self.settings.queue, ?retention, ?retries,
                 "the idempotency store's retention is shorter than the retry schedule; a late \
                  duplicate would be handled again"
+            );
+        }
+    }
+
+    fn warn_about_pool_size(&self) {
+        let Settings { queue, concurrency, .. } = &self.settings;
+        if let Some(pool_size) = self.processor.pool_size().filter(|it| it <= concurrency) {
+            tracing::warn!(
+                %queue, pool_size, concurrency,
+                "the database pool is too small for this many handlers; make it larger than the \
+                 concurrency"
             );
         }
     }

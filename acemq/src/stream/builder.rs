@@ -299,6 +299,10 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         let twice = self.settings.store.is_some().then_some(
             "`start_in_transaction` already takes a checkpoint store; remove `checkpoint`",
         );
+        let mut store = store;
+        if let Some(timeout) = self.settings.handler_timeout {
+            store.set_handler_timeout(timeout);
+        }
         let store = Arc::new(store);
         self.settings.store = Some(Arc::clone(&store) as Arc<dyn ErasedCheckpoints>);
         self.settings.in_transactions = true;

@@ -104,6 +104,18 @@ pub trait TransactionalCheckpointStore: StreamCheckpointStore {
     /// Whether a handler or commit error is a deadlock, a serialization failure or a lost
     /// transaction. If so, the handler is rerun immediately.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
+
+    /// Whether other transactions caused the error, as with a serialization failure, a deadlock or
+    /// a lock timeout. If reruns do not help, the message is deferred and uses no attempt.
+    /// Default: `false`.
+    fn is_contention(&self, _error: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    /// Receives the consumer's handler timeout, if it has one, before the first transaction. A
+    /// transaction that is idle for longer has lost its client, and the store may have the database
+    /// end it. Does nothing by default.
+    fn set_handler_timeout(&mut self, _timeout: Duration) {}
 }
 
 /// [`StreamCheckpointStore`] with boxed futures, as far as a consumer uses it.

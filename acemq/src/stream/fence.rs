@@ -41,4 +41,8 @@ impl<S: TransactionalCheckpointStore> TransactionalStore for Fenced<S> {
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.store.is_conflict(error)
     }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_contention(error)
+    }
 }
