@@ -42,14 +42,22 @@ pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(
 }
 
 /// Calls a store once. A timeout or a panic in a custom store becomes a store error.
-pub(crate) async fn bounded<T, F: Future<Output = Result<T>>>(
+pub(crate) fn bounded<T, F: Future<Output = Result<T>>>(
+    call: impl FnOnce() -> F,
+) -> impl Future<Output = Result<T>> {
+    bounded_as("call the store", call)
+}
+
+/// Like [`bounded`], with the `action` that its errors name.
+pub(crate) async fn bounded_as<T, F: Future<Output = Result<T>>>(
+    action: &str,
     call: impl FnOnce() -> F,
 ) -> Result<T> {
-    let failed = |how: &str| Error::new(ErrorKind::Store, format!("call the store: {how}"));
+    let failed = |how: &str| Error::new(ErrorKind::Store, format!("{action}: {how}"));
     let call = AssertUnwindSafe(async { call().await }).catch_unwind();
     match tokio::time::timeout(TIMEOUT, call).await {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(failed("it panicked")),
+        Ok(Err(_)) => Err(failed("the store panicked")),
         Err(_) => Err(failed(&format!("no response within {TIMEOUT:?}"))),
     }
 }

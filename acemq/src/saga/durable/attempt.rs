@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -20,19 +21,20 @@ use crate::{
     handler::{CommitError, HandlerError},
     outbox::OutboxRecord,
     saga::attempts::{Failed, once},
+    store_call::bounded_as,
 };
 
 /// On a message that a step sends: the step's name.
 pub(super) const STEP: &str = "acemq-saga-step";
 
-/// How often a step runs before a conflict of its transaction counts as a failed attempt.
+/// How often a step runs before a conflict of its transaction defers it or fails the attempt.
 const RUNS: u32 = 5;
 /// The pauses between these runs: doubling from here on, with jitter.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// How long an orderly rollback may take. Past it the transaction ends with its connection.
 const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
-/// How long a commit may take before it is not known what became of it.
-const LONGEST_COMMIT: Duration = Duration::from_secs(30);
+/// How long a step that keeps losing to other transactions is deferred.
+const DEFERRAL: Duration = Duration::from_secs(1);
 
 /// How an attempt ended.
 pub(super) enum Ended {
@@ -245,6 +247,7 @@ impl<S: SagaStore> Engine<S> {
         let Run { held, turn, .. } = run;
         let mut pause = FIRST_PAUSE;
         for runs in 1..=RUNS {
+            let started = Instant::now();
             let running = self.run_in_transaction(call, &run, patience, stop);
             let Some(ended) = self.under_lease(held, true, running).await else {
                 return Ended::Lost;
@@ -252,7 +255,15 @@ impl<S: SagaStore> Engine<S> {
             let failed = match ended {
                 RunEnded::Ended(ended) => return ended,
                 RunEnded::Failed(failed) => failed,
-                RunEnded::Undone(failed) if runs == RUNS => failed,
+                RunEnded::Undone(failed) if runs == RUNS => {
+                    // A longer run may have conflicted with its own lease renewal, and always will.
+                    if started.elapsed() < self.settings.lease / 3
+                        && call.is_contention(&self.store, failed.error.cause())
+                    {
+                        return self.defer(held, turn);
+                    }
+                    failed
+                }
                 RunEnded::Undone(failed) => {
                     tracing::info!(
                         saga = %self.saga, id = %held.id, runs, reason = %failed.error,
@@ -272,6 +283,19 @@ impl<S: SagaStore> Engine<S> {
         Ended::Lost
     }
 
+    /// Releases the instance for a moment without using an attempt.
+    fn defer(&self, held: &Held, turn: Turn) -> Ended {
+        tracing::info!(
+            saga = %self.saga, id = %held.id,
+            "{} keeps conflicting with other transactions; deferring it", part(turn)
+        );
+        let mut journal = held.journal.clone();
+        journal.not_begun(turn);
+        let (status, next) = (journal.status(Some(turn)), SagaNext::After(DEFERRAL));
+        let write = SagaWrite::new(status, journal.write(), next);
+        Ended::ToWrite(journal, write)
+    }
+
     async fn run_in_transaction(
         &self,
         call: &dyn InTransaction<S>,
@@ -281,7 +305,7 @@ impl<S: SagaStore> Engine<S> {
     ) -> RunEnded {
         let Run { held, turn, given, context, limit } = run;
         let (held, turn) = (*held, *turn);
-        let opened = patience.asks("begin a transaction", || call.open(&self.store)).await;
+        let opened = patience.asks("begin a transaction", || call.open(&self.store, *limit)).await;
         let mut open = match opened {
             Ok(open) => open,
             Err(error) => return RunEnded::Ended(Ended::StoreFailed(error)),
@@ -322,15 +346,12 @@ impl<S: SagaStore> Engine<S> {
         }
         let write = self.onward(&mut journal, held.now(), stop.is_cancelled());
         let asked = Instant::now();
-        let committed = timeout(LONGEST_COMMIT, open.commit(&held.claim, &write)).await;
-        let error = match committed {
+        let commit = || open.commit(&held.claim, &write).map(Ok);
+        let error = match bounded_as("commit a step", commit).await {
             Ok(Ok(true)) => return RunEnded::Ended(Ended::Written(journal, write, asked)),
             Ok(Ok(false)) => return RunEnded::Ended(Ended::Lost),
             Ok(Err(error)) => error,
-            Err(_) => {
-                let text = format!("commit a step: timed out after {LONGEST_COMMIT:?}");
-                CommitError::Unknown(Error::new(ErrorKind::Store, text))
-            }
+            Err(error) => CommitError::Unknown(error),
         };
         tracing::info!(
             saga = %self.saga, id = %held.id, error = %why(&error),

@@ -2,9 +2,13 @@
 
 use tokio::time::Instant;
 
-use super::{SagaWorkerState, task::Core};
+use super::{
+    SagaWorkerState,
+    task::{Core, NAMED},
+};
 use crate::{
     connection::{Component, ComponentKind, Condition, Report},
+    counted::counted,
     error::{Error, ErrorKind, Result},
     transport::BoxFuture,
 };
@@ -30,7 +34,9 @@ impl Component for Core {
             return None;
         }
         let condition = match &*self.state.borrow() {
-            SagaWorkerState::Active | SagaWorkerState::Starting => Condition::Up(None),
+            SagaWorkerState::Active | SagaWorkerState::Starting => {
+                self.stranded().unwrap_or(Condition::Up(None))
+            }
             SagaWorkerState::Failing { reason } => Condition::Degraded(format!(
                 "the saga store is failing and instances are waiting: {reason}"
             )),
@@ -42,5 +48,20 @@ impl Component for Core {
     fn in_flight(&self) -> Option<String> {
         let runs = *self.state.borrow() != SagaWorkerState::Stopped;
         runs.then(|| format!("the worker of the saga \"{}\"", self.saga))
+    }
+}
+
+impl Core {
+    /// Reports the unfinished instances that this worker cannot resume.
+    fn stranded(&self) -> Option<Condition> {
+        let count = self.counts.read().other_steps;
+        let at_least = if count == NAMED as u64 { "at least " } else { "" };
+        (count > 0).then(|| {
+            Condition::Degraded(format!(
+                "cannot resume {at_least}{} started with different steps; run a worker with the \
+                 original steps, or use `acemq saga resolve --abandon`",
+                counted(count, "instance")
+            ))
+        })
     }
 }

@@ -90,8 +90,8 @@ impl<S: SagaStore> Engine<S> {
         let ours: Vec<&str> = self.steps.iter().map(|step| &*step.options.name).collect();
         format!(
             "resume instance {:?} of saga \"{}\": it was started with the steps [{theirs}], but \
-             this process has [{}]; it is left unchanged. Finish it with the original steps, and \
-             rename a saga when its steps change",
+             this process has [{}]; it is left unchanged. Finish it with the original steps or \
+             abandon it, and rename a saga when its steps change",
             id_of(&self.saga, &stored.key),
             self.saga,
             ours.join(", ")

@@ -18,13 +18,14 @@ use super::{
     held::{Held, id_of, journal_of, unreadable},
     journal::{Failure, Journal, Stage, Turn},
     key,
-    lease::{NotWritten, Patience, answer},
+    lease::{NotWritten, Patience},
     signal::Signal,
     work::Work,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     saga::{attempts::Limits, step::StepOptions},
+    store_call::bounded_as,
 };
 
 /// How long an instance that cannot be gone on with is left alone before the next look.
@@ -376,7 +377,7 @@ impl<S: SagaStore> Engine<S> {
             "cannot resume the saga; leaving it unchanged and retrying in {SET_ASIDE:?}"
         );
         let write = SagaWrite::new(status, state, SagaNext::After(SET_ASIDE));
-        if let Err(error) = answer("release a saga", self.store.write(claim, &write)).await {
+        if let Err(error) = bounded_as("release a saga", || self.store.write(claim, &write)).await {
             tracing::debug!(key = claim.key(), %error, "failed to release the saga; its lease will expire");
         }
         Err(error)

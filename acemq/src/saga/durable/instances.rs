@@ -3,14 +3,13 @@
 use std::{fmt, time::Duration};
 
 use super::{
-    SagaInstance, SagaNext, SagaQuery, SagaStatus, SagaStore, SagaWrite,
+    SagaInstance, SagaNext, SagaQuery, SagaStatus, SagaStore, SagaWrite, StoredSaga,
     held::journal_of,
     journal::{Entry, Journal, Stage, Tries},
     key,
-    lease::answer,
     signal::Signal,
 };
-use crate::error::Result;
+use crate::{error::Result, store_call::bounded_as};
 
 const LIMIT: usize = 100;
 /// How often an instance that others change at the same time is read again.
@@ -41,7 +40,7 @@ pub struct SagaInstances<'s, S> {
     signal: Option<&'s Signal>,
 }
 
-/// The outcome of resolving a step manually or retrying its compensation.
+/// The outcome of resolving a step manually, retrying its compensation or abandoning an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "check whether the change was applied"]
 #[non_exhaustive]
@@ -53,7 +52,7 @@ pub enum SagaResolution {
     /// The instance or step does not exist.
     NotFound,
     /// The step is not unresolved, or it has no failed compensation to retry because it is in doubt
-    /// without an in-doubt handler.
+    /// without an in-doubt handler. Also returned for abandoning a finished instance.
     NotUnresolved,
 }
 
@@ -123,7 +122,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// A store error, or an invalid id as in [`DurableSaga::run`](super::DurableSaga::run).
     pub async fn find(&self, id: &str) -> Result<Option<SagaInstance>> {
         let key = key::of(&self.saga, id)?;
-        Ok(answer("load a saga", self.store.find(&key)).await?.map(SagaInstance::read))
+        Ok(bounded_as("load a saga", || self.store.find(&key)).await?.map(SagaInstance::read))
     }
 
     /// Lists matching instances, least recently updated first.
@@ -141,7 +140,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
                 unchanged_for: filter.unchanged_for,
                 limit: filter.limit,
             };
-            found.extend(answer("list sagas", self.store.list(&query)).await?);
+            found.extend(bounded_as("list sagas", || self.store.list(&query)).await?);
         }
         found.sort_by(|a, b| (a.updated_at, &a.key).cmp(&(b.updated_at, &b.key)));
         found.truncate(filter.limit);
@@ -191,31 +190,68 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         Ok(resolution)
     }
 
+    /// Ends an unfinished instance without running anything, for example because no worker has its
+    /// list of steps any more. Undo its steps yourself first, including the current one. They are
+    /// marked as resolved with `note`, and the instance becomes
+    /// [`Compensated`](SagaStatus::Compensated).
+    ///
+    /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance, and
+    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.
+    ///
+    /// # Errors
+    /// The errors of [`find`](Self::find), or unreadable state.
+    pub async fn abandon(&self, id: &str, note: &str) -> Result<SagaResolution> {
+        self.update(id, None, |stored, mut journal| {
+            if stored.status.is_over() {
+                return Err(SagaResolution::NotUnresolved);
+            }
+            if stored.is_held {
+                return Err(SagaResolution::GoesOn);
+            }
+            journal.abandon(note);
+            Ok(SagaWrite::new(journal.status(None), journal.write(), SagaNext::Never))
+        })
+        .await
+    }
+
     async fn change(
         &self,
         id: &str,
         step: &str,
         change: impl Fn(&mut Journal, usize) -> Option<SagaWrite>,
     ) -> Result<SagaResolution> {
-        let key = key::of(&self.saga, id)?;
-        for _ in 0..TRIES {
-            let Some(stored) = answer("load a saga", self.store.find(&key)).await? else {
-                return Ok(SagaResolution::NotFound);
-            };
-            let mut journal = journal_of(&stored)?;
+        self.update(id, Some(step), |stored, mut journal| {
             let place = journal.steps.iter().position(|entry| entry.name == step);
-            let Some(place) = place else { return Ok(SagaResolution::NotFound) };
+            let place = place.ok_or(SagaResolution::NotFound)?;
             if stored.is_held || !stored.status.is_over() {
-                return Ok(SagaResolution::GoesOn);
+                return Err(SagaResolution::GoesOn);
             }
             let is_left = stored.status == SagaStatus::Unresolved;
             if !is_left || !Entry::is_left(&journal.steps[place]) {
-                return Ok(SagaResolution::NotUnresolved);
+                return Err(SagaResolution::NotUnresolved);
             }
-            let Some(write) = change(&mut journal, place) else {
-                return Ok(SagaResolution::NotUnresolved);
+            change(&mut journal, place).ok_or(SagaResolution::NotUnresolved)
+        })
+        .await
+    }
+
+    /// Applies the write that `decide` returns, with optimistic locking.
+    async fn update(
+        &self,
+        id: &str,
+        step: Option<&str>,
+        decide: impl Fn(&StoredSaga, Journal) -> Result<SagaWrite, SagaResolution>,
+    ) -> Result<SagaResolution> {
+        let key = key::of(&self.saga, id)?;
+        for _ in 0..TRIES {
+            let Some(stored) = bounded_as("load a saga", || self.store.find(&key)).await? else {
+                return Ok(SagaResolution::NotFound);
             };
-            if answer("resolve a saga", self.store.change(&stored, &write)).await? {
+            let write = match decide(&stored, journal_of(&stored)?) {
+                Ok(write) => write,
+                Err(refusal) => return Ok(refusal),
+            };
+            if bounded_as("resolve a saga", || self.store.change(&stored, &write)).await? {
                 tracing::info!(saga = %self.saga, id, step, "saga updated manually");
                 return Ok(SagaResolution::Done);
             }

@@ -296,6 +296,27 @@ impl Journal {
         tries.end(now);
     }
 
+    /// Fails the current step, and resolves it and every step that may still have an effect.
+    pub(super) fn abandon(&mut self, note: &str) {
+        let current = self.steps.iter().position(|entry| entry.made.is_none());
+        if self.failed.is_none()
+            && let Some(step) = current
+        {
+            self.failed = Some(step);
+            let entry = &mut self.steps[step];
+            entry.stage = Stage::Unresolved;
+            entry.action.reason = Some("the instance was abandoned".to_owned());
+            entry.action.fatal = true;
+        }
+        for entry in &mut self.steps {
+            (entry.action.under_way, entry.undo.under_way) = (false, false);
+            if entry.stage == Stage::Done || entry.is_left() {
+                entry.stage = Stage::Resolved;
+                entry.note = Some(note.to_owned());
+            }
+        }
+    }
+
     /// Nothing more is tried: the step has failed, or stays as it is. `asks` is whether something
     /// undoes a step that is in doubt.
     pub(super) fn give_up(&mut self, turn: Turn, asks: bool) {

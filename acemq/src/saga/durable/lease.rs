@@ -6,18 +6,17 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{SagaClaim, SagaStore, SagaWrite, StoredSaga, engine::Engine, held::Held};
 use crate::{
     backoff::Backoff,
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
+    store_call::bounded_as,
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// How long one question to the store may take.
-const LONGEST_ANSWER: Duration = Duration::from_secs(30);
 
 /// How long a store that is away is asked again to write what has happened.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +35,7 @@ impl Patience {
         let began = Instant::now();
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
-            match answer(doing, question()).await {
+            match bounded_as(doing, &question).await {
                 Err(error) if error.is_transient() && !self.is_over(began) => {
                     tracing::debug!(%error, "{doing}: retrying");
                     backoff.pause().await;
@@ -78,14 +77,6 @@ pub(super) enum Landed {
     No,
     /// The claim was lost.
     Lost,
-}
-
-/// Waits for a store's answer, and not for ever.
-pub(super) async fn answer<T>(doing: &str, question: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(LONGEST_ANSWER, question).await.unwrap_or_else(|_| {
-        let text = format!("{doing}: the saga store timed out after {LONGEST_ANSWER:?}");
-        Err(Error::new(ErrorKind::Store, text))
-    })
 }
 
 /// Counted for as long as it is there: something that has happened and is not written.
@@ -134,7 +125,8 @@ impl<S: SagaStore> Engine<S> {
             if !fenced && asked >= leased + lease {
                 return;
             }
-            match timeout_at(bound(asked + lease / 3), self.store.renew(claim, lease)).await {
+            let renew = bounded_as("renew a claim", || self.store.renew(claim, lease));
+            match timeout_at(bound(asked + lease / 3), renew).await {
                 Ok(Ok(true)) => leased = asked,
                 Ok(Ok(false)) => return,
                 Ok(Err(error)) => {
@@ -180,7 +172,7 @@ impl<S: SagaStore> Engine<S> {
         let mut unwritten = None;
         loop {
             let asked = Instant::now();
-            let error = match answer("write a saga", self.store.write(claim, write)).await {
+            let error = match bounded_as("write a saga", || self.store.write(claim, write)).await {
                 Ok(true) => return Ok(true),
                 // One that failed before may have been written all the same.
                 Ok(false) if said => {

@@ -9,9 +9,11 @@ use super::{
     engine::Engine,
     journal::{Failure, Journal, Stage, Turn},
     key,
-    lease::answer,
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    store_call::bounded_as,
+};
 
 /// How often an instance that others change at the same time is read again.
 const TRIES: u32 = 8;
@@ -26,7 +28,8 @@ pub enum ReplyOutcome {
     Continued,
     /// The step already has a reply. Ignored.
     Duplicate,
-    /// The step has already failed. Ignored with a warning. The remote effect may remain unless
+    /// The step has already failed, or the instance has ended with a different list of steps.
+    /// Ignored with a warning. The remote effect may remain unless
     /// [`when_in_doubt`](super::DurableStepBuilder::when_in_doubt) undoes it.
     Late,
     /// The step has not sent its message yet. Ignored with a warning.
@@ -60,11 +63,16 @@ impl<S: SagaStore> Engine<S> {
         }
         let mut pause = FIRST_PAUSE;
         for _ in 0..TRIES {
-            let found = answer("load a saga", self.store.find(&key)).await?;
+            let found = bounded_as("load a saga", || self.store.find(&key)).await?;
             let Some(stored) = found else {
                 tracing::warn!(saga = %self.saga, id, step, "ignoring a reply for an unknown saga instance");
                 return Ok(ReplyOutcome::Unknown);
             };
+            // No version of the saga has a use for this reply, so it must not fail its consumer.
+            if stored.status.is_over() && stored.steps != self.fingerprint {
+                self.log(id, step, ReplyOutcome::Late);
+                return Ok(ReplyOutcome::Late);
+            }
             self.check_steps(&stored)?;
             let journal = self.journal(&stored)?;
             let outcome = outcome(&journal, place);
@@ -75,7 +83,7 @@ impl<S: SagaStore> Engine<S> {
             // Somebody at it sees to it that nobody has answered in time, or asks once more.
             if !stored.is_held {
                 let write = self.with_reply(journal, place, &reply, &stored);
-                if answer("resume a saga", self.store.change(&stored, &write)).await? {
+                if bounded_as("resume a saga", || self.store.change(&stored, &write)).await? {
                     tracing::debug!(saga = %self.saga, id, step, "saga reply accepted");
                     self.signal.instance_changed(&key);
                     return Ok(outcome);

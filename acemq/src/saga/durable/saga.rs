@@ -11,7 +11,7 @@ use super::{
     engine::{Driven, Engine},
     journal::Journal,
     key,
-    lease::{Patience, answer},
+    lease::Patience,
     reply::Answer,
     worker::SagaWorkerBuilder,
 };
@@ -20,6 +20,7 @@ use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     saga::SagaResult,
+    store_call::bounded_as,
 };
 
 /// How often a run looks for what another process makes of its instance: pauses that double between
@@ -80,8 +81,8 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 /// [`StepContext`]: super::StepContext
 ///
 /// **An instance is tied to its list of steps.** If you add, remove, rename or reorder steps,
-/// workers skip the old instances with a warning. Rename the saga when its steps change, or keep
-/// the old version running until its instances finish.
+/// workers skip the old instances and report degraded health. Keep a worker with the old steps
+/// running until its instances finish, or [abandon](SagaInstances::abandon) them.
 ///
 /// Cloning it is cheap.
 pub struct DurableSaga<In, Out, S> {
@@ -139,7 +140,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         let engine = &*self.engine;
         let new = self.new_saga(id, input, Journal::begun_by_the_insert)?;
         let read = Instant::now();
-        let inserted = answer("begin a saga", engine.store.insert(&new, engine.settings.lease));
+        let inserted =
+            bounded_as("begin a saga", || engine.store.insert(&new, engine.settings.lease));
         let inserted = inserted.await.map_err(|error| {
             let text = format!(
                 "begin saga {}: the instance may or may not have been created; run the same id \
@@ -239,7 +241,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         In: Serialize,
     {
         let new = self.new_saga(id, input, |journal| journal)?;
-        let inserted = answer("begin a saga", self.engine.store.insert(&new, Duration::ZERO));
+        let inserted =
+            bounded_as("begin a saga", || self.engine.store.insert(&new, Duration::ZERO));
         Ok(self.begun(inserted.await?.is_some()))
     }
 
@@ -301,7 +304,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///   consumer a retry policy that outlasts the lease.
     /// - [`ErrorKind::Config`] if `step` is not a message step.
     /// - [`ErrorKind::Decode`] if the reply has the wrong type or the stored state is unreadable.
-    /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
+    /// - [`ErrorKind::Conflict`] if the instance is unfinished and has a different list of steps.
     /// - Any store error.
     pub async fn reply<R>(&self, id: &str, step: &str, reply: &R) -> Result<ReplyOutcome>
     where

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::JoinSet,
@@ -16,12 +17,13 @@ use super::{
     ClaimedSaga, SagaNext, SagaStatus, SagaStore,
     engine::{Driven, Engine},
     held::id_of,
-    lease::{Patience, answer},
+    lease::Patience,
     worker_state::{Counts, SagaWorkerState},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    lifecycle::Lifecycle,
+    lifecycle::{GRACE, Lifecycle},
+    store_call::bounded_as,
 };
 
 /// More than any database has connections.
@@ -29,9 +31,10 @@ pub(super) const MOST_AT_ONCE: u32 = 1 << 20;
 /// The pauses after a look at the store that failed: doubling between these, with jitter.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How often instances with another list of steps are looked for, and how many are named.
-const LOOK_FOR_OTHERS: Duration = Duration::from_secs(60);
-const NAMED: usize = 20;
+const LOOK_FOR_OTHERS: Duration = Duration::from_secs(10);
+pub(super) const NAMED: usize = 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -51,7 +54,10 @@ pub(super) struct Core {
 
 /// What is kept from one look at the store to the next.
 struct Looks {
+    next_check: Instant,
     next_for_others: Instant,
+    /// The keys of the instances with other steps that have been logged.
+    logged: Vec<String>,
     /// Since when the store answers although something is not written.
     answers_since: Option<Instant>,
     /// A permit for each instance that there is room for.
@@ -84,10 +90,24 @@ impl Core {
         let mut pause = FIRST_PAUSE;
         let mut changes = engine.signal.listen();
         let room = Arc::new(Semaphore::new(self.settings.concurrency));
-        let mut looks = Looks { next_for_others: Instant::now(), answers_since: None, room };
+        let now = Instant::now();
+        let mut looks = Looks {
+            next_check: now,
+            next_for_others: now,
+            logged: Vec::new(),
+            answers_since: None,
+            room,
+        };
         while !self.lifecycle.is_closing() {
             changes.mark_unchanged();
-            match self.look(engine, &mut in_hand, &mut looks).await {
+            // A healthy store gets time to answer: a dropped claim would hold its instances for a
+            // whole lease.
+            let looked = tokio::select! {
+                biased;
+                looked = self.look(engine, &mut in_hand, &mut looks) => looked,
+                () = self.lifecycle.closing.cancelled().then(|()| sleep(GRACE)) => break,
+            };
+            match looked {
                 Ok(is_full) => {
                     pause = FIRST_PAUSE;
                     self.turn_to(SagaWorkerState::Active);
@@ -116,10 +136,13 @@ impl Core {
         in_hand: &mut JoinSet<()>,
         looks: &mut Looks,
     ) -> Result<bool> {
+        if Instant::now() >= looks.next_check {
+            bounded_as("check the saga store", || engine.store.check()).await?;
+            looks.next_check = Instant::now() + CHECK_INTERVAL;
+        }
         if Instant::now() >= looks.next_for_others {
-            answer("check the saga store", engine.store.check()).await?;
             looks.next_for_others = Instant::now() + LOOK_FOR_OTHERS;
-            self.look_for_others(engine).await;
+            self.look_for_others(engine, &mut looks.logged).await;
         }
         self.writes_first(engine, looks).await?;
         while in_hand.try_join_next().is_some() {}
@@ -131,8 +154,8 @@ impl Core {
         };
         let asked = Instant::now();
         let lease = engine.settings.lease;
-        let due = engine.store.claim_due(&engine.saga, &engine.fingerprint, room, lease);
-        let claimed = answer("claim due sagas", due).await?;
+        let due = || engine.store.claim_due(&engine.saga, &engine.fingerprint, room, lease);
+        let claimed = bounded_as("claim due sagas", due).await?;
         let is_full = claimed.len() == room;
         for claimed in claimed {
             self.counts.taken.fetch_add(1, Ordering::Relaxed);
@@ -156,7 +179,7 @@ impl Core {
             return Ok(());
         }
         // No instance is called so: each key has a slash.
-        let asked = answer("check the saga store", engine.store.find(&engine.saga)).await;
+        let asked = bounded_as("check the saga store", || engine.store.find(&engine.saga)).await;
         if let Err(error) = asked {
             looks.answers_since = None;
             return Err(error);
@@ -246,10 +269,10 @@ impl Core {
     }
 
     /// Says which instances have another list of steps: nobody with this one goes on with them.
-    async fn look_for_others<S: SagaStore>(&self, engine: &Engine<S>) {
+    async fn look_for_others<S: SagaStore>(&self, engine: &Engine<S>, logged: &mut Vec<String>) {
         let (saga, steps) = (&*engine.saga, &*engine.fingerprint);
-        let others = engine.store.with_other_steps(saga, steps, NAMED);
-        let others = match answer("list instances with different steps", others).await {
+        let others = || engine.store.with_other_steps(saga, steps, NAMED);
+        let others = match bounded_as("list instances with different steps", others).await {
             Ok(others) => others,
             // It is only said, and keeps no instance from going on.
             Err(error) => {
@@ -257,10 +280,11 @@ impl Core {
                 return;
             }
         };
-        for other in &others {
+        for other in others.iter().filter(|other| !logged.contains(&other.key)) {
             tracing::warn!("{}", engine.other_steps(other));
         }
         self.counts.other_steps.store(others.len() as u64, Ordering::Relaxed);
+        *logged = others.into_iter().map(|other| other.key).collect();
     }
 
     fn fails(&self, saga: &str, error: &Error) {

@@ -1,6 +1,6 @@
 //! The seam between a durable saga and transactions of the database that its store is in.
 
-use std::future::Future;
+use std::{future::Future, time::Duration};
 
 use super::{NewSaga, SagaClaim, SagaStore, SagaWrite};
 use crate::{
@@ -40,6 +40,16 @@ pub trait TransactionalSagaStore: SagaStore {
     /// Begins a transaction.
     fn open(&self) -> impl Future<Output = Result<(Self::Transaction, Self::Hold)>> + Send;
 
+    /// Begins a transaction for a step that is cancelled after `timeout`. A transaction that is
+    /// idle for longer has lost its client, and the store may have the database end it. Calls
+    /// [`open`](Self::open) by default.
+    fn open_with_timeout(
+        &self,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<(Self::Transaction, Self::Hold)>> + Send {
+        self.open()
+    }
+
     /// Performs [`SagaStore::write`] in the transaction and commits. If the claim was lost, rolls
     /// back and returns `false`.
     ///
@@ -60,6 +70,13 @@ pub trait TransactionalSagaStore: SagaStore {
     /// Whether a step or commit error is a deadlock, a serialization failure or a lost transaction.
     /// If so, the step may be rerun immediately without using up an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
+
+    /// Whether other transactions caused the error, as with a serialization failure, a deadlock or
+    /// a lock timeout. If reruns do not help, the step is deferred and uses no attempt.
+    /// Default: `false`.
+    fn is_contention(&self, _error: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
 }
 
 /// What came of a commit that was not answered with a plain yes.

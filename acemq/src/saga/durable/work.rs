@@ -1,6 +1,6 @@
 //! What a step does, and what undoes it, with their types erased: each takes JSON and makes JSON.
 
-use std::{marker::PhantomData, sync::Arc};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -94,7 +94,13 @@ fn kept<R: Serialize>(made: &R) -> Called<String> {
 
 /// A function that is given a transaction.
 pub(super) trait InTransaction<S>: Send + Sync {
-    fn open<'a>(&'a self, store: &'a S) -> BoxFuture<'a, Result<Box<dyn Open<S> + 'a>>>;
+    fn open<'a>(
+        &'a self,
+        store: &'a S,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Box<dyn Open<S> + 'a>>>;
+
+    fn is_contention(&self, store: &S, error: &(dyn std::error::Error + 'static)) -> bool;
 }
 
 /// A function with its transaction, open.
@@ -153,9 +159,13 @@ where
     F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
 {
-    fn open<'a>(&'a self, store: &'a S) -> BoxFuture<'a, Result<Box<dyn Open<S> + 'a>>> {
+    fn open<'a>(
+        &'a self,
+        store: &'a S,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Box<dyn Open<S> + 'a>>> {
         Box::pin(async move {
-            let (transaction, hold) = store.open().await?;
+            let (transaction, hold) = store.open_with_timeout(timeout).await?;
             let opened: Box<dyn Open<S> + 'a> = Box::new(Opened {
                 function: &self.0,
                 store,
@@ -165,6 +175,10 @@ where
             });
             Ok(opened)
         })
+    }
+
+    fn is_contention(&self, store: &S, error: &(dyn std::error::Error + 'static)) -> bool {
+        store.is_contention(error)
     }
 }
 

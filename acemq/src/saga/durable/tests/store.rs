@@ -24,6 +24,8 @@ pub(crate) enum Down {
     Yes,
     /// Everything is done, and its answer is lost.
     Deaf,
+    /// Everything panics.
+    Panicking,
 }
 
 impl Spy {
@@ -81,6 +83,7 @@ impl Spy {
     ) -> Result<T> {
         self.calls.lock().unwrap().push(call);
         let down = *self.is_down.lock().unwrap();
+        assert!(down != Down::Panicking, "a bug in the store");
         if down == Down::Yes {
             return Err(Error::new(ErrorKind::Store, "the database is away"));
         }
@@ -105,6 +108,7 @@ impl SagaStore for Spy {
         most: usize,
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
+        self.faulty("claim_due", saga, None).await?;
         self.ask("claim_due", self.inner.claim_due(saga, steps, most, lease)).await
     }
 

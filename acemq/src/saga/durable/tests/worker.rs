@@ -189,3 +189,83 @@ async fn another_list_of_steps_is_refused_by_name_and_left_as_it_is_while_others
     let _old_worker = old.worker().start();
     until(&old, "o-old", SagaStatus::Completed).await;
 }
+
+// promise: SG-7
+#[tokio::test(start_paused = true)]
+async fn store_panic_does_not_stop_worker() {
+    let (store, trace) = (Spy::new(), Trace::default());
+    let saga = three_steps(store.clone(), &trace);
+    let _ = saga.start("o-1", &1).await.unwrap();
+    store.is(Down::Panicking);
+    let worker = saga.worker().start();
+    tokio::time::sleep(SECOND).await;
+    let state = worker.state();
+    assert!(matches!(&state, SagaWorkerState::Failing { reason } if reason.contains("panicked")));
+    store.is(Down::No);
+    until(&saga, "o-1", SagaStatus::Completed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_worker_with_silent_store_closes_promptly() {
+    let store = Spy::new();
+    store.refuses(|_, _, _| Some(ErrorKind::Timeout));
+    let worker = three_steps(store, &Trace::default()).worker().start();
+    tokio::time::sleep(SECOND).await;
+    let began = tokio::time::Instant::now();
+    worker.close().await.unwrap();
+    assert!(began.elapsed() < SECOND, "{:?}", began.elapsed());
+}
+
+// promise: SG-14
+#[tokio::test(start_paused = true)]
+async fn stranded_instance_degrades_health_until_it_is_abandoned() {
+    let broker = crate::transport::MemoryBroker::new();
+    let mq = crate::connect(broker.url()).await.unwrap();
+    let store = MemorySagaStore::new().outbox(crate::outbox::MemoryOutboxStore::new());
+    let trace = Trace::default();
+    let steps = || {
+        Saga::durable("order", store.clone())
+            .step("pay", noted(&trace))
+            .compensate_with(undone(&trace))
+            .step_by_message::<u32, _, _, _>("book", |_, _| std::future::ready(Ok([])))
+            .timeout(100 * LEASE)
+    };
+    let (old, new) =
+        (steps().build().unwrap(), steps().step("ship", noted(&trace)).build().unwrap());
+    let _ = old.start("o-1", &1).await.unwrap();
+    let old_worker = old.worker().start();
+    until(&old, "o-1", SagaStatus::Waiting).await;
+    old_worker.close().await.unwrap();
+
+    let _worker = new.worker().owned_by(&mq).start();
+    tokio::time::sleep(SECOND / 10).await;
+    let health = mq.health().await;
+    assert_eq!(health.status, crate::HealthStatus::Degraded);
+    assert!(health.to_string().contains("1 instance started with different steps"), "{health}");
+
+    let abandon = async |id| new.instances().abandon(id, "refunded").await.unwrap();
+    assert_eq!(abandon("o-1").await, SagaResolution::Done);
+    assert_eq!(abandon("o-1").await, SagaResolution::NotUnresolved);
+    assert_eq!(abandon("o-2").await, SagaResolution::NotFound);
+    for step in until(&new, "o-1", SagaStatus::Compensated).await.steps {
+        assert_eq!(
+            (step.status, step.note.as_deref()),
+            (SagaStepStatus::Resolved, Some("refunded"))
+        );
+    }
+    assert_eq!(new.reply("o-1", "book", &7).await.unwrap(), ReplyOutcome::Late);
+    assert!(!old.run("o-1", &1).await.unwrap().needs_attention());
+    tokio::time::sleep(12 * SECOND).await;
+    assert_eq!(mq.health().await.status, crate::HealthStatus::Up);
+    assert_eq!(trace.all(), ["pay 1 #1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandon_refuses_a_leased_instance() {
+    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", hangs::<u32>);
+    let saga = saga.build().unwrap();
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let _worker = saga.worker().start();
+    tokio::time::sleep(SECOND).await;
+    assert_eq!(saga.instances().abandon("o-1", "no").await.unwrap(), SagaResolution::GoesOn);
+}
