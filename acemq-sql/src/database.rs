@@ -265,6 +265,8 @@ pub struct SagaSql {
     pub(crate) find: Arc<str>,
     /// Saga, status, how long unchanged, most rows.
     pub(crate) list: Arc<str>,
+    /// Saga, status. Returns the instance that changed last.
+    pub(crate) latest: Arc<str>,
     /// Status. Returns the names of the sagas that have such instances.
     pub(crate) names: Arc<str>,
     /// Saga, steps, most rows.
