@@ -4,7 +4,7 @@
 
 mod transactional;
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use acemq::{Error, ErrorKind, Result, StreamCheckpointStore};
 use sqlx::Pool;
@@ -75,13 +75,14 @@ pub struct SqlStreamCheckpoints<DB: SqlDatabase> {
     table: StoreTable<DB, CheckpointsSql>,
     /// Where only one transaction at a time can write: who is next, in order and without polling.
     turn: Turn,
+    handler_timeout: Option<Duration>,
 }
 
 impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
     /// Creates a store on the table `acemq_stream_checkpoint`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
-        Self { table: StoreTable::new(pool), turn: Turn::of::<DB>() }
+        Self { table: StoreTable::new(pool), turn: Turn::of::<DB>(), handler_timeout: None }
     }
 
     /// Sets the table name, used verbatim. Default `acemq_stream_checkpoint`.
@@ -198,7 +199,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
 
 impl<DB: SqlDatabase> Clone for SqlStreamCheckpoints<DB> {
     fn clone(&self) -> Self {
-        Self { table: self.table.clone(), turn: self.turn.clone() }
+        Self {
+            table: self.table.clone(),
+            turn: self.turn.clone(),
+            handler_timeout: self.handler_timeout,
+        }
     }
 }
 

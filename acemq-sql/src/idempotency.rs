@@ -68,6 +68,7 @@ pub struct SqlIdempotency<DB: SqlDatabase> {
     name: HolderName,
     /// Where only one transaction at a time can write: who is next, in order and without polling.
     turn: Turn,
+    handler_timeout: Option<Duration>,
 }
 
 impl<DB: SqlDatabase> SqlIdempotency<DB> {
@@ -80,6 +81,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             retention: DEFAULT_RETENTION,
             name: HolderName::new(),
             turn: Turn::of::<DB>(),
+            handler_timeout: None,
         }
     }
 
@@ -343,6 +345,7 @@ impl<DB: SqlDatabase> Clone for SqlIdempotency<DB> {
             retention: self.retention,
             name: self.name.clone(),
             turn: self.turn.clone(),
+            handler_timeout: self.handler_timeout,
         }
     }
 }

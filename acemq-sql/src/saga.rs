@@ -136,6 +136,25 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         Ok(names)
     }
 
+    /// Returns the step fingerprint that `saga` was most recently started with, judging by the last
+    /// changed instance of each status. Pass it to
+    /// [`with_other_steps`](acemq::SagaStore::with_other_steps) to find the instances of other
+    /// versions without knowing the steps. `None` if the saga has no instance.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    pub async fn latest_steps(&self, saga: &str) -> Result<Option<String>> {
+        let mut latest = Vec::new();
+        for status in SagaStatus::ALL {
+            let statement = |prepared: &Prepared| {
+                Statement::new(&prepared.sql.latest).text(saga).text(status.as_str())
+            };
+            let rows = self.table.fetch("find the latest instance of a saga", statement).await?;
+            latest.extend(rows.iter().filter_map(|row| read::<DB>(row).ok()).map(|(it, _)| it));
+        }
+        Ok(latest.into_iter().max_by_key(|stored| stored.created_at).map(|stored| stored.steps))
+    }
+
     /// Returns the SQL that creates the table and its indexes, for a migration.
     #[must_use]
     pub fn schema_statements(&self) -> Vec<String> {

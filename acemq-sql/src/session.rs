@@ -1,7 +1,11 @@
 //! A pooled connection for the statements of one call.
 
-use sqlx::{Pool, pool::PoolConnection};
+pub(crate) mod pool_state;
+mod pooled;
 
+use sqlx::Pool;
+
+pub(crate) use self::pooled::Pooled;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     statement::{Statement, Value},
@@ -14,7 +18,7 @@ const RECONNECTS: usize = 2;
 /// Goes back to the pool when it is dropped, as it came.
 pub(crate) struct Session<DB: SqlDatabase> {
     pool: Pool<DB>,
-    connection: Option<PoolConnection<DB>>,
+    connection: Option<Pooled<DB>>,
     /// Whether the last statement has come to its end and succeeded.
     clean: bool,
 }
@@ -28,7 +32,7 @@ impl<DB: SqlDatabase> Session<DB> {
     pub(crate) async fn connection(&mut self) -> sqlx::Result<&mut DB::Connection> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
-            None => self.pool.acquire().await?,
+            None => Pooled::acquire(&self.pool).await?,
         };
         Ok(self.connection.insert(connection))
     }
@@ -63,7 +67,7 @@ impl<DB: SqlDatabase> Session<DB> {
         let is_read_only =
             matches!(result, Err(error) if Fault::of::<DB>(error) == Fault::ReadOnly);
         if let Some(mut connection) = self.connection.take_if(|_| is_read_only) {
-            connection.close_on_drop();
+            connection.set_close_on_drop(true);
             close_idle(&self.pool);
         }
         is_read_only
@@ -101,7 +105,7 @@ impl<DB: SqlDatabase> Drop for Session<DB> {
             && !self.clean
             && DialectOf::<DB>::SETS_THE_SESSION
         {
-            connection.close_on_drop();
+            connection.set_close_on_drop(true);
         }
     }
 }
@@ -109,7 +113,7 @@ impl<DB: SqlDatabase> Drop for Session<DB> {
 /// Closes the pool's idle connections. After a failover they still lead to the former primary, and
 /// sqlx would keep them for up to 30 minutes.
 pub(crate) fn close_idle<DB: SqlDatabase>(pool: &Pool<DB>) {
-    for mut connection in (0..pool.num_idle()).map_while(|_| pool.try_acquire()) {
-        connection.close_on_drop();
+    for mut connection in Pooled::idle(pool) {
+        connection.set_close_on_drop(true);
     }
 }

@@ -7,6 +7,7 @@
 pub(crate) mod dialect;
 pub(crate) mod finish;
 mod guarded;
+pub(crate) mod limits;
 mod turn;
 
 use std::{
@@ -125,7 +126,7 @@ impl<DB: SqlDatabase> HandlerTransaction<DB> {
     /// # Cancellation
     /// Dropping the future leaves no transaction open.
     pub async fn for_test(pool: &sqlx::Pool<DB>) -> sqlx::Result<Self> {
-        let mut connection = Guarded::open(pool).await?;
+        let mut connection = Guarded::acquire(pool, None, None).await?;
         connection.begin().await?;
         Ok(Self::new(connection, None).0)
     }

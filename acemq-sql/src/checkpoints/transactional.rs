@@ -40,7 +40,8 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         let turn = self.turn.take().await;
         let mut tries = 1..=TRIES;
         loop {
-            let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(doing))?;
+            let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+            let mut connection = connection.map_err(failed(doing))?;
             let sql = self.table.sql(&mut connection).await?;
             match self.advance(&mut connection, &sql, (stream, reader), offset, wait).await {
                 Ok(true) => {
@@ -76,6 +77,14 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
         finish::is_conflict::<DB>(error)
+    }
+
+    fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
+        finish::is_contention(error, self.table.pool())
+    }
+
+    fn set_handler_timeout(&mut self, timeout: Duration) {
+        self.handler_timeout = Some(timeout);
     }
 }
 

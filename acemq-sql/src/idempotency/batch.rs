@@ -87,7 +87,8 @@ impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
         keys.iter().copied().try_for_each(check_key)?;
         let doing = || self.table.doing(&format!("claim {} keys in a transaction", keys.len()));
         let turn = self.turn.take().await;
-        let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(doing))?;
+        let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+        let mut connection = connection.map_err(failed(doing))?;
         let sql = self.table.sql(&mut connection).await?;
         match self.claim_batch_in(&mut connection, &sql.in_transaction.batch, keys, wait).await {
             Ok(keys) => {

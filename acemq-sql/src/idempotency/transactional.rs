@@ -8,6 +8,7 @@ use super::{CONFIRMED, SqlIdempotency, check_key};
 use crate::{
     database::{Dialect, DialectOf, IdempotencySql, SqlDatabase},
     failure::failed,
+    session::pool_state,
     statement::{Planned, Statement},
     time::micros,
     transaction::{
@@ -41,7 +42,8 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         let turn = self.turn.take().await;
         let mut tries = 1..=TRIES;
         loop {
-            let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(doing))?;
+            let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+            let mut connection = connection.map_err(failed(doing))?;
             let sql = self.table.sql(&mut connection).await?;
             let found = match self.claim_in(&mut connection, &sql, key, wait).await {
                 Ok(found) => found,
@@ -82,6 +84,18 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
         finish::is_conflict::<DB>(error)
+    }
+
+    fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
+        finish::is_contention(error, self.table.pool())
+    }
+
+    fn set_handler_timeout(&mut self, timeout: Duration) {
+        self.handler_timeout = Some(timeout);
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        pool_state::size(self.table.pool())
     }
 
     async fn check(&self) -> Result<()> {

@@ -87,6 +87,11 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> SagaSql {
              ORDER BY updated_at, instance LIMIT $4"
         )
         .into(),
+        latest: format!(
+            "SELECT {columns} FROM {t} WHERE saga = $1 AND status = $2 \
+             ORDER BY updated_at DESC LIMIT 1"
+        )
+        .into(),
         names: format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", cast("saga")).into(),
         // Two ranges of the index on the due time, where an inequality would be none.
         with_other_steps: format!(

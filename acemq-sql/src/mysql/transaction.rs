@@ -1,5 +1,7 @@
 //! Transactional claims on MySQL and MariaDB.
 
+mod limits;
+
 use std::time::Duration;
 
 use sqlx::{MySql, MySqlConnection, error::DatabaseError, mysql::MySqlDatabaseError};

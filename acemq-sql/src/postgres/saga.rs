@@ -71,6 +71,11 @@ pub(super) fn statements(table: &Table, layout: &Layout) -> SagaSql {
              ORDER BY s.updated_at, s.instance LIMIT $4"
         )
         .into(),
+        latest: format!(
+            "SELECT {columns} FROM {t} AS s WHERE saga = $1 AND status = $2 \
+             ORDER BY s.updated_at DESC LIMIT 1"
+        )
+        .into(),
         names: format!("SELECT DISTINCT saga FROM {t} WHERE status = $1").into(),
         // Two ranges of the index on the due time, where an inequality would be none.
         with_other_steps: format!(

@@ -1,5 +1,7 @@
 //! Transactional claims on PostgreSQL.
 
+mod limits;
+
 use std::time::Duration;
 
 use sqlx::{PgConnection, Postgres, error::DatabaseError};

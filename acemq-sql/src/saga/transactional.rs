@@ -1,6 +1,6 @@
 //! Commits a step's writes and the saga's progress in one transaction.
 
-use std::error::Error as StdError;
+use std::{error::Error as StdError, time::Duration};
 
 use acemq::{CommitError, Error, ErrorKind, Result, SagaClaim, SagaWrite, TransactionalSagaStore};
 
@@ -17,12 +17,14 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
     type Hold = TransactionHold<DB>;
 
     async fn open(&self) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
-        let doing = || self.table.doing("begin a step's transaction");
-        let turn = self.turn.take().await;
-        let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(doing))?;
-        self.table.sql(&mut connection).await?;
-        connection.begin().await.map_err(failed(doing))?;
-        Ok(HandlerTransaction::new(connection, turn))
+        self.open_for_step(None).await
+    }
+
+    async fn open_with_timeout(
+        &self,
+        timeout: Duration,
+    ) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
+        self.open_for_step(Some(timeout)).await
     }
 
     async fn commit(
@@ -45,7 +47,7 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
             ));
         }
         // The question fails where a statement has failed and PostgreSQL has given the transaction up.
-        match DialectOf::<DB>::in_transaction(&mut connection).await {
+        match connection.before_commit().await {
             Ok(true) => {}
             Ok(false) => {
                 let text = format!(
@@ -82,5 +84,24 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
         finish::is_conflict::<DB>(error)
+    }
+
+    fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
+        finish::is_contention(error, self.table.pool())
+    }
+}
+
+impl<DB: SqlDatabase> SqlSagaStore<DB> {
+    async fn open_for_step(
+        &self,
+        timeout: Option<Duration>,
+    ) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
+        let doing = || self.table.doing("begin a step's transaction");
+        let turn = self.turn.take().await;
+        let connection = Guarded::for_handler(self.table.pool(), timeout).await;
+        let mut connection = connection.map_err(failed(doing))?;
+        self.table.sql(&mut connection).await?;
+        connection.begin().await.map_err(failed(doing))?;
+        Ok(HandlerTransaction::new(connection, turn))
     }
 }

@@ -64,6 +64,11 @@ pub(super) fn statements(table: &Table, _: &Layout) -> SagaSql {
             later("-$3")
         )
         .into(),
+        latest: format!(
+            "SELECT {columns} FROM {t} WHERE saga = $1 AND status = $2 \
+             ORDER BY updated_at DESC LIMIT 1"
+        )
+        .into(),
         names: format!("SELECT DISTINCT CAST(saga AS TEXT) FROM {t} WHERE status = $1").into(),
         // Two ranges of the index on the due time, where an inequality would be none.
         with_other_steps: format!(

@@ -1,5 +1,7 @@
 //! Transactional claims on SQLite.
 
+mod limits;
+
 use std::time::Duration;
 
 use sqlx::{Sqlite, SqliteConnection, error::DatabaseError};
@@ -18,8 +20,6 @@ const BUSY: i32 = 5;
 const LOCKED: i32 = 6;
 
 impl TransactionDialect<Sqlite> for SqliteDialect {
-    // With the write lock from the beginning on: one that reads first cannot always write.
-    const BEGIN: Option<&'static str> = Some("BEGIN IMMEDIATE");
     const ONE_AT_A_TIME: bool = true;
 
     // Nobody else writes meanwhile: there is nothing to wait for.

@@ -4,16 +4,14 @@ use std::{error::Error as StdError, future::Future, sync::Arc, time::Duration};
 
 use sqlx::error::DatabaseError;
 
+use super::limits::TransactionLimits;
 use crate::{
     database::{CheckpointsSql, SqlDatabase},
     statement::Statement,
 };
 
 /// What is different from one database to another in a transaction.
-pub trait TransactionDialect<DB: sqlx::Database> {
-    /// How a transaction begins, where not by `BEGIN`.
-    const BEGIN: Option<&'static str> = None;
-
+pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
     /// Whether a second transaction that writes waits for the first to end, whatever they write.
     const ONE_AT_A_TIME: bool = false;
 
@@ -115,13 +113,7 @@ impl Fault {
 
     /// What an error of anybody's means: the first of its causes that is sqlx's tells.
     pub(crate) fn behind<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> Self {
-        let mut causes = std::iter::successors(Some(error), |&error| {
-            match error.downcast_ref::<acemq::Error>() {
-                Some(ours) => ours.get_ref().map(|cause| cause as &(dyn StdError + 'static)),
-                None => error.source(),
-            }
-        });
-        let fault = causes.find_map(|error| match error.downcast_ref() {
+        let fault = causes(error).find_map(|error| match error.downcast_ref() {
             Some(error) => Some(Self::of::<DB>(error)),
             // Boxing an `anyhow::Error` hides the type of the error in it, but not of its source.
             None => {
@@ -130,4 +122,14 @@ impl Fault {
         });
         fault.unwrap_or(Self::Other)
     }
+}
+
+/// An error and its sources.
+pub(super) fn causes<'e>(
+    error: &'e (dyn StdError + 'static),
+) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<acemq::Error>() {
+        Some(ours) => ours.get_ref().map(|cause| cause as &(dyn StdError + 'static)),
+        None => error.source(),
+    })
 }

@@ -3,13 +3,13 @@
 use std::error::Error as StdError;
 
 use acemq::{CommitError, Error, ErrorKind};
+use sqlx::Pool;
 
-use super::{HandlerTransaction, TransactionHold, dialect::Fault};
-use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
-    failure::failed,
-    table::Table,
+use super::{
+    HandlerTransaction, TransactionHold,
+    dialect::{Fault, causes},
 };
+use crate::{database::SqlDatabase, failure::failed, table::Table};
 
 /// Commits what a handler gave back.
 pub(crate) async fn commit<DB: SqlDatabase>(
@@ -30,7 +30,7 @@ pub(crate) async fn commit<DB: SqlDatabase>(
     }
     // The question fails where a statement has failed and PostgreSQL has given the transaction up:
     // it would answer the COMMIT by rolling back, and call that a success.
-    match DialectOf::<DB>::in_transaction(&mut connection).await {
+    match connection.before_commit().await {
         Ok(true) => {}
         Ok(false) => {
             return Err(misused(
@@ -75,4 +75,17 @@ pub(crate) fn is_conflict<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> 
         Fault::Conflict | Fault::LockTimeout | Fault::Lost | Fault::ReadOnly => true,
         Fault::Other => false,
     }
+}
+
+/// Whether a handler failed only because others held the rows or the connections that it needed.
+pub(crate) fn is_contention<DB: SqlDatabase>(
+    error: &(dyn StdError + 'static),
+    pool: &Pool<DB>,
+) -> bool {
+    // sqlx reports an unreachable database in the same way, and that may be another pool's.
+    let is_exhausted = pool.size() >= pool.options().get_max_connections();
+    let timed_out =
+        causes(error).any(|it| matches!(it.downcast_ref(), Some(sqlx::Error::PoolTimedOut)));
+    matches!(Fault::behind::<DB>(error), Fault::Conflict | Fault::LockTimeout)
+        || (timed_out && is_exhausted)
 }

@@ -1,44 +1,95 @@
 //! A pooled connection that closes if dropped during a transaction.
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    ops::{Deref, DerefMut},
+    time::Duration,
+};
 
-use sqlx::{Pool, SqlSafeStr, pool::PoolConnection};
+use sqlx::Pool;
 use sqlx_core::transaction::TransactionManager;
+use tokio::{runtime::Handle, sync::OwnedSemaphorePermit, time::timeout};
 
-use super::dialect::{Fault, TransactionDialect};
+use super::{
+    dialect::{Fault, TransactionDialect},
+    limits::TransactionLimits,
+};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    session::close_idle,
+    session::{Pooled, close_idle, pool_state::handler_permit},
     statement::Statement,
 };
 
-/// Goes back to the pool only once its transaction has ended. Dropped before, it is closed, and
-/// the database rolls back: sqlx's own `begin`, cut short, could leave a transaction open on a
-/// connection that goes back, and a statement cut short could leave it out of step.
+/// acemq cancels a call to a store after this long.
+const STORE_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// After this, a connection whose session could not be restored is closed.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const DROPPED: &str = "the connection is taken only on drop";
+
+type Scope<DB> = <DialectOf<DB> as TransactionLimits<DB>>::Scope;
+
+/// Goes back to the pool only once its transaction has ended. Dropped before, its statement is
+/// cancelled, it is closed, and the database rolls back: sqlx's own `begin`, cut short, could leave
+/// a transaction open on a connection that goes back, and a statement cut short could leave it out
+/// of step.
 pub(crate) struct Guarded<DB: SqlDatabase> {
-    pool: Pool<DB>,
-    connection: PoolConnection<DB>,
+    connection: Option<Pooled<DB>>,
+    /// When the work in the transaction is cancelled, if ever.
+    timeout: Option<Duration>,
+    /// Set once the transaction has begun.
+    scope: Option<Scope<DB>>,
+    permit: Option<OwnedSemaphorePermit>,
     ended: bool,
 }
 
 impl<DB: SqlDatabase> Guarded<DB> {
+    /// A connection for a transaction within one call to a store.
     pub(crate) async fn open(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { pool: pool.clone(), connection: pool.acquire().await?, ended: false })
+        Self::acquire(pool, Some(STORE_CALL_TIMEOUT), None).await
+    }
+
+    /// A connection for the transaction of a handler or step that is cancelled after `timeout`.
+    pub(crate) async fn for_handler(
+        pool: &Pool<DB>,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Self> {
+        Self::acquire(pool, timeout, Some(handler_permit(pool).await?)).await
+    }
+
+    pub(super) async fn acquire(
+        pool: &Pool<DB>,
+        timeout: Option<Duration>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> sqlx::Result<Self> {
+        let mut connection = Pooled::acquire(pool).await?;
+        connection.set_close_on_drop(true);
+        Ok(Self { connection: Some(connection), timeout, scope: None, permit, ended: false })
     }
 
     pub(crate) async fn begin(&mut self) -> sqlx::Result<()> {
-        let begin = DialectOf::<DB>::BEGIN.map(SqlSafeStr::into_sql_str);
-        DB::TransactionManager::begin(&mut self.connection, begin).await
+        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
+        Ok(())
     }
 
     /// How many transactions are open on it, savepoints being transactions within.
     pub(crate) fn depth(&self) -> usize {
-        DB::TransactionManager::get_transaction_depth(&self.connection)
+        DB::TransactionManager::get_transaction_depth(self)
+    }
+
+    /// Asks the database whether the transaction is still open. Only our own statements may follow.
+    pub(crate) async fn before_commit(&mut self) -> sqlx::Result<bool> {
+        match (&mut self.connection, &mut self.scope) {
+            (Some(connection), Some(scope)) => {
+                DialectOf::<DB>::before_commit(connection, scope).await
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Where it fails, the connection is closed.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
-        DB::TransactionManager::commit(&mut self.connection).await?;
+        DB::TransactionManager::commit(&mut self).await?;
         self.ended = true;
         Ok(())
     }
@@ -52,7 +103,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
     pub(crate) async fn recover(mut self) {
         match self.reset().await {
             Ok(true) => self.ended = true,
-            Ok(false) => close_idle(&self.pool),
+            Ok(false) => close_idle(self.pooled().pool()),
             Err(_) => {}
         }
     }
@@ -62,7 +113,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
         let fault = Fault::of::<DB>(error);
         match fault {
             Fault::Conflict | Fault::LockTimeout => self.recover().await,
-            Fault::ReadOnly => close_idle(&self.pool),
+            Fault::ReadOnly => close_idle(self.pooled().pool()),
             Fault::Lost | Fault::Other => {}
         }
         fault
@@ -73,15 +124,19 @@ impl<DB: SqlDatabase> Guarded<DB> {
         self.end().await?;
         let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(true) };
         let statement = Statement::new(&sql.into()).in_one_piece();
-        let rows = DialectOf::<DB>::fetch(&mut self.connection, statement).await?;
+        let rows = DialectOf::<DB>::fetch(self, statement).await?;
         Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) != Some(1))
     }
 
     async fn end(&mut self) -> sqlx::Result<()> {
         while self.depth() > 0 {
-            DB::TransactionManager::rollback(&mut self.connection).await?;
+            DB::TransactionManager::rollback(self).await?;
         }
         Ok(())
+    }
+
+    fn pooled(&self) -> &Pooled<DB> {
+        self.connection.as_ref().unwrap_or_else(|| unreachable!("{DROPPED}"))
     }
 }
 
@@ -89,20 +144,36 @@ impl<DB: SqlDatabase> Deref for Guarded<DB> {
     type Target = DB::Connection;
 
     fn deref(&self) -> &DB::Connection {
-        &self.connection
+        self.pooled()
     }
 }
 
 impl<DB: SqlDatabase> DerefMut for Guarded<DB> {
     fn deref_mut(&mut self) -> &mut DB::Connection {
-        &mut self.connection
+        self.connection.as_mut().unwrap_or_else(|| unreachable!("{DROPPED}"))
     }
 }
 
 impl<DB: SqlDatabase> Drop for Guarded<DB> {
     fn drop(&mut self) {
-        if !self.ended {
-            self.connection.close_on_drop();
-        }
+        let Some(mut connection) = self.connection.take() else { return };
+        let (ended, permit) = (self.ended, self.permit.take());
+        let scope = self.scope.take().filter(|it| !ended || DialectOf::<DB>::needs_restore(it));
+        let Some(scope) = scope else {
+            connection.set_close_on_drop(!ended);
+            return;
+        };
+        let Ok(runtime) = Handle::try_current() else { return };
+        // The task keeps the pool's slot, so that no replacement opens while the session is in use.
+        runtime.spawn(async move {
+            let _permit = permit;
+            if ended {
+                let restore = DialectOf::<DB>::restore(&mut connection, &scope);
+                let restored = timeout(RESTORE_TIMEOUT, restore).await;
+                connection.set_close_on_drop(!matches!(restored, Ok(Ok(()))));
+            } else if !DialectOf::<DB>::cancel(&connection.pool().clone(), &scope).await {
+                connection.drain().await;
+            }
+        });
     }
 }

@@ -13,7 +13,7 @@ use acemq::{
     TransactionalStore,
 };
 use sqlx::postgres::PgPoolOptions;
-use testkit::{OwnPostgres, eventually, unique};
+use testkit::{OwnPostgres, PgBouncer, eventually, unique};
 
 use super::{
     database::{Database, Idempotency, Outbox},
@@ -180,4 +180,51 @@ async fn a_table_whose_times_have_no_zone_serves_a_session_in_any() {
         store.commit(hold, transaction).await.unwrap();
         assert!(store.is_confirmed(key).await.unwrap());
     }
+}
+
+// promise: ID-25
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handler_timeout_behind_a_full_pooler_stops_running_statement() {
+    let Some(shop) = Shop::open().await else { return };
+    let settings = [
+        "pool_mode = transaction",
+        "default_pool_size = 3",
+        "ignore_startup_parameters = extra_float_digits",
+    ];
+    let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
+        return;
+    };
+    shop.assert_timeouts_stop_statements(sqlx::PgPool::connect(&pooler.url()).await.unwrap()).await;
+}
+
+// promise: ID-25
+#[tokio::test]
+async fn cancelled_call_waiting_for_a_lock_keeps_its_pool_slot() {
+    let Some(shop) = Shop::open().await else { return };
+    let store = Idempotency::new(shop.database.pool_of_one().await);
+    store.try_claim("o-0").await.unwrap();
+    let mut migration = shop.database.pool.begin().await.unwrap();
+    sqlx::raw_sql("LOCK acemq_idempotency").execute(&mut *migration).await.unwrap();
+    // The second call outlasts the time after which a silent connection is replaced.
+    for seconds in [1, 6] {
+        let call = tokio::time::timeout(Duration::from_secs(seconds), store.try_claim("o-1"));
+        assert!(call.await.is_err());
+    }
+    let blocked =
+        "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    assert_eq!(shop.database.count(blocked).await, 1);
+    migration.rollback().await.unwrap();
+    store.try_claim("o-2").await.unwrap();
+}
+
+// promise: ID-26
+#[tokio::test]
+async fn transaction_without_a_timeout_uses_tcp_keepalive() {
+    let Some(shop) = Shop::open().await else { return };
+    let begun = shop.store.begin("o-1", MOMENT).await.unwrap();
+    let TransactionClaim::Owned { mut transaction, .. } = begun else { panic!("a new key") };
+    let read = "SELECT current_setting('tcp_keepalives_idle')::int + \
+        current_setting('tcp_keepalives_interval')::int * current_setting('tcp_keepalives_count')::int";
+    let seconds: i32 = sqlx::query_scalar(read).fetch_one(&mut *transaction).await.unwrap();
+    assert_eq!(seconds, 30);
 }

@@ -180,3 +180,44 @@ async fn whoever_renews_a_claim_waits_for_a_write_under_it_that_is_under_way() {
     store.roll_back(hold).await;
     assert!(renewed.await.unwrap().unwrap());
 }
+
+// promise: ID-27
+#[tokio::test]
+async fn step_in_contention_is_deferred_without_using_an_attempt() {
+    let Some((database, store)) = shop().await else { return };
+    // A real error of this database: a write that gave up waiting for a lock.
+    let (update, impatient) = ("UPDATE effects SET id = 'hot'", database.impatient_pool().await);
+    database.execute("INSERT INTO effects (id) VALUES ('hot')").await;
+    let mut other = database.pool.begin().await.unwrap();
+    sqlx::raw_sql(update).execute(&mut *other).await.unwrap();
+    let error = Arc::new(sqlx::raw_sql(update).execute(&impatient).await.unwrap_err());
+    other.rollback().await.unwrap();
+
+    #[derive(Debug)]
+    struct Contended(Arc<sqlx::Error>);
+    impl std::fmt::Display for Contended {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("the row is locked")
+        }
+    }
+    impl std::error::Error for Contended {
+        fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+            Some(&*self.0)
+        }
+    }
+
+    let runs = AtomicU32::new(0);
+    let step = move |given: u32, step: StepContext, transaction: Transaction| {
+        let error = (runs.fetch_add(1, Ordering::SeqCst) < 7).then(|| Arc::clone(&error));
+        async move {
+            match error {
+                Some(error) => Err(Contended(error).into()),
+                None => pay(given, step, transaction).await,
+            }
+        }
+    };
+    let saga = Saga::durable("order", store.clone()).step_in_transaction("pay", step);
+    assert!(saga.build().unwrap().run("o-1", &1).await.unwrap().is_complete());
+    let attempts = until(&store, "o-1", SagaStatus::Completed).await.steps.remove(0).attempts;
+    assert_eq!((attempts.begun, attempts.failed, attempts.crashed), (1, 0, 0));
+}

@@ -2,6 +2,7 @@
 
 mod batches;
 mod claiming;
+mod contention;
 mod failing;
 mod handling;
 mod killing;

@@ -1,0 +1,100 @@
+//! What all stores on one pool share.
+
+use std::{
+    any::Any,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use sqlx::Pool;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
+
+use crate::{
+    database::{DialectOf, SqlDatabase},
+    transaction::limits::TransactionLimits as _,
+};
+
+/// Shorter than the timeout of a store call, so that the error names the pool.
+const MAX_PERMIT_WAIT: Duration = Duration::from_secs(25);
+
+/// Bounds the wait for the extra connection and the work on it.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A sqlx pool carries no user data, so its state is found by the address of its connect options.
+type Entry = (Weak<dyn Any + Send + Sync>, Arc<PoolState>);
+
+static POOLS: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
+
+pub(crate) struct PoolState {
+    /// One permit fewer than the pool has connections. The last connection is left for lease
+    /// renewals and for handlers that query the pool, which would otherwise deadlock.
+    handlers: Arc<Semaphore>,
+    /// At most one connection is open outside the pool.
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    extra_connection: Semaphore,
+    /// The sessions' own values of the settings that transactions tighten.
+    #[cfg(feature = "postgres")]
+    pub(crate) settings: tokio::sync::OnceCell<Vec<(String, u64)>>,
+}
+
+impl PoolState {
+    pub(crate) fn of<DB: SqlDatabase>(pool: &Pool<DB>) -> Arc<Self> {
+        let options: Arc<dyn Any + Send + Sync> = pool.connect_options();
+        let key = Arc::downgrade(&options);
+        let mut pools = POOLS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, state)) = pools.iter().find(|(known, _)| known.ptr_eq(&key)) {
+            return Arc::clone(state);
+        }
+        let handlers = pool.options().get_max_connections().saturating_sub(1).max(1) as usize;
+        let state = Arc::new(Self {
+            handlers: Arc::new(Semaphore::new(handlers.min(Semaphore::MAX_PERMITS))),
+            #[cfg(any(feature = "mysql", feature = "postgres"))]
+            extra_connection: Semaphore::new(1),
+            #[cfg(feature = "postgres")]
+            settings: tokio::sync::OnceCell::new(),
+        });
+        pools.retain(|(known, _)| known.strong_count() > 0);
+        pools.push((key, Arc::clone(&state)));
+        state
+    }
+}
+
+/// Waits until the pool has room for another transaction of a handler or saga step.
+pub(crate) async fn handler_permit<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+) -> sqlx::Result<OwnedSemaphorePermit> {
+    let permit = Arc::clone(&PoolState::of(pool).handlers).acquire_owned();
+    match timeout(pool.options().get_acquire_timeout().min(MAX_PERMIT_WAIT), permit).await {
+        Ok(permit) => permit.map_err(|_| sqlx::Error::PoolClosed),
+        Err(_) => Err(sqlx::Error::PoolTimedOut),
+    }
+}
+
+/// The number of connections that limits concurrent handlers. An embedded database runs one
+/// handler at a time anyway.
+pub(crate) fn size<DB: SqlDatabase>(pool: &Pool<DB>) -> Option<usize> {
+    DialectOf::<DB>::IS_REMOTE.then(|| pool.options().get_max_connections() as usize)
+}
+
+/// Runs `work` on a connection outside the pool, all of whose connections may be blocked.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) async fn on_extra_connection<DB: SqlDatabase, T>(
+    pool: &Pool<DB>,
+    work: impl AsyncFnOnce(&mut DB::Connection) -> sqlx::Result<T>,
+) -> sqlx::Result<T> {
+    use sqlx::{ConnectOptions as _, Connection as _};
+
+    let (state, options) = (PoolState::of(pool), pool.connect_options());
+    let run = async {
+        let _permit = state.extra_connection.acquire().await;
+        let mut connection = options.connect().await?;
+        let result = work(&mut connection).await;
+        let _ = connection.close().await;
+        result
+    };
+    timeout(EXTRA_CONNECTION_TIMEOUT, run).await.map_err(std::io::Error::from)?
+}

@@ -1,0 +1,61 @@
+//! How each database ends a transaction whose client has given up or gone silent.
+
+use std::{ops::Range, time::Duration};
+
+use sqlx::Pool;
+use tokio::time::Instant;
+
+/// Covers the time between a handler's timeout and the consumer's next statement.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+const IDLE_MARGIN: Duration = Duration::from_secs(5);
+
+/// The limits of a transaction. They cost no round trip before the commit, and none outlasts the
+/// transaction.
+pub trait TransactionLimits<DB: sqlx::Database> {
+    /// Whether connections cross a network, and so can go silent.
+    const IS_REMOTE: bool = true;
+
+    /// What [`begin`](Self::begin) has changed in the session.
+    type Scope: Send + Sync + 'static;
+
+    /// Begins a transaction whose work is cancelled after `timeout`.
+    fn begin(
+        connection: &mut DB::Connection,
+        pool: &Pool<DB>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send;
+
+    /// Asks the database whether the transaction is still open.
+    fn before_commit(
+        connection: &mut DB::Connection,
+        scope: &mut Self::Scope,
+    ) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Whether anything outlasts the end of the transaction.
+    fn needs_restore(_: &Self::Scope) -> bool {
+        false
+    }
+
+    /// Undoes what outlasts the end of the transaction.
+    fn restore(
+        _: &mut DB::Connection,
+        _: &Self::Scope,
+    ) -> impl Future<Output = sqlx::Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Makes sure that a running statement stops when its connection closes. Returns `false` if
+    /// the server offers no way.
+    fn cancel(pool: &Pool<DB>, scope: &Self::Scope) -> impl Future<Output = bool> + Send;
+
+    /// Whether the server may still be running a statement that the pool sent during `sent`.
+    fn may_be_running(_: &Pool<DB>, _sent: Range<Instant>) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
+}
+
+/// How long a transaction may be idle. A live client has cancelled its work by then.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) fn idle_limit(timeout: Duration) -> Duration {
+    timeout.saturating_add(IDLE_MARGIN)
+}
