@@ -79,6 +79,7 @@ impl Task {
             Self::Move(_) => "edit-and-replay",
             Self::Retry { .. } => "retry-outbox",
             Self::Resolve(Resolution { note: None, .. }) => "retry-compensation",
+            Self::Resolve(Resolution { step: None, .. }) => "abandon-saga",
             Self::Resolve(_) => "resolve-saga",
         }
     }

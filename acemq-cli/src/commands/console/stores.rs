@@ -30,7 +30,8 @@ pub(super) struct Resolution {
     pub(super) table: String,
     pub(super) saga: String,
     pub(super) id: String,
-    pub(super) step: String,
+    /// `None` abandons the instance, which needs a note.
+    pub(super) step: Option<String>,
     /// `None` retries the compensation.
     pub(super) note: Option<String>,
     /// The instance's `updated_at` in the preview.
@@ -112,9 +113,11 @@ impl Stores {
         let outcome = on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
             let instances = SagaInstances::of(saga, &store);
-            match note {
-                Some(note) => ask(instances.resolve(id, step, note)).await?,
-                None => ask(instances.retry_compensation(id, step)).await?,
+            match (step, note) {
+                (Some(step), Some(note)) => ask(instances.resolve(id, step, note)).await?,
+                (Some(step), None) => ask(instances.retry_compensation(id, step)).await?,
+                (None, Some(note)) => ask(instances.abandon(id, note)).await?,
+                (None, None) => return Err(Failure::usage("abandoning an instance needs a note")),
             }
         });
         if outcome == SagaResolution::Done { Ok(()) } else { Err(changed()) }
