@@ -1,8 +1,11 @@
 //! The database: outbox records that do not go out, and sagas that do not end.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use acemq::{ErrorKind, OutboxStore as _, SagaFilter, SagaInstances, SagaStatus};
+use acemq::{
+    ErrorKind, OutboxStore as _, SagaFilter, SagaInstances, SagaQuery, SagaStatus, SagaStore as _,
+    StoredSaga,
+};
 use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
 use clap::Args;
 use sqlx::Pool;
@@ -26,8 +29,13 @@ use crate::{
 const LATE: Duration = Duration::from_secs(60);
 /// An instance that should be at work and has not changed for this long has stalled.
 const STALLED: Duration = Duration::from_secs(60 * 60);
+/// Workers poll every second, so an instance that is due for this long has none, or too few.
+const OVERDUE: Duration = Duration::from_secs(10);
 /// How many instances of a saga are counted: each is read for it.
 const COUNTED: usize = 1_000;
+
+const UNFINISHED: [SagaStatus; 3] =
+    [SagaStatus::Running, SagaStatus::Waiting, SagaStatus::Compensating];
 
 // Which tables are checked.
 #[derive(Args, Debug)]
@@ -228,11 +236,51 @@ async fn sagas(pool: &Pool<impl SqlDatabase>, table: &Table<'_>) -> acemq::Resul
             }
         }
     }
+    let mut unfinished = BTreeSet::new();
+    for status in UNFINISHED {
+        unfinished.extend(store.sagas_with(status).await?);
+    }
+    for saga in unfinished {
+        findings.extend(stranded(&store, &saga, &table.flags).await?);
+    }
     if findings.is_empty() {
         let text = format!("{} has no unresolved or stalled instances", table.name);
         findings.push(Status::Ok.of("sagas", text).about(table.name));
     }
     Ok(findings)
+}
+
+/// Finds the instances that no worker may be able to resume. The table does not say which steps the
+/// workers have, so the evidence is a newer instance with other steps, or a missed due time.
+async fn stranded(
+    store: &SqlSagaStore<impl SqlDatabase>,
+    saga: &str,
+    flags: &[&str],
+) -> acemq::Result<Option<Finding>> {
+    let is_overdue = |it: &StoredSaga| {
+        it.due_at.and_then(|due| it.read_at.duration_since(due).ok()) >= Some(OVERDUE)
+    };
+    let Some(steps) = store.latest_steps(saga).await? else { return Ok(None) };
+    let mut found = store.with_other_steps(saga, &steps, COUNTED).await?;
+    let (status, what) = if found.is_empty() {
+        for status in UNFINISHED {
+            let mut query = SagaQuery::new(saga, status);
+            (query.unchanged_for, query.limit) = (OVERDUE, COUNTED);
+            found.extend(store.list(&query).await?.into_iter().filter(is_overdue));
+        }
+        (Status::Warning, "that no worker has claimed when due")
+    } else {
+        let status = if found.iter().any(is_overdue) { Status::Problem } else { Status::Warning };
+        (status, "with different steps than its latest instance")
+    };
+    let Some(first) = found.first() else { return Ok(None) };
+    let count = found.len() as u64;
+    let at_least = if found.len() >= COUNTED { "at least " } else { "" };
+    let text = format!("{saga} has {at_least}{} {what}", counted(count, "unfinished instance"));
+    let finding = status.of("sagas", text).about(saga).count(count).advise(
+        "check that a worker has their steps, or end them with `acemq saga resolve --abandon`",
+    );
+    Ok(Some(finding.command("acemq saga show", &[flags, &["--", &first.key]].concat())))
 }
 
 fn of_saga(saga: &str, status: SagaStatus, count: usize, flags: &[&str]) -> Finding {

@@ -16,7 +16,8 @@ use crate::{
 
 /// Retry the compensation of an unresolved step, or record a manual fix
 ///
-/// The instance becomes compensated once no step is unresolved.
+/// The instance becomes compensated once no step is unresolved. --abandon ends an unfinished
+/// instance, such as one whose steps no worker has any more.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("how").required(true))]
 pub(super) struct Resolve {
@@ -31,6 +32,9 @@ pub(super) struct Resolve {
     /// Mark the step as resolved with this note, without running anything
     #[arg(long, group = "how", value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     note: Option<String>,
+    /// End an unfinished instance whose steps you have undone; --note applies to all of them
+    #[arg(long, requires = "note", conflicts_with_all = ["step", "retry"])]
+    abandon: bool,
     /// Confirm --note, after which the compensation cannot be run again
     #[arg(long)]
     yes: bool,
@@ -39,7 +43,8 @@ pub(super) struct Resolve {
 const EXAMPLES: &str = "\
 Examples:
   acemq saga resolve booking/trip-7 --retry
-  acemq saga resolve booking/trip-7 --step charge --note 'refunded by hand' --yes";
+  acemq saga resolve booking/trip-7 --step charge --note 'refunded by hand' --yes
+  acemq saga resolve booking/trip-9 --abandon --note 'refunded by hand' --yes";
 
 impl Resolve {
     pub(super) async fn run(self, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
@@ -51,6 +56,21 @@ impl Resolve {
                 .during(format!("resolve {name}"))
                 .help(format!("{show} shows its current state"))
         };
+        if let Some(note) = self.note.as_ref().filter(|_| self.abandon) {
+            if instance.status.is_over() {
+                let text = format!("it is {}, not unfinished", instance.status);
+                return Err(refused(Failure::new(Exit::Failed, text)));
+            }
+            if !self.yes {
+                return Err(unconfirmed(&format!("abandon {name} without compensating its steps")));
+            }
+            let instances = SagaInstances::of(&*instance.saga, sagas);
+            if store.ask(instances.abandon(&instance.id, note)).await? != SagaResolution::Done {
+                let text = "a worker is running the instance or has just finished it";
+                return Err(refused(Failure::new(Exit::Failed, text)));
+            }
+            return self.report("abandoned the instance", sagas, store).await;
+        }
         let step = self.step(&instance).map_err(refused)?;
         let (instances, id) = (SagaInstances::of(&*instance.saga, sagas), &instance.id);
         let resolution = match &self.note {
@@ -71,13 +91,17 @@ impl Resolve {
             };
             return Err(refused(Failure::new(Exit::Failed, why)));
         }
+        let done = if self.retry { "a worker will compensate" } else { "resolved" };
+        self.report(&format!("{done} step {}", step.name), sagas, store).await
+    }
+
+    async fn report(&self, done: &str, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
         let now = self.instance.find(sagas, store).await?;
         let output = store.output();
         if output.is_json() {
             return output.object(&InstanceView::of(&now));
         }
-        let done = if self.retry { "a worker will compensate" } else { "resolved" };
-        output.line(format!("{done} step {}; {name} is {}", step.name, now.status))
+        output.line(format!("{done}; {} is {}", name(&now), now.status))
     }
 
     /// The step that is meant.
@@ -86,7 +110,8 @@ impl Resolve {
             return Err(Failure::new(Exit::Failed, fault));
         }
         if instance.status != SagaStatus::Unresolved {
-            let text = format!("it is {}, not unresolved", instance.status);
+            let hint = if instance.status.is_over() { "" } else { "; --abandon ends it" };
+            let text = format!("it is {}, not unresolved{hint}", instance.status);
             return Err(Failure::new(Exit::Failed, text));
         }
         if let Some(name) = &self.step {

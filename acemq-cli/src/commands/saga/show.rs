@@ -68,6 +68,8 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
 fn advise(instance: &SagaInstance, store: &Store<'_>) {
     if instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE) {
         store.advise("the instance is overdue; check that a worker with these steps is running");
+        let abandon = format!("resolve {} --abandon --note TEXT", quoted(&name(instance)));
+        store.advise(format!("to end it after a manual fix: {}", store.command(&abandon)));
     }
     let (SagaStatus::Unresolved, Some(step)) = (instance.status, decisive(instance)) else {
         return;

@@ -264,6 +264,10 @@ async fn outbox_records_are_retried_sagas_are_resolved_and_outages_are_shown() {
     browser.click("Retry compensation…").await;
     confirm(&browser, "Retry 1 compensation").await;
     assert_eq!(status("trip-2").await, SagaStatus::Compensating);
+    browser.sees("main", "Undo its steps yourself").await;
+    browser.fill("note", &format!("refunded{ENTER}")).await;
+    confirm(&browser, "Abandon 1 instance").await;
+    assert_eq!(status("trip-2").await, SagaStatus::Compensated);
 
     browser.click("Overview").await;
     for proxy in &mut proxies {

@@ -2,12 +2,14 @@
 
 use std::net::TcpListener;
 
-use acemq::Queue;
+use acemq::{HandlerError, Queue, Saga, StepContext};
+use acemq_sql::{SqlDatabase, SqlSagaStore};
 use serde_json::Value;
+use sqlx::{MySqlPool, PgPool, Pool, SqlitePool};
 
 use super::{Site, finding, on_every_site};
 use crate::{
-    database::Database,
+    database::{Database, Kind},
     support::{Finish as _, Run as _, acemq, closed_port},
 };
 
@@ -83,6 +85,65 @@ async fn records_that_fail_are_stuck_or_wait_in_vain_are_found_in_every_database
                 finding(&site.json(1, doctor), "outbox", "problem")["message"],
                 "outgoing holds 2 waiting records, and none was published recently"
             );
+        }
+    })
+    .await;
+}
+
+/// Starts one instance before a deploy that adds a step, and one after it.
+async fn deploy_another_step(pool: Pool<impl SqlDatabase>) {
+    let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
+    let store = SqlSagaStore::new(pool.clone());
+    let steps = || Saga::durable("order", store.clone()).step("pay", step);
+    _ = steps().build().expect("a saga").start("old", &1).await.expect("a start");
+    let new = steps().step("ship", step).build().expect("a saga");
+    _ = new.run("new", &1).await.expect("a run");
+    pool.close().await;
+}
+
+// promise: SG-14
+#[tokio::test(flavor = "multi_thread")]
+async fn stranded_saga_is_found_and_abandoned_in_every_database() {
+    on_every_site(async |site| {
+        for database in Database::all().await {
+            let url = &database.url;
+            site.database.clone_from(url);
+            site.ends(0, "saga schema --apply");
+            match database.kind {
+                Kind::MariaDb(_) | Kind::MySql(_) => {
+                    deploy_another_step(MySqlPool::connect(url).await.unwrap()).await
+                }
+                Kind::Postgres(_) => deploy_another_step(PgPool::connect(url).await.unwrap()).await,
+                Kind::Sqlite(_) => {
+                    deploy_another_step(SqlitePool::connect(url).await.unwrap()).await
+                }
+            }
+            let old =
+                |set: &str| format!("UPDATE acemq_saga SET {set} WHERE instance = 'order/old'");
+            let past = "'2020-01-01 00:00:00.000000'";
+            let waits = format!("created_at = {past}, updated_at = {past}, status = 'WAITING'");
+            database.run(&old(&format!("{waits}, due_at = '2099-01-01 00:00:00.000000'"))).await;
+            let findings = site.json(0, "doctor");
+            assert_eq!(
+                finding(&findings, "sagas", "warning")["message"],
+                "order has 1 unfinished instance with different steps than its latest instance"
+            );
+            site.follow(finding(&findings, "sagas", "warning"));
+            database.run(&old(&format!("due_at = {past}"))).await;
+            finding(&site.json(1, "doctor"), "sagas", "problem");
+            database.run("DELETE FROM acemq_saga WHERE instance = 'order/new'").await;
+            assert_eq!(
+                finding(&site.json(0, "doctor"), "sagas", "warning")["message"],
+                "order has 1 unfinished instance that no worker has claimed when due"
+            );
+
+            site.fails(1, "saga resolve order/old --note undone --yes", "--abandon");
+            site.fails(2, "saga resolve order/old --abandon --yes", "--note");
+            site.fails(2, "saga resolve order/old --abandon --note undone", "--yes");
+            let abandon = "saga resolve order/old --abandon --note undone --yes";
+            assert_eq!(site.json(0, abandon)[0]["status"], "compensated");
+            site.fails(1, abandon, "not unfinished");
+            finding(&site.json(0, "doctor"), "sagas", "ok");
         }
     })
     .await;

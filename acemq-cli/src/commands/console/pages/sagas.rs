@@ -128,6 +128,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
                     (field(if instance.is_held { "Held until" } else { "Due" }, instance.due_at.map(timestamp)))
                     (field("Deadline", instance.deadline_at.map(timestamp)))
                 } }
+                @if app.may_act() && can_abandon(&instance) { (abandon(&app, &table, &instance)) }
                 section.card { h2 { "Input" } (block(&instance.input)) }
             }
         }
@@ -139,6 +140,25 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
 fn is_open(instance: &SagaInstance, step: &SagaStep) -> bool {
     let mut open = instance.unresolved().chain(decisive(instance));
     instance.status == SagaStatus::Unresolved && open.any(|open| open.name == step.name)
+}
+
+fn can_abandon(instance: &SagaInstance) -> bool {
+    !instance.status.is_over() && !instance.is_held && instance.fault.is_none()
+}
+
+fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+    let which = [("table", table), ("saga", &instance.saga), ("id", &instance.id)];
+    html! {
+        section.card {
+            h2 { "Abandon" }
+            p.muted { "Ends the instance without compensating. Undo its steps yourself first." }
+            div.toolbar.resolve { (post(app, &link("/sagas/resolve", &which), html! {
+                input type="text" name="note" placeholder="How it was undone"
+                    aria-label="How it was undone" required;
+                button { "Abandon…" }
+            })) }
+        }
+    }
 }
 
 fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
@@ -185,15 +205,19 @@ pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirec
     if note.as_ref().is_some_and(|note| note.trim().is_empty()) {
         return Err(Failure::usage("the note is empty").help("say how the step was fixed").into());
     }
-    let (instance, step) =
-        (app.stores()?.instance(&table, &saga, &id).await?, step.unwrap_or_default());
-    if !instance.step(&step).is_some_and(|step| is_open(&instance, step)) {
-        return Err(conflict("this step is no longer unresolved"));
-    }
-    let mut details =
-        vec![("table", table.clone()), ("instance", name(&instance)), ("step", step.clone())];
+    let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let title = match (&step, &note) {
+        (None, Some(_)) if can_abandon(&instance) => "Abandon 1 instance",
+        (None, _) => return Err(conflict("this instance is running or has finished")),
+        (Some(step), _) if !instance.step(step).is_some_and(|it| is_open(&instance, it)) => {
+            return Err(conflict("this step is no longer unresolved"));
+        }
+        (Some(_), Some(_)) => "Mark 1 step as resolved",
+        (Some(_), None) => "Retry 1 compensation",
+    };
+    let mut details = vec![("table", table.clone()), ("instance", name(&instance))];
+    details.extend(step.clone().map(|step| ("step", step)));
     details.extend(note.clone().map(|note| ("note", note)));
-    let title = if note.is_some() { "Mark 1 step as resolved" } else { "Retry 1 compensation" };
     let preview = Preview { title: title.into(), details, count: 1, back: href(&table, &instance) };
     let resolution = Resolution { table, saga, id, step, note, seen: instance.updated_at };
     propose(&app, Task::Resolve(resolution), preview)
