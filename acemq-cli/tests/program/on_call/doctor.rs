@@ -108,6 +108,8 @@ async fn stranded_saga_is_found_and_abandoned_in_every_database() {
         for database in Database::all().await {
             let url = &database.url;
             site.database.clone_from(url);
+            // Creates the file on SQLite.
+            database.run("SELECT 1").await;
             site.ends(0, "saga schema --apply");
             match database.kind {
                 Kind::MariaDb(_) | Kind::MySql(_) => {
