@@ -23,7 +23,7 @@ use crate::{
 
 #[derive(Debug)]
 pub struct Scope {
-    /// The quoted name of the lock, until it is released.
+    /// The quoted name of the lock, while the session holds it.
     lock: Option<String>,
     sets_wait_timeout: bool,
 }
@@ -44,9 +44,18 @@ impl TransactionLimits<MySql> for MySqlDialect {
                 idle_limit(timeout).as_secs()
             )
         });
-        let sql = format!("{}DO GET_LOCK({lock}, 0); BEGIN", idle.unwrap_or_default());
-        MySqlTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str())).await?;
-        Ok(Scope { lock: Some(lock), sets_wait_timeout: timeout.is_some() })
+        let begin = format!("{}BEGIN", idle.unwrap_or_default());
+        let mut run = async |sql: String| {
+            MySqlTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str()))
+                .await
+        };
+        let lock = match run(format!("DO GET_LOCK({lock}, 0); {begin}")).await {
+            Ok(()) => Some(lock),
+            // Galera clusters may refuse named locks. Their statements cannot be cancelled.
+            Err(sqlx::Error::Database(_)) => run(begin).await.map(|()| None)?,
+            Err(error) => return Err(error),
+        };
+        Ok(Scope { lock, sets_wait_timeout: timeout.is_some() })
     }
 
     // Releasing the lock here saves a round trip after the commit.
