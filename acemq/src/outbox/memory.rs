@@ -11,7 +11,7 @@ use std::{
 
 use uuid::Uuid;
 
-use self::rows::{Row, Rows};
+use self::rows::Rows;
 use super::{
     ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxRecord, OutboxSignal,
     OutboxStore, RecordClaim, RelayLock, StuckRecord,
@@ -82,25 +82,34 @@ impl MemoryOutboxStore {
         self
     }
 
-    /// Adds a record that the relay can claim immediately. A duplicate id is ignored.
+    /// Adds a record that the relay can claim immediately. A repeated record is ignored.
+    ///
+    /// # Panics
+    /// If [`try_add`](Self::try_add) would fail.
+    #[track_caller]
+    #[expect(clippy::panic, reason = "a test must fail rather than lose the message")]
     pub fn add(&self, record: &OutboxRecord) {
-        {
-            let mut rows = self.rows();
-            if rows.by_id.contains_key(record.id()) {
-                return;
-            }
-            rows.waiting.insert((record.created_at(), record.id().to_owned()));
-            let row = Row {
-                record: record.clone(),
-                attempts: 0,
-                last_error: None,
-                published_at: None,
-                locked_by: None,
-                locked_until: None,
-            };
-            rows.by_id.insert(record.id().to_owned(), row);
+        if let Err(error) = self.try_add(record) {
+            panic!("{error}");
         }
-        self.signal.wake();
+    }
+
+    /// Like [`add`](Self::add), but returns the error that an SQL outbox would.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Conflict`](crate::ErrorKind::Conflict) if the outbox has the id with another
+    /// exchange, routing key or message type.
+    pub fn try_add(&self, record: &OutboxRecord) -> Result<()> {
+        self.add_all(std::slice::from_ref(record))
+    }
+
+    /// Adds all of the records or, after a conflict, none.
+    pub(crate) fn add_all(&self, records: &[OutboxRecord]) -> Result<()> {
+        let is_new = self.rows().add_all(records, self.clock.now())?;
+        if is_new {
+            self.signal.wake();
+        }
+        Ok(())
     }
 
     fn rows(&self) -> MutexGuard<'_, Rows> {

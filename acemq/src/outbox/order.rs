@@ -2,9 +2,9 @@
 
 /// The order in which a relay publishes records.
 ///
-/// Committed records are sorted by [`created_at`](crate::OutboxRecord::created_at), then id. In
-/// every mode, a record that commits late can be published after newer ones. Timestamps come from
-/// the writing hosts, so clock skew affects the order.
+/// Committed records are sorted by the time at which they were added, by the database's clock, then
+/// by id. Transactions that lock the same row before they add their records are therefore published
+/// in commit order. Otherwise, a record that commits late can be published after newer ones.
 ///
 /// `PerKey` and `Strict` allow one active relay per table. A standby takes over when that relay
 /// stops or crashes, and claims its records once their lease expires. A failed record blocks later

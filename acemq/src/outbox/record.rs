@@ -1,6 +1,7 @@
 //! Outbox records.
 
 use std::{
+    fmt,
     sync::atomic::{AtomicI64, Ordering},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -9,7 +10,7 @@ use bytes::Bytes;
 
 use super::json;
 use crate::{
-    envelope::{self, Envelope, Headers},
+    envelope::{self, Envelope, HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
     telemetry::MessageSpan,
     transport::{Outgoing, Properties},
@@ -19,13 +20,18 @@ use crate::{
 const MAX_ID: usize = 64;
 /// The longest exchange name, routing key and content type in bytes, on the wire and in the table.
 const MAX_SHORT: usize = 255;
+/// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
+/// that does not know it publishes it, and consumers ignore it as a reserved header.
+const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
 
 /// An encoded message with its destination and headers, ready to add to an outbox.
 ///
 /// Create one with [`Publisher::record`](crate::Publisher::record), or without a connection with
 /// [`OutboxRecord::new`]. The table has no columns for priority, expiration or reply-to. Headers
 /// are stored as JSON, so your integer and floating-point headers are published as 64-bit values.
-#[derive(Clone, Debug, PartialEq)]
+///
+/// Equality ignores [`created_at`](Self::created_at), so a record equals its stored copy.
+#[derive(Clone, Debug)]
 pub struct OutboxRecord {
     id: String,
     exchange: String,
@@ -34,6 +40,18 @@ pub struct OutboxRecord {
     headers: Headers,
     body: Bytes,
     created_at: SystemTime,
+    has_explicit_time: bool,
+}
+
+impl PartialEq for OutboxRecord {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+            && self.exchange == other.exchange
+            && self.routing_key == other.routing_key
+            && self.content_type == other.content_type
+            && self.headers == other.headers
+            && self.body == other.body
+    }
 }
 
 /// A row of the outbox table, for [`OutboxRecord::from_stored`].
@@ -91,6 +109,7 @@ impl OutboxRecord {
             headers: envelope::write(envelope).into(),
             body: body.into(),
             created_at: next_created_at(),
+            has_explicit_time: false,
         };
         if record.id.is_empty() {
             return Err(Error::new(
@@ -141,7 +160,8 @@ impl OutboxRecord {
         Ok(record)
     }
 
-    /// Reads a record from an outbox row, including one written by another AceMQ library.
+    /// Reads a record from an outbox row, including one written by another AceMQ library. Adding
+    /// the result to an outbox keeps its `created_at`.
     ///
     /// # Errors
     /// [`ErrorKind::Decode`] if the headers are not a JSON object.
@@ -161,6 +181,7 @@ impl OutboxRecord {
             headers,
             body: stored.body.into(),
             created_at: stored.created_at,
+            has_explicit_time: true,
         })
     }
 
@@ -206,11 +227,59 @@ impl OutboxRecord {
         json::render(&self.headers)
     }
 
-    /// The creation time. It increases by at least a microsecond per record within a process, so
-    /// the records of a transaction keep their order.
+    /// The time by which a stored record is ordered.
+    ///
+    /// For a new record, this is when it was created, and increases by at least a microsecond per
+    /// record within a process. The built-in stores replace it with the time of `add`.
     #[must_use]
     pub fn created_at(&self) -> SystemTime {
         self.created_at
+    }
+
+    /// The time that a store must keep, for a record from [`from_stored`](Self::from_stored). If it
+    /// is `None`, a store should take the time from its own clock when the record is added.
+    #[must_use]
+    pub fn explicit_time(&self) -> Option<SystemTime> {
+        self.has_explicit_time.then_some(self.created_at)
+    }
+
+    /// Checks that this record repeats the stored row that has its id, so that a store may ignore
+    /// it. The arguments are that row's columns. Bodies and other headers may differ.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Conflict`] if the exchange, routing key or message type differs.
+    pub fn check_repeat(
+        &self,
+        exchange: &str,
+        routing_key: &str,
+        headers_json: &str,
+    ) -> Result<()> {
+        let headers = json::parse(headers_json).unwrap_or_default();
+        let stored = Identity::new(exchange, routing_key, &headers);
+        let added = Identity::new(&self.exchange, &self.routing_key, &self.headers);
+        if stored == added {
+            return Ok(());
+        }
+        let text = format!(
+            "add record {} ({added}): the outbox already has that id for another message \
+             ({stored}); give each message its own id",
+            self.id
+        );
+        Err(Error::new(ErrorKind::Conflict, text)
+            .with_message_id(&self.id)
+            .with_exchange(&self.exchange)
+            .with_routing_key(&self.routing_key))
+    }
+
+    /// The record as a store holds it, with its time fixed.
+    pub(super) fn stored_at(self, created_at: SystemTime) -> Self {
+        Self { created_at, has_explicit_time: true, ..self }
+    }
+
+    /// Makes the relay publish the record without the `mandatory` flag.
+    pub(crate) fn allow_unroutable(mut self) -> Self {
+        self.headers.insert(ALLOW_UNROUTABLE.to_owned(), true.into());
+        self
     }
 
     /// With that header in place of one of that name.
@@ -220,11 +289,12 @@ impl OutboxRecord {
     }
 
     /// The message as it goes to the broker: the same as one published directly.
-    pub(crate) fn into_outgoing(self) -> Outgoing {
+    pub(crate) fn into_outgoing(mut self) -> Outgoing {
+        let mandatory = self.headers.remove(ALLOW_UNROUTABLE) != Some(HeaderValue::Bool(true));
         Outgoing {
             exchange: self.exchange.into(),
             routing_key: self.routing_key.into(),
-            mandatory: true,
+            mandatory,
             properties: Properties {
                 content_type: Some(self.content_type.into()),
                 delivery_mode: Some(Properties::PERSISTENT),
@@ -234,6 +304,29 @@ impl OutboxRecord {
             },
             body: self.body,
         }
+    }
+}
+
+/// What two records with one id must share to be the same message.
+#[derive(PartialEq)]
+struct Identity<'a> {
+    exchange: &'a str,
+    routing_key: &'a str,
+    message_type: &'a str,
+}
+
+impl<'a> Identity<'a> {
+    fn new(exchange: &'a str, routing_key: &'a str, headers: &'a Headers) -> Self {
+        // A consumer also falls back to the routing key.
+        let message_type = headers.get(envelope::TYPE).and_then(HeaderValue::as_str);
+        Self { exchange, routing_key, message_type: message_type.unwrap_or(routing_key) }
+    }
+}
+
+impl fmt::Display for Identity<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { exchange, routing_key, message_type } = self;
+        write!(f, "exchange {exchange:?}, routing key {routing_key:?}, type {message_type:?}")
     }
 }
 

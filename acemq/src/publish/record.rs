@@ -6,6 +6,7 @@ use super::{
     content::Content,
     draft::{Draft, draft_options},
     publisher::Target,
+    send::SendOptions,
 };
 use crate::{
     connection::Client,
@@ -32,15 +33,18 @@ impl<'a> MakeRecord<'a> {
     draft_options!(draft);
 
     async fn run(self) -> Result<OutboxRecord> {
-        let options = &self.target.options;
-        if options.priority.is_some() || options.expiration.is_some() || !options.persistent {
+        // Exhaustive, so that a new option has to be honoured or refused here. The relay always
+        // waits for confirms, and the caller never does.
+        let SendOptions { persistent, mandatory, confirmed: _, priority, expiration, extras } =
+            &self.target.options;
+        if priority.is_some() || expiration.is_some() || !persistent {
             return Err(Error::new(
                 ErrorKind::Unsupported,
                 "create an outbox record: the outbox does not store priority, expiration or \
                  delivery mode; use a publisher without them",
             ));
         }
-        if options.extras.is_some() {
+        if extras.is_some() {
             return Err(Error::new(
                 ErrorKind::Unsupported,
                 "create an outbox record: the outbox does not store compression or further AMQP \
@@ -49,13 +53,14 @@ impl<'a> MakeRecord<'a> {
         }
         let envelope = self.draft.finish()?;
         let body = self.content.body.await?;
-        OutboxRecord::new(
+        let record = OutboxRecord::new(
             &*self.target.exchange,
             &*self.target.routing_key,
             self.content.content_type,
             body,
             &envelope,
-        )
+        )?;
+        Ok(if *mandatory { record } else { record.allow_unroutable() })
     }
 }
 

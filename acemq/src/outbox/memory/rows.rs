@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use super::super::{ClaimRequest, OutboxRecord, RecordClaim, RelayOrder};
+use crate::error::Result;
 
 #[derive(Default)]
 pub(super) struct Rows {
@@ -14,6 +15,8 @@ pub(super) struct Rows {
     pub(super) waiting: BTreeSet<(SystemTime, String)>,
     /// What has used up its attempts.
     pub(super) exhausted: BTreeSet<(SystemTime, String)>,
+    /// The last time given to a record. Times must increase even if the clock is paused.
+    last_added: Option<SystemTime>,
 }
 
 pub(super) struct Row {
@@ -26,6 +29,44 @@ pub(super) struct Row {
 }
 
 impl Rows {
+    /// Adds the records that are not repeats, and returns whether there were any.
+    pub(super) fn add_all(&mut self, records: &[OutboxRecord], now: SystemTime) -> Result<bool> {
+        let mut first_with_id = HashMap::new();
+        let mut new = Vec::new();
+        for record in records {
+            let stored = self.by_id.get(record.id()).map(|row| &row.record);
+            if let Some(known) = stored.or_else(|| first_with_id.get(record.id()).copied()) {
+                record.check_repeat(
+                    known.exchange(),
+                    known.routing_key(),
+                    &known.headers_json(),
+                )?;
+            } else {
+                first_with_id.insert(record.id(), record);
+                new.push(record);
+            }
+        }
+        for &record in &new {
+            let created_at = record.explicit_time().unwrap_or_else(|| self.next_time(now));
+            let row = Row {
+                record: record.clone().stored_at(created_at),
+                attempts: 0,
+                last_error: None,
+                published_at: None,
+                locked_by: None,
+                locked_until: None,
+            };
+            self.waiting.insert(row.place());
+            self.by_id.insert(record.id().to_owned(), row);
+        }
+        Ok(!new.is_empty())
+    }
+
+    fn next_time(&mut self, now: SystemTime) -> SystemTime {
+        let next = self.last_added.map_or(now, |last| now.max(last + Duration::from_micros(1)));
+        *self.last_added.insert(next)
+    }
+
     /// The records that may be handed out now, oldest first.
     pub(super) fn on_offer(&self, request: ClaimRequest, now: SystemTime) -> Vec<String> {
         if request.order == RelayOrder::Relaxed {

@@ -1,5 +1,6 @@
 //! The outbox relay, on every broker and through faults.
 
+mod adding;
 mod bench;
 mod closing;
 mod faults;

@@ -1,6 +1,6 @@
 //! A message that went through the outbox, beside one that did not.
 
-use acemq::{HeaderValue, Headers, MemoryOutboxStore, OutboxRelay, Queue};
+use acemq::{HeaderValue, Headers, MemoryOutboxStore, OutboxRelay, Queue, RelayOrder};
 use testkit::unique;
 
 use crate::{on_every_broker, support::wire::take};
@@ -68,6 +68,24 @@ on_every_broker! {
             *first_seen = first_seen.replace(|c: char| c.is_ascii_digit(), "#");
         }
         assert_eq!(sent[0], sent[1]);
+        mq.delete_queue(&queue).await.unwrap();
+        mq.close().await.unwrap();
+    }
+
+    async fn record_allowing_unroutable_is_published_without_a_trace_of_the_option(broker: Broker) {
+        let mq = broker.client().await;
+        let queue = unique("orders");
+        mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
+        let outbox = MemoryOutboxStore::new();
+        for key in [&unique("nobody"), &queue] {
+            outbox.add(&mq.publisher::<u32>("", key).allow_unroutable().record(&1).await.unwrap());
+        }
+        let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Strict).build();
+        assert_eq!((relay.drain().await.unwrap(), relay.failed()), (2, 0));
+
+        let sent = take(&broker, &queue).await;
+        assert_eq!(sent.len(), 1);
+        assert!(!sent[0].headers.contains_key("x-acemq-allow-unroutable"), "{sent:?}");
         mq.delete_queue(&queue).await.unwrap();
         mq.close().await.unwrap();
     }
