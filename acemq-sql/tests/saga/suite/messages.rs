@@ -129,3 +129,19 @@ async fn a_message_is_in_the_outbox_exactly_if_it_is_written_that_it_is_sent() {
     let found = store.find("s/2").await.unwrap().unwrap();
     assert_eq!((found.status, found.is_held), (SagaStatus::Running, true));
 }
+
+#[tokio::test]
+async fn step_sending_one_id_to_two_queues_fails_and_sends_nothing() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let saga: Numbers = Saga::durable("order", database.sagas().await.outbox(outbox.clone()))
+        .step_by_message::<u32, _, _, _>("room", |_: u32, _| async {
+            let records = ["rooms", "audit"].map(|key| crate::support::record_to("17", key));
+            Ok::<_, HandlerError>(records)
+        })
+        .build()
+        .unwrap();
+    let result = saga.run("o-1", &1).await.unwrap();
+    assert!(result.to_string().contains("another message"), "{result}");
+    assert_eq!(outbox.pending_count().await.unwrap(), 0);
+}

@@ -339,7 +339,8 @@ impl<S: SagaStore> Engine<S> {
         let (turn, error) = match (self.write(held, &write, patience).await, turn) {
             (Ok(written), _) => return Ok(written.then_some((journal, write))),
             (Err(NotWritten::Refused(error)), Some(turn))
-                if error.kind() == ErrorKind::TooLarge && !turn.is_undo() =>
+                if matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Conflict)
+                    && !turn.is_undo() =>
             {
                 (turn, error)
             }

@@ -71,7 +71,10 @@ impl MemorySagaStore {
         ClaimedSaga { claim: SagaClaim::new(row.saga.key.as_str(), token), stored: row.read(now) }
     }
 
-    fn put(&self, row: &mut Row, write: &SagaWrite, now: SystemTime) {
+    fn put(&self, row: &mut Row, write: &SagaWrite, now: SystemTime) -> Result<()> {
+        if let Some(outbox) = &self.outbox {
+            outbox.add_all(&write.records)?;
+        }
         row.saga.status = write.status;
         row.saga.state.clone_from(&write.state);
         row.saga.version += 1;
@@ -82,8 +85,7 @@ impl MemorySagaStore {
             SagaNext::Keep(lease) => (row.token.take(), Some(after(now, lease))),
             SagaNext::Never => (None, None),
         };
-        let outbox = self.outbox.iter();
-        outbox.for_each(|outbox| write.records.iter().for_each(|record| outbox.add(record)));
+        Ok(())
     }
 }
 
@@ -186,7 +188,7 @@ impl SagaStore for MemorySagaStore {
         let Some(row) = rows.get_mut(claim.key()).filter(|row| row.is_held_by(claim)) else {
             return Ok(false);
         };
-        self.put(row, write, now);
+        self.put(row, write, now)?;
         Ok(true)
     }
 
@@ -202,7 +204,7 @@ impl SagaStore for MemorySagaStore {
         let mut rows = self.rows();
         let unchanged = |row: &&mut Row| row.saga.version == read.version && !row.is_held(now);
         let Some(row) = rows.get_mut(&read.key).filter(unchanged) else { return Ok(false) };
-        self.put(row, write, now);
+        self.put(row, write, now)?;
         Ok(true)
     }
 
