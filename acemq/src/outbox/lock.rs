@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tokio::sync::oneshot;
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::AbortOnDropHandle,
@@ -11,6 +12,7 @@ use tokio_util::{
 /// [`OutboxStore::lead`](crate::OutboxStore::lead) and released on drop.
 pub struct RelayLock {
     lost: CancellationToken,
+    release: oneshot::Sender<()>,
     keeper: AbortOnDropHandle<()>,
 }
 
@@ -35,6 +37,26 @@ impl RelayLock {
     /// ```
     #[must_use]
     pub fn new(held: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self::with_release(|release| async {
+            tokio::select! {
+                () = held => {}
+                _ = release => {}
+            }
+        })
+    }
+
+    /// Like [`new`](Self::new), for a lock that a server frees only some time after its connection
+    /// is dropped.
+    ///
+    /// [`release`](Self::release) completes the receiver and waits for the future, which must then
+    /// unlock and finish within a bounded time. Dropping the lock still drops the future.
+    #[must_use]
+    pub fn with_release<F>(held: impl FnOnce(oneshot::Receiver<()>) -> F) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (release, released) = oneshot::channel();
+        let held = held(released);
         let lost = CancellationToken::new();
         let at_the_end: DropGuard = lost.clone().drop_guard();
         let keeper = tokio::spawn(async move {
@@ -42,7 +64,7 @@ impl RelayLock {
             let _at_the_end = at_the_end;
             held.await;
         });
-        Self { lost, keeper: AbortOnDropHandle::new(keeper) }
+        Self { lost, release, keeper: AbortOnDropHandle::new(keeper) }
     }
 
     /// Returns whether the lock was lost, so another relay may hold it.
@@ -56,8 +78,8 @@ impl RelayLock {
     /// # Cancel safety
     /// If the future is dropped, the lock is released in the background.
     pub async fn release(self) {
-        self.keeper.abort();
-        // What is held is dropped with the task; that it was aborted is no error.
+        // Either fails only if the task has ended, which has dropped the locked resource.
+        let _ = self.release.send(());
         let _ = self.keeper.await;
     }
 }

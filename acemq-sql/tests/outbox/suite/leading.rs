@@ -88,3 +88,14 @@ async fn an_unlimited_wait_acquires_a_free_lock() {
     let outbox = database.outbox().await;
     assert!(outbox.lead(Duration::MAX).await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn release_over_a_slow_network_returns_after_the_lock_is_free() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let (Some(proxy), pool) = database.distant_pool().await else { return };
+    let lock = Outbox::new(pool).lead(NOW).await.unwrap().unwrap();
+    proxy.delay(Duration::from_millis(300));
+    lock.release().await;
+    assert!(outbox.lead(NOW).await.unwrap().is_some());
+}
