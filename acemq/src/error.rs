@@ -25,7 +25,8 @@ pub enum ErrorKind {
     Closed,
     /// A setting, name or URL is invalid. Not transient.
     Config,
-    /// A queue or exchange exists with different arguments. Not transient: see [`Error::conflict`].
+    /// A queue or exchange exists with different arguments (see [`Error::conflict`]), or an outbox
+    /// has the id for another message. Not transient.
     Conflict,
     /// A connection could not be established. Transient.
     Connect,
@@ -328,7 +329,8 @@ impl std::error::Error for Error {
         }
         // A cause often says its own causes as well.
         let mut causes = successors(cause.source(), |&cause| cause.source());
-        causes.find(|cause| !self.0.message.contains(&cause.to_string()))
+        let said = format!("{}\n{cause}", self.0.message);
+        causes.find(|cause| !said.contains(&cause.to_string()))
     }
 }
 

@@ -247,8 +247,12 @@ impl<T, C> Publisher<T, C> {
     /// running interceptors. Needs no connection. Encoding may wait, so call it before opening the
     /// transaction.
     ///
+    /// The relay honours [`allow_unroutable`](Self::allow_unroutable), and always waits for confirms.
+    ///
     /// # Errors
-    /// Any error from the codec or [`OutboxRecord::new`](crate::OutboxRecord::new).
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the publisher is transient or sets a
+    ///   priority, expiration, compression or AMQP properties.
+    /// - Any error from the codec or [`OutboxRecord::new`](crate::OutboxRecord::new).
     pub fn record<'a>(&'a self, payload: &'a T) -> MakeRecord<'a>
     where
         T: Sync,
