@@ -74,6 +74,14 @@ pub trait Dialect<DB: sqlx::Database> {
         table: &Table,
     ) -> impl Future<Output = sqlx::Result<Layout>> + Send;
 
+    /// Describes a session setting under which a store cannot run statements outside a transaction.
+    fn unsupported_setting(
+        _connection: &mut DB::Connection,
+        _needs_read_committed: bool,
+    ) -> impl Future<Output = sqlx::Result<Option<&'static str>>> + Send {
+        async { Ok(None) }
+    }
+
     /// Asks the database whether a transaction is open.
     fn in_transaction(
         connection: &mut DB::Connection,

@@ -10,17 +10,37 @@ const SQLITE_NOTADB: &str = "26";
 
 /// An error that says what was being done, and what the database said.
 pub(crate) fn failed(doing: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| {
-        let doing = doing();
-        if let Some((kind, what)) = explained(&cause) {
-            return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
-        }
-        let kind = match &cause {
-            sqlx::Error::Database(refusal) => kind(&**refusal),
-            _ => ErrorKind::Store,
-        };
-        Error::new(kind, format!("{doing}: {cause}")).with_quoted_source(cause)
+    move |cause| error(&doing(), cause, None)
+}
+
+/// Like [`failed`], and names the table `privileges` that the operation needs if it is refused.
+pub(crate) fn failed_needing(
+    privileges: &'static str,
+    doing: impl FnOnce() -> String,
+) -> impl FnOnce(sqlx::Error) -> Error {
+    move |cause| error(&doing(), cause, Some(privileges))
+}
+
+fn error(doing: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
+    if let Some((kind, what)) = explained(&cause) {
+        return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
     }
+    let mut text = format!("{doing}: {cause}");
+    let Some(refusal) = cause.as_database_error() else {
+        return Error::new(ErrorKind::Store, text).with_quoted_source(cause);
+    };
+    // sqlx appends a line number from PostgreSQL's source code to the message.
+    if let Some(start) = text.rfind(refusal.message()) {
+        text.truncate(start + refusal.message().len());
+    }
+    let kind = kind(refusal);
+    // SQLite has no privileges.
+    let lacks_privilege =
+        kind == ErrorKind::Refused && refusal.code().as_deref() != Some(SQLITE_READONLY);
+    if let Some(privileges) = privileges.filter(|_| lacks_privilege) {
+        text = format!("{text}; the user needs {privileges} on the table");
+    }
+    Error::new(kind, text).with_quoted_source(cause)
 }
 
 /// The errors whose own text does not name the fix.

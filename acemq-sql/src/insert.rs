@@ -9,6 +9,7 @@ use crate::{
     body,
     database::{Dialect, DialectOf, SqlDatabase},
     statement::Statement,
+    syntax::Syntax,
     table::{Kind, Layout},
 };
 
@@ -23,9 +24,14 @@ const BESIDE_THE_VALUES: u64 = 4_096;
 #[derive(Debug)]
 pub struct Insert {
     head: String,
-    /// One row, with `?` for each value.
+    /// One row, with `?` for each value and `#` for the row's position.
+    ///
+    /// Unless its time is explicit, a row gets the statement's time plus its position in
+    /// microseconds. Inserting a row takes longer than that, so the next statement starts later.
     row: String,
     tail: String,
+    /// If a known id fails the statement: the clause that ignores it instead, for other clients.
+    ignore_duplicates: Option<&'static str>,
     has_uuids: bool,
     /// The same for one row.
     one: Arc<str>,
@@ -33,8 +39,10 @@ pub struct Insert {
     small: Vec<SmallColumn>,
     /// The largest statement that the database takes, in bytes.
     largest: Option<u64>,
-    /// Reads the ids that are there of a list, on tables that take different ids for the same.
-    pub(crate) present: Option<Arc<str>>,
+    /// Whether different ids can collide under the table's collation.
+    pub(crate) has_loose_ids: bool,
+    /// Ids. Returns id, exchange, routing key and headers of the rows that an insert collided with.
+    pub(crate) known: Arc<str>,
     /// The same before the insert, on tables whose key does not reject a duplicate id.
     pub(crate) existing: Option<Arc<str>>,
 }
@@ -44,7 +52,7 @@ pub(crate) const COLUMNS: &str = "(id, exchange_name, routing_key, body, body_en
     content_type, headers, created_at, attempts)";
 
 /// A record as the columns hold it: id, exchange, routing key, body, its encoding, content type,
-/// headers, time of making.
+/// headers, and the explicit time or nothing.
 pub(crate) type Values = [String; VALUES];
 const VALUES: usize = 8;
 const BODY: usize = 3;
@@ -59,7 +67,16 @@ struct SmallColumn {
 }
 
 impl Insert {
-    pub(crate) fn new(head: String, row: &str, tail: &str, layout: &Layout) -> Self {
+    pub(crate) fn new<S: Syntax>(
+        head: String,
+        row: &str,
+        tail: &str,
+        syntax: &S,
+        layout: &Layout,
+    ) -> Self {
+        let columns = ["id", "exchange_name", "routing_key", "headers"].map(|it| syntax.text(it));
+        let (table, in_list) = (syntax.table_by_id(), syntax.id_in_list());
+        let find = format!("SELECT {} FROM {table} WHERE {in_list}", columns.join(", "));
         let small =
             [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
                 let column = layout.column(name)?;
@@ -70,22 +87,37 @@ impl Insert {
             head,
             row: row.to_owned(),
             tail: tail.to_owned(),
+            ignore_duplicates: None,
             has_uuids: layout.is("id", Kind::Uuid),
             one: Arc::from(""),
             small: small.collect(),
             largest: layout.largest_statement,
-            present: None,
-            existing: None,
+            has_loose_ids: layout.column("id").is_some_and(|id| id.loose.is_some()),
+            known: format!("{find}{}", S::LATEST).into(),
+            existing: layout.is_keyed_by_time().then(|| find.into()),
         };
         insert.one = insert.rows(1);
         insert
     }
 
-    /// The insert of one record.
-    pub(crate) fn one<DB: SqlDatabase>(&self, record: &OutboxRecord) -> Result<(Arc<str>, Values)> {
+    /// Declares that a known id undoes the statement with an error, but leaves the transaction
+    /// usable. `ignore` is the clause that prevents the error.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn failing_on_duplicates(self, ignore: &'static str) -> Self {
+        Self { ignore_duplicates: Some(ignore), ..self }
+    }
+
+    /// Whether an error is how this insert reports a known id.
+    pub(crate) fn is_duplicate(&self, error: &sqlx::Error) -> bool {
+        self.ignore_duplicates.is_some()
+            && error.as_database_error().is_some_and(|error| error.is_unique_violation())
+    }
+
+    /// The insert of one record for another client. It ignores a known id.
+    pub(crate) fn one<DB: SqlDatabase>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
         let values = values::<DB>(record);
         self.check::<DB>(record, &values)?;
-        Ok((Arc::clone(&self.one), values))
+        Ok((format!("{}{}", self.one, self.ignore_duplicates.unwrap_or_default()), values))
     }
 
     /// The inserts of records, in few statements. All are looked at first: where one does not
@@ -129,7 +161,7 @@ impl Insert {
             for (part, number) in parts.zip(row * VALUES + 1..) {
                 _ = write!(text, "${number}{part}");
             }
-            text
+            text.replace('#', &row.to_string())
         };
         let rows: Vec<String> = (0..count).map(row).collect();
         format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
@@ -181,6 +213,6 @@ fn values<DB: SqlDatabase>(record: &OutboxRecord) -> Values {
         encoding.to_owned(),
         record.content_type().to_owned(),
         record.headers_json(),
-        DialectOf::<DB>::time(record.created_at()),
+        record.explicit_time().map(DialectOf::<DB>::time).unwrap_or_default(),
     ]
 }

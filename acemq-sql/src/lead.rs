@@ -7,7 +7,10 @@ use std::{io, time::Duration};
 
 use acemq::RelayLock;
 use sqlx::{Connection, Pool};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
@@ -27,9 +30,9 @@ pub(crate) const SILENCE: u64 = 10;
 /// held, and whether the server is read-only.
 pub(crate) struct LockSql {
     pub(crate) take: Statement,
-    /// Cleans up after a `take` that did not get the lock.
-    pub(crate) undo: Option<Statement>,
     pub(crate) keep: Statement,
+    /// Undoes a `take`, whether or not it got the lock.
+    pub(crate) release: Statement,
 }
 
 /// Takes the lock, or returns `None` if another relay holds it for all of `wait`.
@@ -42,11 +45,11 @@ pub(crate) async fn by_session<DB: SqlDatabase>(
     let mut connection = DB::Connection::connect_with(&pool.connect_options()).await?;
     loop {
         if holds::<DB>(&mut connection, &sql.take).await? {
-            return Ok(Some(RelayLock::new(hold::<DB>(connection, sql.keep))));
+            return Ok(Some(RelayLock::with_release(|release| {
+                hold::<DB>(connection, sql, release)
+            })));
         }
-        if let Some(undo) = &sql.undo {
-            DialectOf::<DB>::run(&mut connection, undo.clone()).await?;
-        }
+        DialectOf::<DB>::run(&mut connection, sql.release.clone()).await?;
         if Instant::now() >= deadline {
             // The server frees what a session holds when it sees the end of it; waiting for the
             // farewell to be sent would gain nothing.
@@ -56,11 +59,30 @@ pub(crate) async fn by_session<DB: SqlDatabase>(
     }
 }
 
-/// Keeps the session until it is lost.
-async fn hold<DB: SqlDatabase>(mut connection: DB::Connection, keep: Statement) {
+/// Keeps the session until the lock is lost or released.
+async fn hold<DB: SqlDatabase>(
+    mut connection: DB::Connection,
+    sql: LockSql,
+    release: oneshot::Receiver<()>,
+) {
+    tokio::select! {
+        () = heartbeat::<DB>(&mut connection, &sql.keep) => return,
+        _ = release => {}
+    }
+    // The server notices a closed connection only later, so the next relay could find the lock
+    // still held. If this fails, closing the connection frees it.
+    let _ = timeout(ANSWER, async {
+        DialectOf::<DB>::run(&mut connection, sql.release).await?;
+        connection.close().await
+    })
+    .await;
+}
+
+/// Returns when the lock is lost.
+async fn heartbeat<DB: SqlDatabase>(connection: &mut DB::Connection, keep: &Statement) {
     loop {
         sleep(LOOK).await;
-        if !matches!(timeout(ANSWER, holds::<DB>(&mut connection, &keep)).await, Ok(Ok(true))) {
+        if !matches!(timeout(ANSWER, holds::<DB>(connection, keep)).await, Ok(Ok(true))) {
             return;
         }
     }

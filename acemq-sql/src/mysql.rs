@@ -123,6 +123,13 @@ impl Dialect<MySql> for MySqlDialect {
         look::look(connection, table).await
     }
 
+    async fn unsupported_setting(
+        connection: &mut MySqlConnection,
+        needs_read_committed: bool,
+    ) -> sqlx::Result<Option<&'static str>> {
+        look::unsupported_setting(connection, needs_read_committed).await
+    }
+
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
         // Outside a transaction, the savepoint is gone before it is released.
         let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
@@ -157,8 +164,8 @@ impl Dialect<MySql> for MySqlDialect {
         );
         let sql = lead::LockSql {
             take: Statement::new(&take.into()),
-            undo: None,
             keep: Statement::new(&format!("SELECT 1, {READ_ONLY}").into()),
+            release: Statement::new(&"DO RELEASE_ALL_LOCKS()".into()),
         };
         lead::by_session::<MySql>(pool, sql, wait).await
     }

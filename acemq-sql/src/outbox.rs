@@ -1,5 +1,6 @@
 //! The outbox table and the API for adding records.
 
+mod add;
 mod claim;
 mod inspection;
 mod local_leases;
@@ -10,7 +11,6 @@ mod store;
 pub(crate) mod variant;
 
 use std::{
-    collections::BTreeSet,
     fmt,
     sync::{Arc, Once},
     time::Duration,
@@ -27,10 +27,8 @@ use crate::{
     failure::failed,
     insert::Insert,
     name::HolderName,
-    statement::{Planned, Statement},
     store_table::{StoreSql, StoreTable},
-    syntax::Syntax,
-    table::{BINARY_COLLATION, Layout, Shape, Table},
+    table::{Layout, Shape, Table},
     transaction::OpenTransaction,
 };
 
@@ -161,8 +159,13 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 
     /// Adds a record in a sqlx transaction or a [`HandlerTransaction`](crate::HandlerTransaction).
-    /// It is published only if the transaction commits. A duplicate id is ignored and leaves the
-    /// transaction usable.
+    /// It is published only if the transaction commits.
+    ///
+    /// Records are ordered by the time of this call, by the database's clock. Call it after the
+    /// write that the record reports, so that writers of one row are ordered by its lock.
+    ///
+    /// If the table has the id with the same exchange, routing key and message type, the record is
+    /// a repeat. It is ignored even if its body differs, and the transaction stays usable.
     ///
     /// Passing a pool or a plain connection does not compile:
     ///
@@ -185,6 +188,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// - [`ErrorKind::Store`] if the database fails. Roll back: PostgreSQL has aborted the
     ///   transaction, and MySQL or MariaDB may have rolled it back.
+    /// - [`ErrorKind::Conflict`] if the table has the id for another exchange, routing key or
+    ///   message type. The transaction is unchanged.
+    /// - [`ErrorKind::Refused`] if the database user lacks a privilege.
     /// - [`ErrorKind::NotFound`] if the table is missing.
     /// - [`ErrorKind::Config`] if the table is incompatible, or its collation makes the id collide
     ///   with a different one.
@@ -205,7 +211,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Like [`add`](Self::add) for several records, using multi-row inserts.
     ///
     /// # Errors
-    /// See [`add`](Self::add). If any record is too large, none is added.
+    /// See [`add`](Self::add). If any record is too large, none is added. After a conflict, others
+    /// may have been added, so roll back.
     pub async fn add_all(
         &self,
         transaction: &mut impl OpenTransaction<DB>,
@@ -247,12 +254,15 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Call this before opening the transaction. The first call validates the table on a pooled
     /// connection, and times out if the transaction holds the only one.
     ///
+    /// The record gets its time when the statement runs. Unlike [`add`](Self::add), the statement
+    /// ignores a known id without comparing destinations, so give each message its own id.
+    ///
     /// # Errors
     /// See [`add`](Self::add).
     pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
         let sql = match self.adding.looked_at() {
             Some(sql) => sql,
-            None => self.adding.prepared("inspect the table").await?.1,
+            None => self.adding.inspected("inspect the table").await?,
         };
         let (sql, values) = sql.one::<DB>(record)?;
         self.signal.arm(record.id());
@@ -274,7 +284,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.table.schema_statements()
     }
 
-    /// Creates the table if it does not exist, for development and tests.
+    /// Creates the table if it does not exist, for development and tests. Safe to call
+    /// concurrently.
     ///
     /// # Errors
     /// - [`ErrorKind::Refused`] if the database user lacks permission.
@@ -299,64 +310,6 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             self.signal.arm(record.id());
         }
         Ok(())
-    }
-
-    async fn insert_with(
-        &self,
-        insert: &Insert,
-        connection: &mut DB::Connection,
-        records: &[OutboxRecord],
-    ) -> Result<()> {
-        let new: Vec<OutboxRecord>;
-        let records = match &insert.existing {
-            Some(existing) if !records.is_empty() => {
-                // An id that the column cannot hold must not reach the lookup.
-                insert.batches::<DB>(records)?;
-                let seen = Self::ids_among(&mut *connection, existing, records).await;
-                let mut seen = seen.map_err(failed(|| self.table.doing("look up records")))?;
-                let is_new = |record: &&OutboxRecord| seen.insert(record.id().to_owned());
-                new = records.iter().filter(is_new).cloned().collect();
-                &new
-            }
-            _ => records,
-        };
-        for (batch, statement) in insert.batches::<DB>(records)? {
-            let doing = || match batch {
-                [record] => self.table.doing(&format!("add record {}", record.id())),
-                _ => self.table.doing(&format!("add {} records", batch.len())),
-            };
-            let statement = self.adding.kept(statement, Planned::EachTime);
-            DialectOf::<DB>::run(&mut *connection, statement).await.map_err(failed(doing))?;
-            let Some(present) = &insert.present else { continue };
-            let present = Self::ids_among(&mut *connection, present, batch).await;
-            let present = present.map_err(failed(doing))?;
-            if let Some(clash) = batch.iter().find(|record| !present.contains(record.id())) {
-                return Err(self.clash(clash));
-            }
-        }
-        Ok(())
-    }
-
-    async fn ids_among(
-        connection: &mut DB::Connection,
-        sql: &Arc<str>,
-        records: &[OutboxRecord],
-    ) -> sqlx::Result<BTreeSet<String>> {
-        let ids = records.iter().map(|record| record.id().to_owned()).collect();
-        let statement = Statement::new(sql).in_one_piece().list(ids);
-        let rows = DialectOf::<DB>::fetch(connection, statement).await?;
-        Ok(rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect())
-    }
-
-    fn clash(&self, record: &OutboxRecord) -> Error {
-        let doing = self.table.doing(&format!("add record {}", record.id()));
-        Error::new(
-            ErrorKind::Config,
-            format!(
-                "{doing}: not added, because its id collides with another under the table's \
-                 collation; give column id {BINARY_COLLATION}"
-            ),
-        )
     }
 }
 
@@ -399,10 +352,6 @@ impl<DB: SqlDatabase> StoreSql<DB> for Insert {
     }
 
     fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
-        let mut insert = DialectOf::<DB>::outbox_insert(table, layout, options);
-        let syntax = DialectOf::<DB>::syntax(table, layout);
-        let (id, t, in_list) = (syntax.text("id"), syntax.table_by_id(), syntax.id_in_list());
-        let find = format!("SELECT {id} FROM {t} WHERE {in_list}");
         if let Some(collation) = layout.column("id").and_then(|id| id.loose.as_ref()) {
             tracing::warn!(
                 %table,
@@ -410,13 +359,8 @@ impl<DB: SqlDatabase> StoreSql<DB> for Insert {
                 "distinct ids can collide under the collation of column id, and adding a \
                  colliding record fails; use a binary collation"
             );
-            // Locking, so that it sees rows that committed after the caller's snapshot.
-            insert.present = Some(format!("{find} FOR UPDATE").into());
         }
-        if layout.is_keyed_by_time() {
-            insert.existing = Some(find.into());
-        }
-        insert
+        DialectOf::<DB>::outbox_insert(table, layout, options)
     }
 }
 

@@ -123,6 +123,15 @@ impl Dialect<Postgres> for PostgresDialect {
         }
     }
 
+    // IF NOT EXISTS does not see what a concurrent session is creating. The statement waits for
+    // that session to commit, and then fails.
+    fn already_exists(error: &sqlx::Error) -> bool {
+        let code = error.as_database_error().and_then(|error| error.code());
+        // unique_violation in a catalog, duplicate_table, duplicate_object, and
+        // serialization_failure for the schema registry's first row
+        matches!(code.as_deref(), Some("23505" | "42P07" | "42710" | "40001"))
+    }
+
     async fn lead(
         pool: &PgPool,
         table: &Table,
@@ -210,7 +219,10 @@ mod tests {
     use sqlx::Connection;
     use testkit::PostgresDatabase;
 
-    use super::{syntax::BY_INDEX, *};
+    use super::{
+        syntax::{BY_INDEX, READ_COMMITTED},
+        *,
+    };
     use crate::{
         database::{Claim, Failure},
         outbox::sql::OutboxSql,
@@ -224,9 +236,9 @@ mod tests {
     /// How PostgreSQL goes about a statement.
     async fn plan(connection: &mut PgConnection, statement: Statement) -> String {
         let sql = text::with_values(&statement);
-        let explain = match sql.strip_prefix(BY_INDEX) {
-            Some(sql) => format!("{BY_INDEX}EXPLAIN {sql}"),
-            None => format!("EXPLAIN {sql}"),
+        let explain = match sql.split_once(BY_INDEX) {
+            Some((_, sql)) => format!("{BY_INDEX}EXPLAIN {sql}"),
+            None => format!("EXPLAIN {}", sql.trim_start_matches(READ_COMMITTED)),
         };
         let rows = connection.fetch_all(sqlx::raw_sql(AssertSqlSafe(explain))).await.unwrap();
         rows.iter().filter_map(|row| PostgresDialect::text(row, 0)).collect::<Vec<_>>().join("\n")

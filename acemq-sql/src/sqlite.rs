@@ -154,6 +154,7 @@ fn later(micros: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use acemq::{Envelope, OutboxRecord};
     use sqlx::Connection;
 
     use super::*;
@@ -189,6 +190,10 @@ mod tests {
             let sorts = plan.replace("USE TEMP B-TREE FOR LAST TERM OF ORDER BY", "");
             assert!(!sorts.contains("TEMP B-TREE"), "the backlog is sorted: {plan}");
         }
+        let record = OutboxRecord::new("", "k", "text/plain", "", &Envelope::new("t")).unwrap();
+        let insert = SqliteDialect::outbox_insert(&table, &layout, &options);
+        let adding = plan(&mut connection, &insert.one::<Sqlite>(&record).unwrap().0).await;
+        assert!(adding.contains("(published_at=? AND created_at>? AND created_at<?)"), "{adding}");
         for by_id in [
             &sql.take,
             &sql.publish,

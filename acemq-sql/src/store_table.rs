@@ -2,10 +2,13 @@
 
 use std::{
     fmt,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use acemq::{ErrorKind, Result};
+use acemq::{Error, ErrorKind, Result};
 use sqlx::Pool;
 
 use crate::{
@@ -24,6 +27,8 @@ pub(crate) trait StoreSql<DB: SqlDatabase>: Sized + Send + Sync {
     const CALLED: &'static str;
     /// A second table beside it: how its name goes on, and its shape.
     const BESIDE: Option<(&'static str, &'static Shape)> = None;
+    /// Whether its writes on MySQL set the isolation level to READ COMMITTED.
+    const NEEDS_READ_COMMITTED: bool = true;
 
     /// What the application chooses that the SQL depends on.
     type Options: Clone + Default + Send + Sync;
@@ -46,6 +51,8 @@ pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     options: S::Options,
     /// The statements, once the table has been looked at: by one of the clones, for all of them.
     sql: Arc<OnceLock<Inspected<S>>>,
+    /// Whether a session of the pool has passed [`check_settings`](Self::check_settings).
+    has_checked_settings: Arc<AtomicBool>,
 }
 
 struct Inspected<S> {
@@ -62,6 +69,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             table: Table::new(S::DEFAULT_TABLE),
             options: S::Options::default(),
             sql: Arc::default(),
+            has_checked_settings: Arc::default(),
         }
     }
 
@@ -103,19 +111,26 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     where
         T: StoreSql<DB, Options = S::Options>,
     {
-        let Self { pool, keeps, table, options, .. } = self.clone();
-        StoreTable { pool, keeps, table, options, sql: Arc::default() }
+        let Self { pool, keeps, table, options, has_checked_settings, .. } = self.clone();
+        StoreTable { pool, keeps, table, options, sql: Arc::default(), has_checked_settings }
     }
 
     pub(crate) async fn create_if_absent(&self) -> Result<()> {
         let doing = all_of_it::<DB, S>("create");
         // First, so that an incompatible table gets none of our indexes.
-        let exists = match self.prepared(&doing).await {
+        let exists = match self.inspected(&doing).await {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
-        let created = Session::new(&self.pool).create(self.schema_statements()).await;
+        let mut session = Session::new(&self.pool);
+        if !exists {
+            // Without autocommit, the pool's other sessions might not see the new table.
+            self.check_settings(&mut session, &doing, false).await?;
+        }
+        let created = session.create(self.schema_statements()).await;
+        // A pool may have one connection.
+        drop(session);
         match created.map_err(failed(|| self.doing(&doing))) {
             Err(error) if exists && error.kind() == ErrorKind::Refused => {
                 let table = &self.table;
@@ -123,16 +138,41 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
                 Ok(())
             }
             Err(error) => Err(error),
-            Ok(()) => self.prepared(&doing).await.map(drop),
+            Ok(()) => self.inspected(&doing).await.map(drop),
         }
     }
 
     /// A session, and the statements for it.
     pub(crate) async fn prepared(&self, doing: &str) -> Result<(Session<DB>, Arc<S>)> {
         let mut session = Session::new(&self.pool);
+        if !self.has_checked_settings.load(Ordering::Relaxed) {
+            self.check_settings(&mut session, doing, S::NEEDS_READ_COMMITTED).await?;
+            self.has_checked_settings.store(true, Ordering::Relaxed);
+        }
         let connection = session.connection().await.map_err(failed(|| self.doing(doing)))?;
         let sql = self.sql(connection).await?;
         Ok((session, sql))
+    }
+
+    /// The statements, for use in transactions. Those work under any session settings.
+    pub(crate) async fn inspected(&self, doing: &str) -> Result<Arc<S>> {
+        let mut session = Session::new(&self.pool);
+        self.sql(session.connection().await.map_err(failed(|| self.doing(doing)))?).await
+    }
+
+    async fn check_settings(
+        &self,
+        session: &mut Session<DB>,
+        doing: &str,
+        needs_read_committed: bool,
+    ) -> Result<()> {
+        let doing = || self.doing(doing);
+        let connection = session.connection().await.map_err(failed(doing))?;
+        let setting = DialectOf::<DB>::unsupported_setting(connection, needs_read_committed).await;
+        match setting.map_err(failed(doing))? {
+            Some(why) => Err(Error::new(ErrorKind::Config, format!("{}: {why}", doing()))),
+            None => Ok(()),
+        }
     }
 
     /// The rows of one statement, on a session of its own.
@@ -233,6 +273,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
             table: self.table.clone(),
             options: self.options.clone(),
             sql: Arc::clone(&self.sql),
+            has_checked_settings: Arc::clone(&self.has_checked_settings),
         }
     }
 }

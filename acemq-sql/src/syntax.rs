@@ -6,10 +6,18 @@ pub trait Syntax {
     const SCAN: &'static str = "";
     /// Sent before a write.
     const WRITE: &'static str = "";
+    /// Appended to a read in the caller's transaction, so that it sees the row that an insert has
+    /// collided with.
+    const LATEST: &'static str = "";
     /// Whether `ORDER BY` has to repeat an index's leading column that the condition fixes.
     const ORDERS_BY_WHOLE_INDEX: bool = true;
     /// The start of 1970, for [`age`](Self::age).
     const EPOCH: &'static str = "'1970-01-01'";
+
+    /// Sent before every statement outside the caller's transaction.
+    fn prelude(&self) -> String {
+        String::new()
+    }
 
     fn table(&self) -> String;
 

@@ -31,9 +31,10 @@ pub(super) async fn look(connection: &mut MySqlConnection, table: &Table) -> sql
         cast("index_name"),
         cast("column_name")
     );
+    // Columns first: a table that is created meanwhile then counts as missing, not as incompatible.
+    let columns = MySqlDialect::fetch(connection, Statement::new(&columns.into())).await?;
     let server = MySqlDialect::fetch(connection, Statement::new(&server.into())).await?;
     let server = server.first().ok_or(sqlx::Error::RowNotFound)?;
-    let columns = MySqlDialect::fetch(connection, Statement::new(&columns.into())).await?;
     let keys = MySqlDialect::fetch(connection, Statement::new(&keys.into())).await?;
     let (version, engine) = (text(server, 0), text(server, 2));
     let fault = (engine != "InnoDB").then(|| format!("its engine is {engine:?}, not InnoDB"));
@@ -45,6 +46,32 @@ pub(super) async fn look(connection: &mut MySqlConnection, table: &Table) -> sql
         largest_statement: number(server, 1),
         is_mariadb: version.contains("MariaDB"),
         ..Layout::default()
+    })
+}
+
+pub(super) async fn unsupported_setting(
+    connection: &mut MySqlConnection,
+    needs_read_committed: bool,
+) -> sqlx::Result<Option<&'static str>> {
+    // Selecting a variable fails if the server does not have it, and binlog_format is deprecated.
+    let show = "SHOW SESSION VARIABLES \
+        WHERE variable_name IN ('autocommit', 'binlog_format', 'log_bin', 'sql_log_bin')";
+    let rows = MySqlDialect::fetch(connection, Statement::new(&show.into())).await?;
+    let is = |name, value| rows.iter().any(|row| text(row, 0) == name && text(row, 1) == value);
+    let logs_statements =
+        is("log_bin", "ON") && is("sql_log_bin", "ON") && is("binlog_format", "STATEMENT");
+    Ok(if is("autocommit", "OFF") {
+        Some(
+            "autocommit=0 is not supported, because the store's writes would not commit; set \
+             autocommit=1 on the server or for the pool's sessions, then restart the service",
+        )
+    } else if logs_statements && needs_read_committed {
+        Some(
+            "binlog_format=STATEMENT is not supported, because it cannot log writes at READ \
+             COMMITTED; set binlog_format to ROW or MIXED, then restart the service",
+        )
+    } else {
+        None
     })
 }
 

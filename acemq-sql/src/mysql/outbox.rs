@@ -1,6 +1,6 @@
 //! Outbox SQL for MySQL and MariaDB.
 
-use super::{OPTIONS, READ_COMMITTED, cast, syntax::MySqlSyntax};
+use super::{NOW, OPTIONS, READ_COMMITTED, cast, syntax::MySqlSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, Insert},
@@ -66,11 +66,16 @@ impl OutboxSyntax for MySqlSyntax<'_> {
 pub(super) fn insert(table: &Table, layout: &Layout) -> Insert {
     Insert::new(
         format!("INSERT INTO {} {COLUMNS} VALUES ", table.quoted('`')),
-        "(?, ?, ?, ?, ?, ?, ?, ?, 0)",
-        // Keeps an existing row. INSERT IGNORE would also truncate values that are too long.
-        " ON DUPLICATE KEY UPDATE id = id",
+        &format!(
+            "(?, ?, ?, ?, ?, ?, ?, COALESCE(NULLIF(?, ''), {NOW} + INTERVAL # MICROSECOND), 0)"
+        ),
+        "",
+        &MySqlSyntax { table, layout },
         layout,
     )
+    // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
+    // would truncate values that are too long.
+    .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
 }
 
 pub(super) fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {

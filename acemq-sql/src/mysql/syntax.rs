@@ -22,6 +22,8 @@ impl MySqlSyntax<'_> {
 
 impl Syntax for MySqlSyntax<'_> {
     const WRITE: &'static str = READ_COMMITTED;
+    // The failed insert holds a shared lock. Upgrading it could deadlock with another repeat.
+    const LATEST: &'static str = " LOCK IN SHARE MODE";
     // With a column that is null in front, the backlog would be sorted every time.
     const ORDERS_BY_WHOLE_INDEX: bool = false;
 

@@ -16,7 +16,7 @@ use acemq::{
 use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
     database::{Claim, Dialect, DialectOf, SqlDatabase},
-    failure::failed,
+    failure::failed_needing,
     session::Session,
     statement::Statement,
     time::micros,
@@ -58,6 +58,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub(super) async fn claim_in(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let (mut session, sql) = self.table.prepared("claim records").await?;
         let doing = || self.table.doing("claim records");
+        let failed = || failed_needing("SELECT and UPDATE", doing);
         self.warned.call_once(|| {
             for warning in sql.warnings(Some(request.order)) {
                 tracing::warn!(table = %self.table.table(), "{warning}");
@@ -74,7 +75,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }
         let ids = match request.order {
             RelayOrder::Relaxed => {
-                return self.claim_any(&mut session, &sql, request).await.map_err(failed(doing));
+                return self.claim_any(&mut session, &sql, request).await.map_err(failed());
             }
             RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
             RelayOrder::Strict => self.next_by_age(&mut session, &sql, request).await,
@@ -83,12 +84,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 return Err(Error::new(ErrorKind::Unsupported, fault));
             }
         };
-        let ids = ids.map_err(failed(doing))?;
+        let ids = ids.map_err(failed())?;
         if ids.is_empty() {
             return Ok(Vec::new());
         }
         let chosen = ids.len();
-        let taken = self.take(&mut session, &sql, ids, request).await.map_err(failed(doing))?;
+        let taken = self.take(&mut session, &sql, ids, request).await.map_err(failed())?;
         if taken.len() < chosen {
             drop(session);
             let claims: Vec<RecordClaim> = taken.iter().map(|one| one.claim().clone()).collect();

@@ -7,7 +7,7 @@ use acemq::Result;
 use super::{SqlOutbox, sql::OutboxSql};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    failure::failed,
+    failure::{failed, failed_needing},
     statement::Statement,
     time::micros,
 };
@@ -137,7 +137,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let (mut session, sql) = self.table.prepared(doing).await?;
         let Some(statement) = statement(&sql) else { return Ok(None) };
         let rows = session.fetch(statement.in_one_piece()).await;
-        let rows = rows.map_err(failed(|| self.table.doing(doing)))?;
+        let rows = rows.map_err(failed_needing("SELECT", || self.table.doing(doing)))?;
         Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)))
     }
 }

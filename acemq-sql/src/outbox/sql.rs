@@ -110,6 +110,8 @@ pub(crate) struct OutboxSql {
     pub(crate) has_millis: bool,
     has_uuids: bool,
     pub(crate) has_row_security: bool,
+    /// The zone of the table's local times, if it had to be assumed.
+    assumed_zone: Option<String>,
     /// The fractional digits of `created_at`, if declared.
     precision: Option<u64>,
     /// Claims records in relaxed order. In one statement: most rows, token, lease, most bytes. Or
@@ -161,7 +163,8 @@ impl OutboxSql {
         let variant = Variant::of(layout);
         let terms = Terms::new(syntax, layout, max_attempts);
         let Terms { unpublished, free, oldest_first, size, .. } = &terms;
-        let (t, now, scan, write) = (syntax.table(), syntax.now(), S::SCAN, S::WRITE);
+        let (t, now, prelude) = (syntax.table(), syntax.now(), syntax.prelude());
+        let (scan, write) = (format!("{prelude}{}", S::SCAN), format!("{prelude}{}", S::WRITE));
         let has_millis = layout.is("created_at", Kind::Integer);
         let has_leases = variant.lease != Lease::None;
         let (id, due) = (syntax.text("id"), syntax.due(&terms, max_attempts));
@@ -238,6 +241,7 @@ impl OutboxSql {
             has_millis,
             has_uuids: layout.is("id", Kind::Uuid),
             has_row_security: layout.has_row_security,
+            assumed_zone: layout.zone.clone().filter(|_| layout.is_zone_assumed),
             precision: match has_millis {
                 true => Some(3),
                 false => layout.column("created_at").and_then(|column| column.precision),
@@ -259,28 +263,29 @@ impl OutboxSql {
             fail: syntax.fail(&terms).into(),
             give_back: has_leases.then(|| update(&terms.set_lease("NULL", "NULL"), &held)),
             renew: has_leases.then(|| update(&terms.set_lease("$2", &syntax.after("$3")), &held)),
-            pending: format!("SELECT count(*) FROM {t} WHERE {unpublished}").into(),
+            pending: format!("{prelude}SELECT count(*) FROM {t} WHERE {unpublished}").into(),
             counts: format!(
-                "SELECT {}, {}, {}, {oldest} FROM {t} WHERE {unpublished}",
+                "{prelude}SELECT {}, {}, {}, {oldest} FROM {t} WHERE {unpublished}",
                 count(&format!("attempts < {max_attempts} AND {claimed} IS NOT TRUE")),
                 count(&format!("attempts < {max_attempts} AND {claimed}")),
                 count(&exhausted),
             )
             .into(),
             stuck: format!(
-                "SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} AND {exhausted} \
-                 {oldest_first} LIMIT $1",
+                "{prelude}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
+                 AND {exhausted} {oldest_first} LIMIT $1",
                 syntax.integer("attempts"),
                 syntax.text("last_error"),
                 created_at(syntax, layout),
             )
             .into(),
-            exhausted: format!("SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}").into(),
+            exhausted: format!("{prelude}SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}")
+                .into(),
             retry: update(&format!("attempts = 0{released}"), &format!(" AND {exhausted}")),
             discard_stuck: format!("{discard} AND {exhausted}").into(),
             discard: discard.into(),
             state: format!(
-                "SELECT {} FROM {t} WHERE {}",
+                "{prelude}SELECT {} FROM {t} WHERE {}",
                 syntax.integer(&format!(
                     "CASE WHEN NOT ({unpublished}) THEN 0 WHEN {exhausted} THEN 1 \
                      WHEN {claimed} THEN 2 ELSE 3 END"
@@ -291,10 +296,10 @@ impl OutboxSql {
             last_published: (variant.published == Published::Time).then(|| {
                 let (age, is_finite) =
                     (syntax.age("max(published_at)"), syntax.is_finite("published_at"));
-                format!("SELECT {age} FROM {t} WHERE {is_finite}").into()
+                format!("{prelude}SELECT {age} FROM {t} WHERE {is_finite}").into()
             }),
             purgeable: old("$1")
-                .map(|(old, _)| format!("SELECT count(*) FROM {t} WHERE {old}").into()),
+                .map(|(old, _)| format!("{prelude}SELECT count(*) FROM {t} WHERE {old}").into()),
             purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
             // Claims are taken at the head, so that is where others' are looked for.
             holders: (variant.lease == Lease::Fenced).then(|| {
@@ -323,6 +328,13 @@ impl OutboxSql {
                  counted nor published; add a policy for all rows, or grant BYPASSRLS"
                     .to_owned(),
             );
+        }
+        if let Some(zone) = &self.assumed_zone {
+            warnings.push(format!(
+                "the table holds local times, and acemq assumes that the server's timezone is \
+                 {zone}; if it is not, records can be published twice; state it with ALTER \
+                 DATABASE … SET timezone"
+            ));
         }
         let Some(order) = relay else { return warnings };
         if let (Lease::None, Some(language)) = (self.variant.lease, self.variant.language) {

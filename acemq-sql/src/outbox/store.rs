@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     database::{Dialect, DialectOf, Failure, SqlDatabase},
-    failure::failed,
+    failure::{failed, failed_needing},
     name::HolderName,
     statement::Statement,
     time::{LONGEST, micros},
@@ -131,7 +131,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let rows = session
             .fetch(Statement::new(&sql.pending).in_one_piece())
             .await
-            .map_err(failed(|| self.table.doing("count the pending records")))?;
+            .map_err(failed_needing("SELECT", || self.table.doing("count the pending records")))?;
         Ok(rows
             .first()
             .and_then(|row| DialectOf::<DB>::integer(row, 0))
@@ -144,7 +144,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let rows = session
             .fetch(Statement::new(&sql.counts).in_one_piece())
             .await
-            .map_err(failed(|| self.table.doing("count the records")))?;
+            .map_err(failed_needing("SELECT", || self.table.doing("count the records")))?;
         let number = |column| rows.first().and_then(|row| DialectOf::<DB>::integer(row, column));
         let count = |column| number(column).unwrap_or_default().unsigned_abs();
         // Made on a host whose clock is ahead of the database's, it has no age to offer.
@@ -160,7 +160,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let rows = session
             .fetch(stuck)
             .await
-            .map_err(failed(|| self.table.doing("list the stuck records")))?;
+            .map_err(failed_needing("SELECT", || self.table.doing("list the stuck records")))?;
         let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
         Ok(rows
             .iter()

@@ -47,6 +47,13 @@ impl Variant {
         let matches = |it: &&Self| it.marks.iter().all(has) && !it.lacks.iter().any(has);
         OTHERS.iter().find(matches).unwrap_or(&OWN)
     }
+
+    /// Whether PostgreSQL columns without a zone hold the server's local time instead of UTC.
+    /// Npgsql sends times with a zone, which the server converts to the session's.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn has_local_times(&self) -> bool {
+        self.language == Some(".NET")
+    }
 }
 
 const fn relayed(what: &'static str, columns: &'static [Expected]) -> Shape {

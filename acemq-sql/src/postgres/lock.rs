@@ -4,7 +4,7 @@
 //! and leaves nothing in the pooler's sessions. The transaction is replaced at every heartbeat, so
 //! it never grows old.
 
-use super::text::literal;
+use super::{syntax::READ_COMMITTED, text::literal};
 use crate::{
     lead::{LockSql, SILENCE},
     statement::Statement,
@@ -26,13 +26,13 @@ pub(super) fn statements(table: &Table) -> LockSql {
     );
     LockSql {
         // At a higher level, the transaction's snapshot would hold back vacuum.
-        take: statement(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeout}; {lock}")),
-        undo: Some(statement("ROLLBACK".to_owned())),
+        take: statement(format!("BEGIN; {READ_COMMITTED}{timeout}; {lock}")),
         // A session lock bridges the two transactions. If this fails halfway, the connection closes
         // inside a transaction, and a pooler then discards the session.
         keep: statement(format!(
             "SELECT pg_try_advisory_lock({key}); COMMIT AND CHAIN; {timeout}; \
              {lock}; SELECT pg_advisory_unlock({key}); {lock}"
         )),
+        release: statement("ROLLBACK".to_owned()),
     }
 }

@@ -5,6 +5,7 @@ use sqlx::{PgConnection, Row, postgres::PgRow};
 use super::PostgresDialect;
 use crate::{
     database::Dialect as _,
+    outbox::variant::Variant,
     statement::Statement,
     table::{Column, Key, Kind, Layout, Table},
 };
@@ -34,6 +35,19 @@ const KEYS: &str = "SELECT indexrelid::text, indisprimary, attname::text FROM pg
     WHERE indrelid = to_regclass($1) AND indisunique AND indisvalid \
     AND indpred IS NULL AND indexprs IS NULL";
 
+/// The zone that is set for this user or database, most specific first.
+const STATED_ZONE: &str = "SELECT substr(setting, 10) \
+    FROM pg_db_role_setting, unnest(setconfig) AS setting WHERE setting ILIKE 'timezone=%' \
+    AND setrole IN (0, (SELECT oid FROM pg_roles WHERE rolname = session_user)) \
+    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
+    ORDER BY setrole DESC, setdatabase DESC";
+
+const READS_CONFIGURATION: &str = "SELECT 1 WHERE has_table_privilege('pg_file_settings', 'SELECT') \
+    AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
+
+const CONFIGURED_ZONE: &str = "SELECT setting FROM pg_file_settings \
+    WHERE name ILIKE 'timezone' AND error IS NULL ORDER BY seqno DESC";
+
 pub(super) async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Layout> {
     let version = connection.server_version_num().map(|number| number / 10_000);
     if let Some(version @ ..OLDEST_VERSION) = version {
@@ -46,13 +60,38 @@ pub(super) async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::
     let session = PostgresDialect::fetch(connection, about(SESSION)).await?;
     let session = session.first().ok_or(sqlx::Error::RowNotFound)?;
     let key = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
-    Ok(Layout {
+    let mut layout = Layout {
         columns: columns.iter().map(column).collect::<sqlx::Result<_>>()?,
         keys: Key::group(keys.iter().map(key).collect::<sqlx::Result<Vec<_>>>()?),
         has_row_security: session.try_get(0)?,
         is_pooled: session.try_get(1)?,
         ..Layout::default()
-    })
+    };
+    if Variant::of(&layout).has_local_times() && layout.is("created_at", Kind::ZonelessTime) {
+        let stated = first_value(connection, STATED_ZONE).await?;
+        layout.is_zone_assumed = stated.is_none();
+        layout.zone = match stated {
+            None => likely_zone(connection).await?,
+            stated => stated,
+        };
+    }
+    Ok(layout)
+}
+
+/// Guesses the server's default zone. sqlx overrides it at startup, which hides it from the session.
+async fn likely_zone(connection: &mut PgConnection) -> sqlx::Result<Option<String>> {
+    if first_value(connection, READS_CONFIGURATION).await?.is_some()
+        && let Some(zone) = first_value(connection, CONFIGURED_ZONE).await?
+    {
+        return Ok(Some(zone));
+    }
+    // initdb gives both settings the same value.
+    first_value(connection, "SHOW log_timezone").await
+}
+
+async fn first_value(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Option<String>> {
+    let rows = PostgresDialect::fetch(connection, Statement::new(&sql.into()).in_one_piece());
+    Ok(rows.await?.first().and_then(|row| PostgresDialect::text(row, 0)))
 }
 
 fn column(row: &PgRow) -> sqlx::Result<Column> {

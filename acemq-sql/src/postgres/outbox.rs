@@ -1,9 +1,6 @@
 //! Outbox SQL for PostgreSQL.
 
-use super::{
-    notify::channel,
-    syntax::{BY_INDEX, PostgresSyntax},
-};
+use super::{notify::channel, syntax::PostgresSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, Insert},
@@ -19,8 +16,9 @@ impl OutboxSyntax for PostgresSyntax<'_> {
     fn claim(&self, terms: &Terms, _: String) -> Claim {
         let Terms { waiting, free, oldest_first, size, record, .. } = terms;
         let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let by_index = self.by_index();
         let claim = format!(
-            "{BY_INDEX}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
+            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
              {size} AS size FROM {t} WHERE {waiting} AND {free} \
              {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
              fitting AS MATERIALIZED (SELECT spot, id AS picked FROM (SELECT spot, id, \
@@ -35,12 +33,14 @@ impl OutboxSyntax for PostgresSyntax<'_> {
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
         let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
-        format!("{BY_INDEX}UPDATE {t} SET {lease} WHERE {rows} RETURNING {}", terms.record)
+        let by_index = self.by_index();
+        format!("{by_index}UPDATE {t} SET {lease} WHERE {rows} RETURNING {}", terms.record)
     }
 
     fn fail(&self, terms: &Terms) -> String {
+        let by_index = self.by_index();
         format!(
-            "{BY_INDEX}UPDATE {} AS o SET {} FROM jsonb_to_recordset($1::jsonb) \
+            "{by_index}UPDATE {} AS o SET {} FROM jsonb_to_recordset($1::jsonb) \
              AS f(id {}, token text, reason text, wait bigint) WHERE o.id = f.id AND {} AND {}",
             self.table(),
             terms.set_failed("f.reason", &self.after("f.wait")),
@@ -53,8 +53,9 @@ impl OutboxSyntax for PostgresSyntax<'_> {
     fn purge(&self, old: &str, order: &str) -> Batch {
         // Checked twice, because the id of a partitioned table may not be unique.
         let (t, still_old) = (self.table(), self.unindexed(old));
+        let by_index = self.by_index();
         Batch::at_once(format!(
-            "{BY_INDEX}WITH old AS MATERIALIZED (SELECT id FROM {t} WHERE {old} \
+            "{by_index}WITH old AS MATERIALIZED (SELECT id FROM {t} WHERE {old} \
              ORDER BY {order} LIMIT $1 FOR UPDATE SKIP LOCKED) \
              DELETE FROM {t} AS o USING old AS picked WHERE o.id = picked.id AND {still_old}"
         ))
@@ -62,9 +63,13 @@ impl OutboxSyntax for PostgresSyntax<'_> {
 }
 
 pub(super) fn insert(table: &Table, layout: &Layout, options: &OutboxOptions) -> Insert {
-    // In one statement with the insert, so that it costs no way to the server and back.
+    // In one statement with the insert, so that it costs no way to the server and back. It
+    // returns a row per new record, and PostgreSQL merges equal notifications.
     let (with, notify) = if options.notify {
-        ("WITH added AS (", format!(") SELECT pg_notify('{}', '')", channel(table)))
+        (
+            "WITH added AS (",
+            format!(" RETURNING 1) SELECT pg_notify('{}', '') FROM added", channel(table)),
+        )
     } else {
         ("", String::new())
     };
@@ -73,15 +78,18 @@ pub(super) fn insert(table: &Table, layout: &Layout, options: &OutboxOptions) ->
         Some(column) if column.kinds == [Kind::Json] => format!("?::text::{}", column.declared),
         _ => "?".to_owned(),
     };
+    let time = "COALESCE(NULLIF(?::text, '')::timestamptz, \
+        statement_timestamp() + INTERVAL '# microseconds')";
     let created_at = match layout.times {
-        Times::Zoned | Times::Session => "?::text::timestamptz",
-        Times::Zoneless => "(?::text::timestamptz AT TIME ZONE 'UTC')",
+        Times::Zoned | Times::Session => time.to_owned(),
+        Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
     };
     let key = if layout.is_keyed_by_time() { "id, created_at" } else { "id" };
     Insert::new(
         format!("{with}INSERT INTO {} {COLUMNS} VALUES ", table.quoted('"')),
         &format!("({id}, ?, ?, ?, ?, ?, {headers}, {created_at}, 0)"),
         &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
+        &PostgresSyntax { table, layout },
         layout,
     )
 }

@@ -1,9 +1,9 @@
 //! SQL expressions for PostgreSQL.
 
-use super::{compared, read, written};
+use super::{compared, read, text::literal, written};
 use crate::{
     syntax::Syntax,
-    table::{Kind, Layout, Table},
+    table::{Kind, Layout, Table, Times},
 };
 
 /// Makes the next statement, sent with it, read rows from an index in order.
@@ -12,6 +12,10 @@ use crate::{
 /// revisits every row published since the last vacuum. The disabled plans' costs would trigger JIT.
 pub(super) const BY_INDEX: &str = "SET LOCAL enable_bitmapscan = off; \
     SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off; ";
+
+/// Overrides the database's default for the statement sent with it. At a higher level, locking a row
+/// that another relay has changed fails, and a relay's reads can make writers fail.
+pub(super) const READ_COMMITTED: &str = "SET LOCAL transaction_isolation = 'read committed'; ";
 
 pub(super) struct PostgresSyntax<'t> {
     pub(super) table: &'t Table,
@@ -22,12 +26,29 @@ impl PostgresSyntax<'_> {
     pub(super) fn id_type(&self) -> &'static str {
         if self.layout.is("id", Kind::Uuid) { "uuid" } else { "text" }
     }
+
+    /// Sent before a statement that must follow an index.
+    pub(super) fn by_index(&self) -> String {
+        format!("{}{BY_INDEX}", self.prelude())
+    }
+
+    /// The [`prelude`](Syntax::prelude) puts the session into the zone of local times.
+    fn times(&self) -> Times {
+        if self.layout.zone.is_some() { Times::Session } else { self.layout.times }
+    }
 }
 
 impl Syntax for PostgresSyntax<'_> {
     const SCAN: &'static str = BY_INDEX;
     const WRITE: &'static str = BY_INDEX;
     const EPOCH: &'static str = "'epoch'";
+
+    fn prelude(&self) -> String {
+        match &self.layout.zone {
+            Some(zone) => format!("{READ_COMMITTED}SET LOCAL timezone = {}; ", literal(zone)),
+            None => READ_COMMITTED.to_owned(),
+        }
+    }
 
     fn table(&self) -> String {
         self.table.quoted('"')
@@ -42,11 +63,11 @@ impl Syntax for PostgresSyntax<'_> {
     }
 
     fn now(&self) -> &'static str {
-        compared(self.layout.times)
+        compared(self.times())
     }
 
     fn written(&self) -> &'static str {
-        written(self.layout.times)
+        written(self.times())
     }
 
     fn after(&self, span: &str) -> String {
@@ -75,7 +96,10 @@ impl Syntax for PostgresSyntax<'_> {
     }
 
     fn time(&self, column: &str) -> String {
-        read(column)
+        match self.times() {
+            Times::Session => read(&format!("{column}::timestamptz")),
+            Times::Zoned | Times::Zoneless => read(column),
+        }
     }
 
     fn body(&self, column: &str) -> (String, &'static str) {

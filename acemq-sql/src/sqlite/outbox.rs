@@ -1,6 +1,6 @@
 //! Outbox SQL for SQLite.
 
-use super::syntax::SqliteSyntax;
+use super::{NOW, syntax::SqliteSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, Insert},
@@ -41,10 +41,27 @@ impl OutboxSyntax for SqliteSyntax<'_> {
 }
 
 pub(super) fn insert(table: &Table, layout: &Layout) -> Insert {
+    let t = table.quoted('"');
+    // SQLite's clock has milliseconds. The remaining digits continue from the last record of the
+    // current millisecond, which the write lock keeps stable.
+    let first = format!(
+        "SELECT COALESCE(substr(max(created_at), 24) + 1, 0) AS micros FROM {t} \
+         WHERE published_at IS NULL \
+         AND created_at BETWEEN {NOW} AND strftime('%Y-%m-%d %H:%M:%f999', 'now')"
+    );
+    let time = "strftime('%Y-%m-%d %H:%M:%f', 'now', \
+        printf('%+.3f seconds', (micros + column9) / 1000 / 1000.0)) \
+        || printf('%03d', (micros + column9) % 1000)";
     Insert::new(
-        format!("INSERT INTO {} {COLUMNS} VALUES ", table.quoted('"')),
-        "(?, ?, ?, ?, ?, ?, ?, ?, 0)",
-        " ON CONFLICT (id) DO NOTHING",
+        format!(
+            "INSERT INTO {t} {COLUMNS} SELECT column1, column2, column3, column4, column5, \
+             column6, column7, COALESCE(NULLIF(column8, ''), {time}), 0 \
+             FROM ({first}) CROSS JOIN (VALUES "
+        ),
+        "(?, ?, ?, ?, ?, ?, ?, ?, #)",
+        // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
+        ") WHERE true ON CONFLICT (id) DO NOTHING",
+        &SqliteSyntax { table },
         layout,
     )
 }

@@ -75,6 +75,10 @@ pub struct Layout {
     pub(crate) keys: Vec<Key>,
     /// Set by [`Shape::check`](super::Shape::check).
     pub(crate) times: Times,
+    /// The zone of timestamps that have none, if they hold local time.
+    pub(crate) zone: Option<String>,
+    /// Whether `zone` is a guess.
+    pub(crate) is_zone_assumed: bool,
     /// Why the table cannot be used, whatever its columns are.
     pub(crate) faults: Vec<String>,
     /// Why no table on this server can be used.

@@ -185,11 +185,13 @@ async fn what_the_application_has_set_for_its_sessions_changes_nothing() {
         let claimed = claim(&outbox, 10).await;
         assert_eq!(claimed.len(), 1, "{setup}");
         assert_eq!(claimed[0].content().unwrap(), &added, "{setup}");
+        assert_eq!(claimed[0].content().unwrap().created_at(), added.created_at(), "{setup}");
         assert!(claim(&creator, 10).await.is_empty(), "{setup}");
         database.execute(&format!("UPDATE acemq_outbox SET locked_until = {PAST}")).await;
         let claimed = claim(&creator, 10).await;
         assert_eq!(claimed.len(), 1, "{setup}");
         assert_eq!(claimed[0].content().unwrap(), &added, "{setup}");
+        assert_eq!(claimed[0].content().unwrap().created_at(), added.created_at(), "{setup}");
         outbox.mark_published(&[claimed[0].claim().clone()]).await.unwrap();
         assert_eq!(creator.pending_count().await.unwrap(), 0, "{setup}");
     }

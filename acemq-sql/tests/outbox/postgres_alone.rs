@@ -102,6 +102,10 @@ async fn only_a_commit_announces_and_only_where_it_is_asked_for() {
     let insert = sqlx::query(sqlx::AssertSqlSafe(statement.sql));
     let insert = statement.values.into_iter().fold(insert, |insert, value| insert.bind(value));
     insert.execute(&database.pool).await.unwrap();
+    let mut transaction = database.pool.begin().await.unwrap();
+    let error = told.add(&mut transaction, &record_to("r0", "paid")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
+    transaction.commit().await.unwrap();
 
     for _ in 0..2 {
         tokio::time::timeout(SOON, listener.recv()).await.unwrap().unwrap();

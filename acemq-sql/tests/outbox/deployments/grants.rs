@@ -8,6 +8,7 @@ use sqlx::{Executor, MySqlPool, PgPool, Pool};
 use testkit::{OwnMySql, OwnPostgres};
 
 use super::{STORES, add, broker, create_tables, execute, exercise};
+use crate::support::{record, record_to};
 
 const GUIDE: &str = include_str!("../../../../docs/guide/databases.md");
 
@@ -92,4 +93,22 @@ async fn with_documented_grants<DB: SqlDatabase>(
     assert_eq!(purging.discard(&stuck.id).await.unwrap(), Discard::Removed);
     assert_eq!(status.pending_count().await.unwrap(), 0);
     mq.close().await.unwrap();
+
+    let mut transaction = writer.begin().await.unwrap();
+    adding.add_all(&mut transaction, &[record("a"), record("a")]).await.unwrap();
+    let error = adding.add(&mut transaction, &record_to("a", "audit")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
+    transaction.rollback().await.unwrap();
+
+    // The grants of earlier releases add new records, but cannot compare a known one.
+    let revoke =
+        "REVOKE SELECT (exchange_name, routing_key, headers) ON acemq_outbox FROM for_adding";
+    execute(owner, revoke).await;
+    let mut transaction = writer.begin().await.unwrap();
+    adding.add(&mut transaction, &record("a")).await.unwrap();
+    let error = adding.add(&mut transaction, &record("a")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
+    let text = testkit::said_once(&error);
+    assert!(text.contains("SELECT (id, exchange_name, routing_key, headers)"), "{text}");
+    assert!(!text.contains("at line"), "{text}");
 }

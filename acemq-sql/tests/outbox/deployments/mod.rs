@@ -3,6 +3,7 @@
 mod failover;
 mod grants;
 mod pooler;
+mod settings;
 mod tables;
 
 use std::time::Duration;

@@ -8,7 +8,7 @@ use sqlx::{MySqlPool, PgPool, Pool};
 use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
 use super::{add, broker, execute};
-use crate::support::{claim, record};
+use crate::support::{claim, record, record_to};
 
 /// The outbox with these columns instead of `id` and `headers`.
 fn create(table: &str, columns: &str, time: &str) -> String {
@@ -78,6 +78,8 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
     let added = record(id);
     outbox.add_all(&mut transaction, &[added.clone(), record(id)]).await.unwrap();
     outbox.add(&mut transaction, &record(id)).await.unwrap();
+    let error = outbox.add(&mut transaction, &record_to(id, "audit")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     transaction.commit().await.unwrap();
     let [claimed] = claim(&outbox, 9).await.try_into().unwrap();
     assert_eq!(claimed.content().unwrap().headers(), added.headers());

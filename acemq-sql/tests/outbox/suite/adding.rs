@@ -112,6 +112,7 @@ async fn a_statement_for_another_client_inserts_the_same_row() {
     transaction.commit().await.unwrap();
     let claimed = claim(&outbox, 1).await;
     assert_eq!(claimed[0].content().unwrap(), &record);
+    assert_eq!(claimed[0].content().unwrap().created_at(), record.created_at());
 }
 
 // promise: OB-1, OB-27

@@ -11,10 +11,12 @@ mod order;
 mod other_languages;
 mod purging;
 mod relaying;
+mod repeats;
 mod rows;
 mod tables;
 mod traces;
 mod trouble;
+mod write_order;
 
 use std::time::Duration;
 
@@ -29,6 +31,17 @@ async fn add(database: &Database, outbox: &Outbox, records: &[OutboxRecord]) {
     let mut transaction = database.pool.begin().await.unwrap();
     outbox.add_all(&mut transaction, records).await.unwrap();
     transaction.commit().await.unwrap();
+}
+
+/// A record as an application creates it, without an explicit time.
+async fn event(id: &str, exchange: &str, routing_key: &str, message_type: &str) -> OutboxRecord {
+    let mq = acemq::connect_lazy("memory://records").unwrap();
+    let publisher = mq.publisher::<String>(exchange, routing_key).message_type(message_type);
+    publisher.record(&testkit::unique("body")).id(id).await.unwrap()
+}
+
+async fn placed(id: &str) -> OutboxRecord {
+    event(id, "shop", "orders", "placed").await
 }
 
 fn failure(claim: &RecordClaim, reason: &str, retry_after: Duration) -> FailedRecord {

@@ -43,6 +43,11 @@ async fn table(database: &Database, language: &str, ids: &[&str]) -> Outbox {
          routing_key VARCHAR(255) NOT NULL, attempts INTEGER NOT NULL, last_error TEXT, {columns})"
     );
     database.execute(&create).await;
+    if BYTES == "BYTEA" {
+        // On PostgreSQL, .NET's times are in the database's zone.
+        let name = database.text("current_database()", "").await.unwrap();
+        database.execute(&format!("ALTER DATABASE {name} SET timezone = 'UTC'")).await;
+    }
     // A session in UTC, as those libraries write it.
     let writer = super::database::Pool::connect(&database.url()).await.unwrap();
     for (n, id) in (0..).zip(ids) {

@@ -217,3 +217,18 @@ async fn a_pool_of_one_connection_serves_a_relay_in_every_order() {
 fn start(mq: &Client, outbox: &Outbox, order: RelayOrder) -> OutboxRelay {
     OutboxRelay::builder(mq, outbox.clone()).order(order).poll(Duration::from_millis(50)).start()
 }
+
+#[tokio::test]
+async fn record_allowing_unroutable_is_marked_published_and_blocks_nothing() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let unheard = mq.publisher::<u32>("", "nobody").allow_unroutable().record(&1).await.unwrap();
+    let heard = mq.publisher::<u32>("", "orders").record(&2).await.unwrap();
+    add(&database, &outbox, &[unheard, heard]).await;
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(Strict).build();
+    assert_eq!(relay.drain().await.unwrap(), 2);
+    assert_eq!(outbox.pending_count().await.unwrap(), 0);
+    mq.close().await.unwrap();
+}

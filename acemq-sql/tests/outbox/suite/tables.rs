@@ -4,7 +4,10 @@ use acemq::{ErrorKind, OutboxStore};
 
 use super::{
     LEASE, add,
-    database::{self, Database, LENGTHS_COUNT, Outbox, PAST, RAILS, RAILS_FUTURE, RAILS_PAST},
+    database::{
+        self, Checkpoints, Database, Idempotency, LENGTHS_COUNT, Outbox, PAST, RAILS, RAILS_FUTURE,
+        RAILS_PAST, Sagas, Schemas,
+    },
     failure,
 };
 use crate::support::{self, claim, ids, record};
@@ -273,4 +276,21 @@ async fn the_program_makes_the_very_table_that_the_printed_statements_make() {
     let made = database.describe("made_outbox").await;
     assert_eq!(made, database.describe("printed_outbox").await);
     assert!(made.contains("locked_until") && made.contains("TABLE_due"), "{made}");
+}
+
+#[tokio::test]
+async fn create_table_if_absent_called_concurrently_succeeds_for_every_store() {
+    let Some(database) = Database::create().await else { return };
+    for round in 0..5 {
+        let create = async || {
+            let (pool, name) = (|| database.pool.clone(), |store| format!("{store}_{round}"));
+            let outbox = Outbox::new(pool()).table(&name("outbox"))?.indexed_by_key();
+            outbox.create_table_if_absent().await?;
+            Idempotency::new(pool()).table(&name("keys"))?.create_table_if_absent().await?;
+            Sagas::new(pool()).table(&name("sagas"))?.create_table_if_absent().await?;
+            Checkpoints::new(pool()).table(&name("offsets"))?.create_table_if_absent().await?;
+            Schemas::new(pool()).table(&name("schemas"))?.create_table_if_absent().await
+        };
+        tokio::try_join!(create(), create(), create(), create()).unwrap();
+    }
 }

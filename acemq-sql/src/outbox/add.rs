@@ -1,0 +1,153 @@
+//! Inserts records, and distinguishes a repeated record from a different message with a known id.
+//!
+//! Stored rows are read only if the insert adds fewer rows than it was given.
+
+use std::{collections::HashMap, slice, sync::Arc};
+
+use acemq::{Error, ErrorKind, OutboxRecord, Result};
+
+use super::SqlOutbox;
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    failure::failed_needing,
+    insert::Insert,
+    statement::{Planned, Statement},
+    table::BINARY_COLLATION,
+};
+
+const PRIVILEGES: &str = "INSERT and SELECT (id, exchange_name, routing_key, headers)";
+
+/// The columns that identify the message stored under an id.
+struct Known {
+    exchange: String,
+    routing_key: String,
+    headers: String,
+}
+
+impl Known {
+    fn of(record: &OutboxRecord) -> Self {
+        Self {
+            exchange: record.exchange().to_owned(),
+            routing_key: record.routing_key().to_owned(),
+            headers: record.headers_json(),
+        }
+    }
+
+    fn check_repeat(&self, record: &OutboxRecord) -> Result<()> {
+        record.check_repeat(&self.exchange, &self.routing_key, &self.headers)
+    }
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    pub(super) async fn insert_with(
+        &self,
+        insert: &Insert,
+        connection: &mut DB::Connection,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        let new: Vec<OutboxRecord>;
+        let records = match &insert.existing {
+            Some(existing) if !records.is_empty() => {
+                // An id that the column cannot hold must not reach the lookup.
+                insert.batches::<DB>(records)?;
+                new = without_repeats(records, self.known(connection, existing, records).await?)?;
+                &new
+            }
+            _ => records,
+        };
+        for (batch, statement) in insert.batches::<DB>(records)? {
+            let added = self.run_insert(insert, connection, batch, statement).await?;
+            if added == Some(batch.len() as u64) {
+                continue;
+            }
+            if added.is_none() && batch.len() > 1 {
+                // One known id has undone the whole statement.
+                for record in batch {
+                    for (one, statement) in insert.batches::<DB>(slice::from_ref(record))? {
+                        self.run_insert(insert, connection, one, statement).await?;
+                    }
+                }
+            }
+            let known = self.known(connection, &insert.known, batch).await?;
+            for record in batch {
+                let stored = known.get(record.id()).ok_or_else(|| self.not_added(insert, record));
+                stored?.check_repeat(record)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of new rows, or `None` if a known id failed the statement.
+    async fn run_insert(
+        &self,
+        insert: &Insert,
+        connection: &mut DB::Connection,
+        records: &[OutboxRecord],
+        statement: Statement,
+    ) -> Result<Option<u64>> {
+        let statement = self.adding.kept(statement, Planned::EachTime);
+        match DialectOf::<DB>::run(connection, statement).await {
+            Err(error) if insert.is_duplicate(&error) => Ok(None),
+            added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
+        }
+    }
+
+    async fn known(
+        &self,
+        connection: &mut DB::Connection,
+        sql: &Arc<str>,
+        records: &[OutboxRecord],
+    ) -> Result<HashMap<String, Known>> {
+        let ids = records.iter().map(|record| record.id().to_owned()).collect();
+        let statement = Statement::new(sql).in_one_piece().list(ids);
+        let rows = DialectOf::<DB>::fetch(connection, statement).await;
+        let rows = rows.map_err(failed_needing(PRIVILEGES, || self.adding(records)))?;
+        let read = |row: &DB::Row| {
+            let text = |column| DialectOf::<DB>::text(row, column).unwrap_or_default();
+            (text(0), Known { exchange: text(1), routing_key: text(2), headers: text(3) })
+        };
+        Ok(rows.iter().map(read).collect())
+    }
+
+    /// The error for a record that was neither inserted nor found.
+    fn not_added(&self, insert: &Insert, record: &OutboxRecord) -> Error {
+        let doing = self.adding(slice::from_ref(record));
+        if insert.has_loose_ids {
+            let text = format!(
+                "{doing}: not added, because its id collides with another under the table's \
+                 collation; give column id {BINARY_COLLATION}"
+            );
+            return Error::new(ErrorKind::Config, text);
+        }
+        let text = format!(
+            "{doing}: not added, and no row has its id; retry if that row was just purged, or \
+             check the table's row-level security, triggers and other unique indexes"
+        );
+        Error::new(ErrorKind::Store, text)
+    }
+
+    /// The operation, for an error.
+    fn adding(&self, records: &[OutboxRecord]) -> String {
+        match records {
+            [record] => self.table.doing(&format!("add record {}", record.id())),
+            _ => self.table.doing(&format!("add {} records", records.len())),
+        }
+    }
+}
+
+/// The records that repeat neither a known row nor an earlier record.
+fn without_repeats(
+    records: &[OutboxRecord],
+    mut known: HashMap<String, Known>,
+) -> Result<Vec<OutboxRecord>> {
+    let mut new = Vec::new();
+    for record in records {
+        if let Some(known) = known.get(record.id()) {
+            known.check_repeat(record)?;
+        } else {
+            known.insert(record.id().to_owned(), Known::of(record));
+            new.push(record.clone());
+        }
+    }
+    Ok(new)
+}

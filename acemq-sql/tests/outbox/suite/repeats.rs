@@ -1,0 +1,91 @@
+//! Records whose id is already in the table.
+
+use acemq::ErrorKind;
+
+use super::{add, database::Database, event, placed};
+use crate::support::{claim, ids};
+
+// promise: OB-18
+#[tokio::test]
+async fn add_with_a_known_id_for_another_message_is_a_conflict_naming_both() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    add(&database, &outbox, &[placed("committed").await]).await;
+    let mut transaction = database.pool.begin().await.unwrap();
+    outbox.add(&mut transaction, &placed("open").await).await.unwrap();
+    for id in ["committed", "open"] {
+        for (exchange, key, message_type) in [
+            ("Shop", "orders", "placed"),
+            ("shop", "orders ", "placed"),
+            ("shop", "orders", "paid"),
+        ] {
+            let other = event(id, exchange, key, message_type).await;
+            let error = outbox.add(&mut transaction, &other).await.unwrap_err();
+            assert_eq!((error.kind(), error.message_id()), (ErrorKind::Conflict, Some(id)));
+            let text = error.to_string();
+            let added =
+                format!("exchange {exchange:?}, routing key {key:?}, type {message_type:?}");
+            let stored = r#"exchange "shop", routing key "orders", type "placed""#;
+            assert!(text.contains(&added) && text.contains(stored), "{text}");
+        }
+    }
+    transaction.commit().await.unwrap();
+    assert_eq!(ids(&claim(&outbox, 9).await), ["committed", "open"]);
+}
+
+// promise: OB-18
+#[tokio::test]
+async fn add_all_with_a_conflict_in_the_table_or_the_batch_fails() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    add(&database, &outbox, &[placed("stored").await]).await;
+    for id in ["stored", "new"] {
+        let other = event(id, "shop", "audit", "placed").await;
+        let records = [placed("new").await, other, placed("last").await];
+        let mut transaction = database.pool.begin().await.unwrap();
+        let error = outbox.add_all(&mut transaction, &records).await.unwrap_err();
+        assert_eq!((error.kind(), error.message_id()), (ErrorKind::Conflict, Some(id)), "{error}");
+        transaction.rollback().await.unwrap();
+    }
+}
+
+// promise: OB-18
+#[tokio::test]
+async fn repeat_with_another_body_is_ignored_and_new_records_keep_their_order() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let first = placed("z").await;
+    add(&database, &outbox, std::slice::from_ref(&first)).await;
+    add(&database, &outbox, &[placed("z").await]).await;
+    add(&database, &outbox, &[placed("y").await, placed("z").await, placed("x").await]).await;
+    let claimed = claim(&outbox, 9).await;
+    assert_eq!(ids(&claimed), ["z", "y", "x"]);
+    assert_eq!(claimed[0].content().unwrap(), &first);
+}
+
+// promise: OB-18
+#[tokio::test]
+async fn concurrent_adds_of_one_id_fail_exactly_for_the_other_destination() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    for id in (0..10).map(|n| n.to_string()) {
+        let write = async |key| {
+            let record = event(&id, "shop", key, "placed").await;
+            let mut transaction = database.pool.begin().await.unwrap();
+            if database.takes_two_writers() {
+                // On MySQL, this snapshot hides the row that wins.
+                let read = sqlx::query("SELECT count(*) FROM acemq_outbox");
+                read.execute(&mut *transaction).await.unwrap();
+            }
+            let added = outbox.add(&mut transaction, &record).await;
+            transaction.commit().await.unwrap();
+            (key, added.map_err(|error| error.kind()))
+        };
+        let results: [_; 4] = tokio::join!(write("a"), write("b"), write("a"), write("b")).into();
+        let row = format!("FROM acemq_outbox WHERE id = '{id}'");
+        let winner = database.text("routing_key", &row).await.unwrap();
+        for (key, added) in results {
+            assert_eq!(added, if key == winner { Ok(()) } else { Err(ErrorKind::Conflict) });
+        }
+    }
+}
