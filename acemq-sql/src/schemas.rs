@@ -305,6 +305,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     const CALLED: &'static str = "schema registry";
     const BESIDE: Option<(&'static str, &'static Shape)> =
         Some((SEQUENCE, &table::SCHEMA_SEQUENCE));
+    const NEEDS_READ_COMMITTED: bool = false;
 
     type Options = ();
 

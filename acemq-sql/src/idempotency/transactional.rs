@@ -85,7 +85,7 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
     }
 
     async fn check(&self) -> Result<()> {
-        IdempotencyStore::check(self).await
+        self.table.inspected("inspect the table").await.map(drop)
     }
 
     fn retention(&self) -> Option<Duration> {
