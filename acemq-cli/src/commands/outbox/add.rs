@@ -22,7 +22,7 @@ use crate::{
 /// Add a message to the outbox for a relay to publish
 ///
 /// The body comes from the argument, a file or standard input. With --id the command is idempotent:
-/// an existing record is left unchanged.
+/// an existing record is left unchanged. It fails if that record has another destination or type.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Add {
@@ -91,13 +91,19 @@ impl Add {
         // Also where it is not new: a table that takes `a` for `A` is an error, not a duplicate.
         let add = async {
             let mut transaction = pool.begin().await.map_err(failed)?;
-            outbox.add(&mut transaction, &record).await?;
-            transaction.commit().await.map_err(failed)
+            match outbox.add(&mut transaction, &record).await {
+                Ok(()) => transaction.commit().await.map(Ok).map_err(failed),
+                // Running the command again would not help.
+                Err(error) if error.kind() == ErrorKind::Conflict => {
+                    Ok(Err(Failure::usage(error.to_string())))
+                }
+                Err(error) => Err(error),
+            }
         };
         let added = tokio::select! {
             biased;
             () = store.interrupted() => Err(Failure::interrupted()),
-            added = store.ask(add) => added,
+            added = store.ask(add) => added.and_then(|added| added),
         };
         added.map_err(|failure| match failure.exit() {
             Exit::Failed | Exit::Interrupted | Exit::TimedOut | Exit::Unreachable => {

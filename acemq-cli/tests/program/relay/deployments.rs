@@ -1,6 +1,6 @@
 //! Other libraries' tables, poolers and logins.
 
-use std::sync::Arc;
+use std::{process::Command, sync::Arc};
 
 use testkit::{OwnMySql, PgBouncer, PostgresDatabase};
 
@@ -76,4 +76,38 @@ fn mysqls_default_login_without_tls_names_the_fix() {
     assert_eq!(refused.code, Some(4), "{refused:?}");
     assert!(refused.stderr.contains("remove ssl-mode=disabled"), "{refused:?}");
     apply(server.url().replace("mysql:", "mysql2:")).done();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn relay_and_doctor_on_unsupported_mysql_settings_fail_and_name_them() {
+    let Some(server) = OwnMySql::start() else { return };
+    let url = server.url();
+    acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", &url).ended().done();
+    let root = sqlx::MySqlPool::connect(&server.root_url()).await.unwrap();
+    for setting in ["binlog_format=STATEMENT", "autocommit=0"] {
+        let set = sqlx::AssertSqlSafe(format!("SET GLOBAL {setting}"));
+        sqlx::raw_sql(set).execute(&root).await.unwrap();
+        on_every_broker("relay", async |broker: Arc<Broker>| {
+            let run = |mut command: Command| command.env("DATABASE_URL", &url).ended();
+            let relay = run(broker.acemq(["relay", "--once"]));
+            assert!(relay.code == Some(2) && relay.stderr.contains(setting), "{relay:?}");
+            let doctor = run(broker.acemq(["doctor", "--no-management", "--json"]));
+            assert!(doctor.code == Some(2) && doctor.text().contains(setting), "{doctor:?}");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn once_in_strict_order_as_the_only_relay_empties_the_table() {
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        for database in Database::all().await {
+            database.with_table().await;
+            database.add(&broker.queue, 20).await;
+            let once = ["--once", "--order", "strict", "--batch", "1"];
+            relay(&broker, &database, once).ended().done();
+            assert_eq!(numbers(&broker), (1..=20).collect::<Vec<_>>());
+        }
+    })
+    .await;
 }

@@ -127,3 +127,14 @@ async fn the_relays_settings_say_what_is_stuck() {
     assert_eq!(listed(stuck.env("ACEMQ_RELAY_MAX_ATTEMPTS", "11")), 0);
     assert_eq!(listed(stuck.args(["--max-attempts", "10"])), 3);
 }
+
+#[tokio::test]
+async fn add_with_a_known_id_for_another_queue_exits_with_2_and_names_both() {
+    let database = Database::sqlite();
+    database.with_table().await;
+    database.command("outbox add --queue orders --id 17 1").ended().done();
+    let refused = database.command("outbox add --queue audit --id 17 1").ended();
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    assert!(["orders", "audit"].iter().all(|it| refused.stderr.contains(it)), "{refused:?}");
+    assert!(!refused.stderr.contains("retry"), "{refused:?}");
+}

@@ -108,7 +108,10 @@ async fn a_login_without_permission_is_told_so() {
                 command.env("ACEMQ_DATABASE_URL", format!("{}?mode=ro", database.url));
             }
         }
-        fails(&mut command, 4, "grant this user the permission");
+        let said = fails(&mut command, 4, "grant this user the permission");
+        if matches!(database.kind, Kind::Postgres(_)) {
+            assert!(said.contains("needs SELECT") && !said.contains("at line"), "{said}");
+        }
     }
 }
 
