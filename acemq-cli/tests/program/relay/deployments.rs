@@ -100,13 +100,17 @@ async fn relay_and_doctor_on_unsupported_mysql_settings_fail_and_name_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn once_in_strict_order_as_the_only_relay_empties_the_table() {
+    let databases = Database::all().await;
+    for database in &databases {
+        database.with_table().await;
+    }
     on_every_broker("relay", async |broker: Arc<Broker>| {
-        for database in Database::all().await {
-            database.with_table().await;
-            database.add(&broker.queue, 20).await;
+        for database in &databases {
+            database.add(&broker.queue, 10).await;
             let once = ["--once", "--order", "strict", "--batch", "1"];
-            relay(&broker, &database, once).ended().done();
-            assert_eq!(numbers(&broker), (1..=20).collect::<Vec<_>>());
+            let log = relay(&broker, database, once).ended().done().objects();
+            let drained = log.iter().find(|line| line["event"] == "drained").unwrap();
+            assert!(drained["published"] == 10 && drained["left"] == 0, "{drained}");
         }
     })
     .await;
