@@ -93,9 +93,17 @@ async fn an_unlimited_wait_acquires_a_free_lock() {
 async fn release_over_a_slow_network_returns_after_the_lock_is_free() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
-    let (Some(proxy), pool) = database.distant_pool().await else { return };
-    let lock = Outbox::new(pool).lead(NOW).await.unwrap().unwrap();
-    proxy.delay(Duration::from_millis(300));
-    lock.release().await;
-    assert!(outbox.lead(NOW).await.unwrap().is_some());
+    let (Some(mut proxy), pool) = database.distant_pool().await else { return };
+    let distant = Outbox::new(pool);
+    let lock = distant.lead(NOW).await.unwrap().unwrap();
+    // Without this, the server would see the connection close at once.
+    proxy.stall();
+    let next_relay = async {
+        lock.release().await;
+        assert!(outbox.lead(NOW).await.unwrap().is_some(), "the lock is still held");
+    };
+    tokio::join!(next_relay, async {
+        eventually("the unlock is sent", SOON, async || proxy.under_way() > 0).await;
+        proxy.restore().await;
+    });
 }
