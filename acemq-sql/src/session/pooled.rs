@@ -33,16 +33,18 @@ pub(crate) struct Pooled<DB: SqlDatabase> {
 
 impl<DB: SqlDatabase> Pooled<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
+        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
+        let acquire = || Box::pin(pool.acquire());
         // The first attempt keeps running, because it may only be waiting for its turn.
         let second_attempt = async {
             sleep(PING_TIMEOUT).await;
             // Dropping the idle connections pings them all at once.
             drop(Self::idle(pool));
-            Box::pin(pool.acquire()).await
+            acquire().await
         };
         let connection = tokio::select! {
             biased;
-            first = pool.acquire() => first?,
+            first = acquire() => first?,
             second = second_attempt, if DialectOf::<DB>::IS_REMOTE => second?,
         };
         Ok(Self::new(pool, connection))
