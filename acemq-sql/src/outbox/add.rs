@@ -9,7 +9,7 @@ use acemq::{Error, ErrorKind, OutboxRecord, Result};
 use super::SqlOutbox;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    failure::failed_needing,
+    failure::{failed, failed_needing},
     insert::Insert,
     statement::{Planned, Statement},
     table::BINARY_COLLATION,
@@ -68,7 +68,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     }
                 }
             }
-            let known = self.known(connection, &insert.known, batch).await?;
+            let Some(known) = self.known_if_readable(insert, connection, batch).await? else {
+                continue;
+            };
             for record in batch {
                 let stored = known.get(record.id()).ok_or_else(|| self.not_added(insert, record));
                 stored?.check_repeat(record)?;
@@ -90,6 +92,32 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             Err(error) if insert.is_duplicate(&error) => Ok(None),
             added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
         }
+    }
+
+    /// Returns `None` for a user who may read only the ids, as earlier releases advised. Failing
+    /// would turn that user's harmless repeats into dead letters.
+    async fn known_if_readable(
+        &self,
+        insert: &Insert,
+        connection: &mut DB::Connection,
+        records: &[OutboxRecord],
+    ) -> Result<Option<HashMap<String, Known>>> {
+        let savepoint = async |connection: &mut DB::Connection, command: &str| {
+            let sql = Statement::new(&format!("{command} acemq_known").into()).in_one_piece();
+            DialectOf::<DB>::run(connection, sql).await.map_err(failed(|| self.adding(records)))
+        };
+        // On PostgreSQL, a refused read aborts the transaction.
+        savepoint(connection, "SAVEPOINT").await?;
+        let known = match self.known(connection, &insert.known, records).await {
+            Err(error) if error.kind() == ErrorKind::Refused && !insert.has_loose_ids => {
+                savepoint(connection, "ROLLBACK TO SAVEPOINT").await?;
+                tracing::warn!(%error, "ignored a known id without checking that it is a repeat");
+                None
+            }
+            known => Some(known?),
+        };
+        savepoint(connection, "RELEASE SAVEPOINT").await?;
+        Ok(known)
     }
 
     async fn known(

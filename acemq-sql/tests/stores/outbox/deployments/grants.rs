@@ -100,15 +100,17 @@ async fn with_documented_grants<DB: SqlDatabase>(
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     transaction.rollback().await.unwrap();
 
-    // The grants of earlier releases add new records, but cannot compare a known one.
+    // With the grants of earlier releases, a repeat cannot be compared. It is ignored with a warning.
     let revoke =
         "REVOKE SELECT (exchange_name, routing_key, headers) ON acemq_outbox FROM for_adding";
     execute(owner, revoke).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
     let mut transaction = writer.begin().await.unwrap();
-    adding.add(&mut transaction, &record("a")).await.unwrap();
-    let error = adding.add(&mut transaction, &record("a")).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
-    let text = testkit::said_once(&error);
-    assert!(text.contains("SELECT (id, exchange_name, routing_key, headers)"), "{text}");
-    assert!(!text.contains("at line"), "{text}");
+    for id in ["a", "a", "b"] {
+        adding.add(&mut transaction, &record(id)).await.unwrap();
+    }
+    transaction.commit().await.unwrap();
+    assert_eq!(status.pending_count().await.unwrap(), 2);
+    let warnings = log.lines_with(&["WARN", "SELECT (id, exchange_name, routing_key, headers)"]);
+    assert!(matches!(&warnings[..], [it] if !it.contains("at line")), "{warnings:?}");
 }
