@@ -141,6 +141,8 @@ fn initial_data(root: &Path) -> PathBuf {
 fn mysqld(root: &Path, data: &Path) -> Command {
     let mut command = server_command(root.join("bin/mysqld"));
     command.arg("--no-defaults").arg(format!("--datadir={}", data.display()));
+    // At startup it deletes the temporary tables in this folder, even those of another server.
+    command.arg(format!("--tmpdir={}", data.parent().expect("a folder").display()));
     if rustix::process::geteuid().is_root() {
         command.arg("--user=root");
     }

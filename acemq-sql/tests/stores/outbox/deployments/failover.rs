@@ -108,11 +108,12 @@ where
         both_are(|it| it == RelayState::Active)
             && outbox.pending_count().await.unwrap() == 0
             && handled.load(Ordering::Relaxed) == MESSAGES
+            // The lock moves when its heartbeat finds the old server read-only.
+            && outbox.lead(Duration::ZERO).await.unwrap().is_none()
     })
     .await;
     assert_eq!(broker.queue("orders").unwrap().len(), MESSAGES);
     assert_eq!((strict.failed(), relaxed.failed()), (0, 0));
-    assert!(outbox.lead(Duration::ZERO).await.unwrap().is_none(), "the lock has moved");
     for (store, stale) in stores {
         exercise(store, &stale).await.unwrap();
     }
