@@ -142,7 +142,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn purge_expired_with(&self, progress: impl FnMut(u64) + Send) -> Result<u64> {
         self.table.purge("purge expired keys", |sql| Some(&sql.purge), None, progress).await

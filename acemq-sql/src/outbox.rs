@@ -198,7 +198,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
     ///   is unchanged.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// If the future is dropped, the record may have been added. Roll back, or add it again.
     pub async fn add(
         &self,

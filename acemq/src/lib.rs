@@ -3,7 +3,7 @@
 //! acemq provides confirmed publishing, retries with backoff, dead-letter queues, automatic
 //! reconnection, a transactional outbox and deduplication. Its wire format is compatible with the
 //! AceMQ libraries for Java, Go, .NET, Python and Ruby. The `acemq-sql` crate provides the stores
-//! for PostgreSQL, MariaDB and SQLite.
+//! for PostgreSQL, MySQL, MariaDB and SQLite.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -187,7 +187,7 @@ impl Maintenance {
     /// # Errors
     /// Currently never fails.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// The task still stops if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.core.shutdown(Instant::now()).await

@@ -81,7 +81,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn purge_published_with(
         &self,
@@ -98,7 +98,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn retry_all_with(&self, mut progress: impl FnMut(u64) + Send) -> Result<u64> {
         let doing = || self.table.doing("retry the exhausted records");

@@ -74,7 +74,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// handler may finish by passing [`key_of`](Self::key_of) to [`delete`](ClaimCheckStore::delete). A
 /// redelivery is then parked.
 ///
-/// # Cancel safety
+/// # Cancellation
 ///
 /// The object is stored before the message is published. A cancelled or failed send, or a
 /// rolled-back outbox record, can leave an orphaned object.

@@ -101,7 +101,7 @@ pub trait ClaimCheckStore: Send + Sync + 'static {
     /// # Errors
     /// Transient errors are retried, which can leave an orphaned object.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Dropping the future can leave an orphaned or partial object.
     fn put(&self, payload: Bytes) -> impl Future<Output = Result<String>> + Send;
 

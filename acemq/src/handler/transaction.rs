@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 /// A database that commits a handler's writes together with the idempotency record, so that each
 /// message takes effect exactly once.
 ///
-/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MariaDB and SQLite. Implement it to
+/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MySQL, MariaDB and SQLite. Implement it to
 /// use another database client with
 /// [`ConsumerBuilder::start_in_transaction`](crate::ConsumerBuilder::start_in_transaction). Methods
 /// can be `async fn`. They must roll back if cancelled at any await.

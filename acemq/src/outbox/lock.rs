@@ -75,7 +75,7 @@ impl RelayLock {
 
     /// Releases the lock and waits for the release to finish.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// If the future is dropped, the lock is released in the background.
     pub async fn release(self) {
         // Either fails only if the task has ended, which has dropped the locked resource.

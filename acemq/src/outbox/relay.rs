@@ -227,7 +227,7 @@ impl OutboxRelay {
     /// attempts. Published but unmarked records are not republished: the next call or
     /// [`close`](Self::close) marks them first.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Records already sent are still delivered. Unconfirmed records are republished with the same
     /// id after their lease expires.
     pub async fn drain_once(&self) -> Result<usize> {
@@ -240,7 +240,7 @@ impl OutboxRelay {
     /// # Errors
     /// See [`drain_once`](Self::drain_once).
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// See [`drain_once`](Self::drain_once).
     pub async fn drain(&self) -> Result<usize> {
         self.core.drain(self.core.settings.max_batches).await
@@ -289,7 +289,7 @@ impl OutboxRelay {
     /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expires with records
     /// in flight or unmarked. The relay still stops, and later calls succeed.
     ///
-    /// # Cancel safety
+    /// # Cancellation
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         self.core.shutdown(Instant::now() + self.core.client.options().drain_timeout).await

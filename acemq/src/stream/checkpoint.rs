@@ -16,7 +16,7 @@ use crate::{
 
 /// Stores consumer checkpoints by stream and reader name.
 ///
-/// `acemq_sql::SqlStreamCheckpoints` implements it for PostgreSQL, MariaDB and SQLite. Methods can
+/// `acemq_sql::SqlStreamCheckpoints` implements it for PostgreSQL, MySQL, MariaDB and SQLite. Methods can
 /// be written as `async fn`. Report failures as errors, never as a default value.
 ///
 /// A checkpoint is the offset of the next message to handle. All lower offsets were handled or

@@ -17,7 +17,7 @@ use crate::{
 /// claim is a lease with a unique fencing token, and a write with a stale token changes nothing.
 /// All times use the store's clock.
 ///
-/// Use `acemq_sql::SqlSagaStore` for PostgreSQL, MariaDB and SQLite, or
+/// Use `acemq_sql::SqlSagaStore` for PostgreSQL, MySQL, MariaDB and SQLite, or
 /// [`MemorySagaStore`](super::MemorySagaStore) in tests. Methods can be written as `async fn`.
 /// Their futures may be dropped at any await.
 pub trait SagaStore: Send + Sync + 'static {
