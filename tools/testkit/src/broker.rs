@@ -108,7 +108,7 @@ impl OwnBroker {
         let node = Node::new(install, &options, process.home(), ports.each_ref().map(Port::number));
         let own = || Authority::new("acemq test authority").files();
         let tls_files = options.tls_files.or_else(|| options.tls.then(own));
-        let mut broker = Self { node, process, ports: ports };
+        let mut broker = Self { node, process, ports };
         broker.prepare(&options.config, tls_files.as_ref(), &options.plugins);
         broker.run().await;
         Some(broker)
