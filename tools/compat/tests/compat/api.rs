@@ -1,8 +1,8 @@
-//! Compares the released API record with the current one in `docs/api`.
+//! Compares the released API records with the current one in `docs/api`.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::released;
+use crate::{FIRST, SECOND, released};
 
 /// Drops the modules from our own paths, since rustdoc lists an item where it is documented and not
 /// everywhere it can be imported. `management` stays: its names repeat those of other modules.
@@ -71,11 +71,13 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 #[test]
 fn the_released_api_is_intact() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
-    for file in ["acemq.txt", "acemq-sql.txt"] {
-        let old = fs::read_to_string(released("api").join(file)).unwrap();
-        let old = old.replace(WIDENED.0, WIDENED.1);
-        let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
-        assert!(changes.is_empty(), "breaking changes in {file}:\n{}", changes.join("\n"));
+    for release in [FIRST, SECOND] {
+        for file in ["acemq.txt", "acemq-sql.txt"] {
+            let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
+            let old = old.replace(WIDENED.0, WIDENED.1);
+            let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
+            assert!(changes.is_empty(), "{file} breaks {release}:\n{}", changes.join("\n"));
+        }
     }
 }
 

@@ -50,25 +50,45 @@ async fn messages() -> Result<()> {
     let secret = mq.publisher("", "secret").codec(service::encrypted()?);
     emit!(secret.send(), "encrypted");
 
+    crash(&broker, &mq).await?;
+
     let fail = async |message: Message<service::Order>| match message.id() {
         "dead" => Err::<(), _>(HandlerError::fatal("no such customer")),
         _ => Err(std::io::Error::other("the warehouse is unavailable").into()),
     };
     let _consumer = mq.consumer("orders").retry(service::retry()).start(fail).await?;
     let orders = mq.publisher("", "orders");
-    for (id, queue) in [("dead", "orders.dlq"), ("retried", "orders.retry.30s")] {
+    for (id, queue) in [("dead", "orders.dlq"), ("retried", "orders.retry.quorum.30s")] {
         emit!(orders.send(), id);
         eventually(queue, DEADLINE, async || {
             mq.inspect_queue(queue).await.unwrap().unwrap().messages == 1
         })
         .await;
     }
+    let dead = mq.peek("orders.dlq").messages().await?;
+    fs::write(fixture("export.jsonl")?, serde_json::to_string(&dead[0])? + "\n")?;
     let scheduler = mq.scheduler().await?;
     let reminders = scheduler.to("", "reminders");
     emit!(reminders.after(Duration::from_secs(45)), "scheduled");
     mq.close().await?;
     let snapshot = serde_json::to_string_pretty(&Snapshot::capture(&broker).await?)?;
     Ok(fs::write(fixture("broker.json")?, snapshot + "\n")?)
+}
+
+/// Leaves a message with a crash count in `rooms`.
+async fn crash(broker: &OwnBroker, mq: &acemq::Client) -> Result<()> {
+    let rooms = mq.publisher("", "rooms");
+    emit!(rooms.send(), "crashed");
+    for is_graceful in [false, false, true] {
+        let mq = acemq::connect(broker.url()).drain_timeout(Duration::from_secs(1)).await?;
+        let hang = |_: Message<service::Order>| pending::<Result<(), HandlerError>>();
+        let consumer = mq.consumer("rooms").crash_limit(5).start(hang).await?;
+        eventually("it runs", DEADLINE, async || consumer.counters().in_flight == 1).await;
+        if is_graceful {
+            ensure!(consumer.close().await.is_err(), "the handler has finished");
+        }
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Checks the current code against the API and the stored data of the release. See the README.
+//! Checks the current code against the API and the stored data of the releases. See the README.
 
 mod api;
 mod broker;
@@ -16,6 +16,10 @@ use std::{
 /// Longer than the 30 s that the stored retry waits.
 const DEADLINE: Duration = Duration::from_secs(90);
 
-fn released(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(name)
+/// The commits of the releases.
+const FIRST: &str = "dc9b3bb";
+const SECOND: &str = "f69e564";
+
+fn released(release: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)
 }

@@ -69,9 +69,8 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    pub(crate) async fn restore(&self, broker: &OwnBroker) -> Result<()> {
-        let connection =
-            Connection::connect(&broker.url(), ConnectionProperties::default()).await?;
+    pub(crate) async fn restore(&self, url: &str) -> Result<()> {
+        let connection = Connection::connect(url, ConnectionProperties::default()).await?;
         let channel = connection.create_channel().await?;
         channel.confirm_select(Default::default()).await?;
         for Exchange { name, r#type, durable } in &self.exchanges {

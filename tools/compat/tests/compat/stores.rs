@@ -13,7 +13,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, released,
+    DEADLINE, FIRST, released,
     service::{self, OFFSET, SCHEMAS, TRIPS, receive},
 };
 
@@ -46,7 +46,7 @@ where
         // The dump has values for a generated column, which strict mode rejects.
         sqlx::raw_sql("SET sql_mode = ''").execute(&mut connection).await?;
     }
-    let sql = AssertSqlSafe(fs::read_to_string(released(dump))?);
+    let sql = AssertSqlSafe(fs::read_to_string(released(FIRST, dump))?);
     sqlx::raw_sql(sql).execute(&mut connection).await?;
     connection.close().await?;
 
