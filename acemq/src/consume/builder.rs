@@ -78,8 +78,8 @@ impl Client {
 }
 
 impl<T, C> ConsumerBuilder<T, C> {
-    /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Up to 50 times as
-    /// many retries may wait in the consumer beside them, unless it is [exclusive](Self::exclusive).
+    /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Retries that wait
+    /// in the consumer occupy up to a quarter of it.
     pub fn prefetch(mut self, count: u16) -> Self {
         (self.settings.prefetch, self.settings.is_prefetch_set) = (count, true);
         self
@@ -320,7 +320,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// With `false`, starting checks that the retry policy's delay queues exist. If a quorum delay
     /// queue is missing, its classic counterpart is used with a warning. If both are missing,
-    /// starting fails with [`ErrorKind::NotFound`].
+    /// starting fails with [`ErrorKind::NotFound`]. Short retries cannot overflow to delay queues
+    /// then, so they can fill the prefetch.
     pub fn declare(mut self, declare: bool) -> Self {
         self.settings.declares = declare;
         self

@@ -15,8 +15,6 @@ pub(super) struct DesiredState {
     /// Why the circuit breaker is open.
     circuit_open: Option<String>,
     pub(super) prefetch: u16,
-    /// Changes when the subscription has to be replaced to free its prefetch.
-    pub(super) subscription: u64,
     version: u64,
 }
 
@@ -54,7 +52,6 @@ impl Control {
                 halted: None,
                 circuit_open: None,
                 prefetch,
-                subscription: 0,
                 version: 0,
             }),
             applied: watch::Sender::new(0),
@@ -89,10 +86,6 @@ impl Control {
 
     pub(super) fn halt(&self, halt: Arc<Halt>) {
         self.desired.send_modify(|desired| desired.halted = Some(halt));
-    }
-
-    pub(super) fn replace_subscription(&self) {
-        self.desired.send_modify(|desired| desired.subscription += 1);
     }
 
     pub(super) fn applied(&self, desired: &DesiredState) {

@@ -126,10 +126,6 @@ impl Dispatcher {
         self.0.lock().starting = false;
     }
 
-    pub(super) fn is_starved(&self) -> bool {
-        self.0.lock().ready.is_empty()
-    }
-
     /// Frees a worker's slot if no task is ready, and returns whether it did.
     pub(super) fn retire_if_idle(&self) -> bool {
         let mut state = self.0.lock();

@@ -1,97 +1,134 @@
-//! Retries that wait in the consumer, without holding up healthy messages.
+//! Where a failed message waits, so that it does not hold up healthy ones.
 //!
-//! A waiting retry is unacknowledged. RabbitMQ counts the prefetch per subscription, so replacing
-//! the subscription frees the slots that waiting retries occupy.
+//! A message that waits in the consumer is unacknowledged and occupies the prefetch. A quarter of
+//! the prefetch may wait like that, and further retries overflow to delay queues.
 
-use std::time::Duration;
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicU16, Ordering},
+    time::Duration,
+};
 
-use tokio::{sync::Semaphore, time::sleep};
+use super::{settings::Settings, shared::Shared};
+use crate::{
+    error::Result,
+    retry::{RetryPolicy, Rung, Wait},
+    sync::Mutex,
+    topology::declare_delay_queue,
+};
 
-use super::control::Control;
-use crate::{handler::HandlerContext, sync::Mutex};
+/// The longest that a message occupies the prefetch outside the quarter.
+pub(super) const HOLD: Duration = Duration::from_secs(1);
 
-/// At most this many times the prefetch may wait. That bounds memory, and keeps the last of them
-/// within the broker's consumer timeout.
-const MAX_WINDOWS: usize = 50;
-
-/// How often a slowed retry checks whether handlers succeed again.
-const RECHECK: Duration = Duration::from_secs(1);
-
-pub(super) struct RetryWaits {
-    waiting: Mutex<Waiting>,
-    /// While no handler succeeds, only a prefetch of delays runs at once. An outage would otherwise
-    /// use up the attempts of the whole backlog within one retry schedule.
-    timers: Semaphore,
-}
+/// More failures in a row than this are an outage.
+const OUTAGE: u32 = 20;
 
 #[derive(Default)]
-struct Waiting {
-    total: usize,
-    /// Those that occupy the prefetch of the current subscription.
-    current: usize,
-    subscription: u64,
+pub(super) struct RetryWaits {
+    waiting: AtomicU16,
+    /// The number of acks at the last failure, and the failures since that number changed.
+    failures: Mutex<(u64, u32)>,
+    /// The delay queues that were declared on first use. Locked during a declaration, so that
+    /// concurrent retries share it.
+    declared: tokio::sync::Mutex<HashMap<String, Rung>>,
 }
 
-impl RetryWaits {
-    pub(super) fn new(prefetch: u16) -> Self {
-        Self { waiting: Mutex::default(), timers: Semaphore::new(prefetch.into()) }
+/// A place in the quarter of the prefetch.
+pub(super) struct WaitPermit<'a>(&'a AtomicU16);
+
+impl Drop for WaitPermit<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    pub(super) fn try_acquire_wait(&self) -> Option<WaitPermit<'_>> {
+        let share = self.settings.capped(self.control.desired().prefetch) / 4;
+        let waiting = &self.retry_waits.waiting;
+        let acquire = |count| (count < share).then(|| count + 1);
+        waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, acquire).ok()?;
+        Some(WaitPermit(waiting))
     }
 
-    /// Waits at least `delay`, unless the consumer is interrupted. `is_starved` tells whether no
-    /// delivery is ready for a handler.
-    pub(super) async fn wait(
+    /// Waits after a failed `attempt`, or returns the delay queue that does. `requested` is the
+    /// handler's `retry_after`. A suspect does not wait here, because it holds up the consumer.
+    pub(super) async fn wait_for_retry(
         &self,
-        cx: &HandlerContext,
-        control: &Control,
-        is_starved: impl Fn() -> bool,
-        delay: Duration,
-    ) {
-        if delay.is_zero() {
-            return;
-        }
-        let subscription = self.update(control, is_starved(), |waiting| {
-            waiting.total += 1;
-            waiting.current += 1;
-        });
-        let acknowledged = || cx.counters.read().acknowledged;
-        let before = acknowledged();
-        let slowed = async {
-            let _timer = self.timers.acquire().await;
-            sleep(delay).await;
+        attempt: u32,
+        requested: Option<Duration>,
+        is_suspect: bool,
+    ) -> Wait {
+        let Settings { queue, policy, declares, .. } = &self.settings;
+        let plan = |policy: &RetryPolicy, may_declare| match requested {
+            Some(delay) => policy.with_delay(queue, delay, may_declare).wait(queue, 1),
+            None => policy.wait(queue, attempt),
         };
-        let on_time = async {
-            sleep(delay).await;
-            while acknowledged() == before {
-                sleep(RECHECK).await;
+        let is_outage = self.count_failure() > OUTAGE;
+        let mut wait = plan(policy, *declares);
+        if let (Some(_), Wait::InBroker(rung)) = (requested, &wait)
+            && !policy.rungs(queue).contains(rung)
+            && !self.declare_once(rung).await
+        {
+            wait = plan(policy, false);
+        }
+        let Wait::InConsumer(delay) = wait else { return wait };
+        if is_suspect || delay.is_zero() {
+            return Wait::InConsumer(Duration::ZERO);
+        }
+        let permit = self.try_acquire_wait();
+        if permit.is_none()
+            && *declares
+            && let Wait::InBroker(rung) = plan(&policy.overflowing(), true)
+            && self.declare_once(&rung).await
+        {
+            if is_outage {
+                // Otherwise a whole backlog would use up its attempts within one retry schedule.
+                self.cx.sleep(delay.min(HOLD)).await;
             }
-        };
-        tokio::select! {
-            () = cx.interrupted() => {}
-            () = slowed => {}
-            () = on_time => {}
+            return Wait::InBroker(rung);
         }
-        self.update(control, is_starved(), |waiting| {
-            waiting.total -= 1;
-            waiting.current -= usize::from(waiting.subscription == subscription);
-        });
+        self.cx.sleep(delay).await;
+        wait
     }
 
-    /// Applies `change`, and has the subscription replaced if retries fill half of its prefetch.
-    /// Returns the subscription that the change applied to.
-    fn update(
-        &self,
-        control: &Control,
-        is_starved: bool,
-        change: impl FnOnce(&mut Waiting),
-    ) -> u64 {
-        let prefetch = usize::from(control.desired().prefetch);
-        let mut waiting = self.waiting.lock();
-        change(&mut waiting);
-        let subscription = waiting.subscription;
-        if is_starved && waiting.current * 2 >= prefetch && waiting.total < prefetch * MAX_WINDOWS {
-            (waiting.current, waiting.subscription) = (0, subscription + 1);
-            control.replace_subscription();
+    /// Returns the number of failures since the last success.
+    fn count_failure(&self) -> u32 {
+        let acknowledged = self.cx.counters.read().acknowledged;
+        let mut failures = self.retry_waits.failures.lock();
+        let before = if failures.0 == acknowledged { failures.1 } else { 0 };
+        *failures = (acknowledged, before.saturating_add(1));
+        failures.1
+    }
+
+    /// Returns whether the delay queue can be used.
+    async fn declare_once(&self, rung: &Rung) -> bool {
+        let mut declared = self.retry_waits.declared.lock().await;
+        if !declared.contains_key(&rung.name) {
+            if let Err(error) = self.declare(rung).await {
+                let queue = &self.cx.queue;
+                tracing::warn!(%queue, %error, "failed to declare a delay queue; waiting without it");
+                return false;
+            }
+            declared.insert(rung.name.clone(), rung.clone());
         }
-        subscription
+        true
+    }
+
+    /// Declares `name` again if it is a delay queue that was declared on first use.
+    pub(super) async fn redeclare_delay_queue(&self, name: &str) {
+        let rung = self.retry_waits.declared.lock().await.remove(name);
+        if let Some(rung) = rung {
+            self.declare_once(&rung).await;
+        }
+    }
+
+    /// The consumer's queue may have been recreated without its binding to the retry exchange.
+    pub(super) async fn forget_delay_queues(&self) {
+        self.retry_waits.declared.lock().await.clear();
+    }
+
+    async fn declare(&self, rung: &Rung) -> Result<()> {
+        declare_delay_queue(&*self.cx.client.consuming_link().await?, &self.cx.queue, rung).await
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     lifecycle::GRACE,
     retry::Wait,
     telemetry::SpanEvent,
-    topology::{classic_fallback, dead_letter_queue, declare_for_consumer, parking_queue},
+    topology::{classic_fallback, dead_letter_queue, parking_queue},
     transport::{BoxFuture, Outgoing, Settler, properties_frame_len},
 };
 
@@ -154,22 +154,11 @@ impl<'t> AckToken<'t> {
             let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
             return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
         }
-        let wait = match delay {
-            Some(delay) => self.requested_wait(delay).await,
-            None => policy.wait(&cx.queue, attempt),
-        };
-        let (copy, delay) = match wait {
-            Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
-            // A suspect holds up the consumer until it is settled.
-            Wait::InConsumer(_) if self.is_suspect => {
-                (copies::next_attempt(received, &cx.queue), Duration::ZERO)
-            }
-            Wait::InConsumer(wait) => {
-                let Shared { retry_waits, control, dispatcher, .. } = self.consumer;
-                retry_waits.wait(cx, control, || dispatcher.is_starved(), wait).await;
-                (copies::next_attempt(received, &cx.queue), wait)
-            }
-        };
+        let (copy, delay) =
+            match self.consumer.wait_for_retry(attempt, delay, self.is_suspect).await {
+                Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
+                Wait::InConsumer(waited) => (copies::next_attempt(received, &cx.queue), waited),
+            };
         let settlement = self.replace(received, copy, reason, Settlement::Retried).await;
         if settlement == Settlement::Retried {
             SpanEvent::Retried { attempt, delay, reason }.add();
@@ -179,24 +168,6 @@ impl<'t> AckToken<'t> {
             );
         }
         settlement
-    }
-
-    /// Where to wait for the `delay` that the handler asked for. Declares its delay queue if needed.
-    async fn requested_wait(&self, delay: Duration) -> Wait {
-        let Settings { client, queue, policy, declares, .. } = self.settings;
-        let requested = policy.with_delay(queue, delay, *declares);
-        let wait = requested.wait(queue, 1);
-        let Wait::InBroker(rung) = &wait else { return wait };
-        if policy.rungs(queue).contains(rung) {
-            return wait;
-        }
-        // Declared every time, because a missing queue is otherwise noticed only for the policy's own.
-        let declare = async {
-            declare_for_consumer(&*client.consuming_link().await?, queue, &requested).await
-        };
-        let Err(error) = declare.await else { return wait };
-        tracing::warn!(%queue, %error, "failed to declare the delay queue for retry_after");
-        policy.with_delay(queue, delay, false).wait(queue, 1)
     }
 
     /// Moves the message to the tail of its queue without using an attempt or the delivery limit. If
@@ -329,6 +300,7 @@ impl<'t> AckToken<'t> {
             if is_delayed {
                 cx.meter.rung_missing(&copy.routing_key);
                 SpanEvent::RungMissing { rung: &copy.routing_key }.add();
+                self.consumer.redeclare_delay_queue(&copy.routing_key).await;
             }
             // The queue may have been deleted since this consumer declared it.
             if redeclare(self.settings, &*self.consumer.processor).await {

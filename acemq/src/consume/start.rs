@@ -122,7 +122,7 @@ impl StartConsumer {
             dispatcher: Dispatcher::new(settings.concurrency),
             control,
             crashes: Crashes::new(settings.crash_limit, self.processor.lease()),
-            retry_waits: RetryWaits::new(settings.prefetch),
+            retry_waits: RetryWaits::default(),
             timed_out: TimedOut::default(),
             outcomes: Outcomes::default(),
             is_group_member,

@@ -16,8 +16,6 @@ use crate::{
 pub(super) struct Subscribed {
     pub(super) channel: Box<dyn ConsumeChannel>,
     pub(super) prefetch: u16,
-    /// See [`DesiredState::subscription`].
-    pub(super) subscription: u64,
     /// The subscription is cancelled, but the channel stays open for settlements.
     pub(super) paused: bool,
     /// A delivery whose ordering key has not been read yet.
@@ -57,13 +55,7 @@ impl Subscribed {
         let prefetch = desired.prefetch;
         let subscription = Subscription { queue, prefetch, exclusive: *exclusive, arguments };
         let channel = link.subscribe(subscription).await?;
-        Ok(Self {
-            channel,
-            prefetch,
-            subscription: desired.subscription,
-            paused: false,
-            unkeyed: None,
-        })
+        Ok(Self { channel, prefetch, paused: false, unkeyed: None })
     }
 
     /// Cancels the subscription and passes the deliveries that had already arrived to `arrived`.

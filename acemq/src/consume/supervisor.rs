@@ -111,12 +111,11 @@ impl Supervisor {
         desired: &DesiredState,
     ) -> Option<Subscribed> {
         let Shared { cx, settings, .. } = &*self.shared;
-        let DesiredState { prefetch, subscription, .. } = *desired;
+        let prefetch = desired.prefetch;
         let is_resized = subscribed.prefetch != prefetch;
         if settings.is_ordered() && (desired.is_suspended() || is_resized) {
             return self.close_ordered(subscribed).await;
         }
-        let is_replaced = subscribed.subscription != subscription && !settings.exclusive;
         let deadline = Instant::now() + cx.client.options().connect_timeout;
         let applied = match (subscribed.paused, desired.is_suspended()) {
             (_, true) => {
@@ -130,16 +129,14 @@ impl Supervisor {
                     failed => failed,
                 }
             }
-            (false, false) if is_resized || is_replaced => {
-                subscribed.channel.set_prefetch(prefetch).await
-            }
+            (false, false) if is_resized => subscribed.channel.set_prefetch(prefetch).await,
             (false, false) => Ok(()),
         };
         if let Err(error) = applied {
             self.lost(&ConsumeEnd::Lost(error.to_string()));
             return None;
         }
-        Some(Subscribed { paused: desired.is_suspended(), prefetch, subscription, ..subscribed })
+        Some(Subscribed { paused: desired.is_suspended(), prefetch, ..subscribed })
     }
 
     /// Stops deliveries and requeues those that no handler has started. `by_copy` preserves their
@@ -232,6 +229,7 @@ impl Supervisor {
             // closes the whole connection (541).
             backoff.pause().await;
         }
+        self.shared.forget_delay_queues().await;
         let mut attempt = 1_u32;
         loop {
             let desired = control.watch(settings).current();

@@ -15,7 +15,8 @@ const JITTER: f64 = 0.2;
 ///
 /// By default, delays of 30 seconds or more use one broker queue per delay, such as
 /// `{queue}.retry.quorum.5m`, so a restart does not shorten them. Shorter delays run in the
-/// consumer, where they hold up neither a handler nor other messages. The message carries its attempt number.
+/// consumer, up to a quarter of its prefetch, and then overflow to such queues too. The message
+/// carries its attempt number.
 ///
 /// ```
 /// use std::time::Duration;
@@ -99,9 +100,9 @@ impl RetryPolicy {
         self
     }
 
-    /// Sets the shortest delay that uses a delay queue. Default 30 seconds. Zero keeps all delays
-    /// in the consumer, where they must be shorter than the broker's consumer timeout (30 minutes
-    /// by default).
+    /// Sets the shortest delay that always uses a delay queue. Default 30 seconds. Zero keeps all
+    /// delays in the consumer, where they can fill the prefetch and must be shorter than the
+    /// broker's consumer timeout (30 minutes by default).
     pub fn wait_in_broker_from(mut self, threshold: Duration) -> Self {
         self.broker_wait_from = threshold;
         self
@@ -178,6 +179,12 @@ impl RetryPolicy {
             None => (delay.min(LONGEST_IN_CONSUMER), Duration::ZERO),
         };
         Self { broker_wait_from, quorum_rungs: self.quorum_rungs, ..Self::fixed(2, delay) }
+    }
+
+    /// The policy for a consumer that has no room for more waiting retries. A threshold of zero,
+    /// which rules out delay queues, stays.
+    pub(crate) fn overflowing(&self) -> Self {
+        self.clone().wait_in_broker_from(self.broker_wait_from.min(Duration::from_nanos(1)))
     }
 
     /// How long whoever waits in the process does so after `attempt` failed.

@@ -39,7 +39,8 @@ mod stream;
 use std::time::Duration;
 
 pub(crate) use self::declare::{
-    declare_auxiliary_topology, declare_for_consumer, declare_untyped_dead_letters,
+    declare_auxiliary_topology, declare_delay_queue, declare_for_consumer,
+    declare_untyped_dead_letters,
 };
 pub(crate) use self::existing::{differences, require_delay_queue};
 pub(crate) use self::names::{

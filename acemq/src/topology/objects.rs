@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    retry::RetryPolicy,
+    retry::Rung,
     transport::{
         BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name,
         check_queue_name,
@@ -70,7 +70,7 @@ impl Objects {
                 return refuse("`retries()` requires a named queue");
             }
             policy.check()?;
-            after = Self::waiting(name, policy);
+            after = Self::waiting(name, &policy.rungs(name));
         }
         Ok((before, after))
     }
@@ -92,10 +92,10 @@ impl Objects {
     }
 
     /// Where the messages of a queue wait for their next attempt.
-    pub(super) fn waiting(queue: &str, policy: &RetryPolicy) -> Self {
+    pub(super) fn waiting(queue: &str, rungs: &[Rung]) -> Self {
         let mut objects = Self::default();
         objects.exchange(Exchange::direct(RETRY_EXCHANGE).0);
-        for rung in policy.rungs(queue) {
+        for rung in rungs {
             let waiting =
                 Queue::waiting(&rung.name, rung.wait, (RETRY_EXCHANGE, queue), rung.is_quorum);
             objects.queues.push(waiting.spec);
