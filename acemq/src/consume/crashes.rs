@@ -1,9 +1,9 @@
 //! Finding the message that crashes the process.
 //!
-//! A crash redelivers every prefetched message, so the broker's delivery count cannot tell which
-//! one was at fault. After two crashes a message becomes a *suspect*: it is replaced by a copy that
-//! records the count in a header. A client holds one suspect at a time, so a suspect that is
-//! redelivered was running when its process died.
+//! A crash redelivers every prefetched message, and so does a deploy. The broker's delivery count
+//! therefore cannot tell which message was at fault, if any. One that nears the delivery limit
+//! becomes a *suspect*: it is replaced by a copy that records the count in a header. A client holds
+//! one suspect at a time, so a suspect that is redelivered was running when its process died.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -16,16 +16,19 @@ use crate::{
     transport::Delivery,
 };
 
-pub(super) const DEFAULT_LIMIT: u32 = 5;
+const DEFAULT_LIMIT: u32 = 15;
 
-/// The count from which a message is a suspect.
+/// Half of RabbitMQ's default delivery limit. By default, a message is a suspect from this count.
+const NEAR_DELIVERY_LIMIT: u32 = 10;
+
+/// The count from which a message is a suspect if the user has set a limit.
 pub(super) const SUSPECT: u32 = 2;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Screening {
     Clear,
     /// It runs like any other, but may have caused the last crash.
-    CrashedOnce,
+    Redelivered,
     /// Its count has risen, and has to be recorded by a copy.
     Record,
     /// It must run as the client's only suspect.
@@ -35,13 +38,8 @@ pub(super) enum Screening {
 
 impl Screening {
     pub(super) fn is_clear(&self) -> bool {
-        matches!(self, Self::Clear | Self::CrashedOnce)
+        matches!(self, Self::Clear | Self::Redelivered)
     }
-}
-
-pub(super) fn is_suspect(delivery: &Delivery) -> bool {
-    let crashes = delivery.properties.headers.get(CRASHES).and_then(HeaderValue::as_i64);
-    crashes.is_some_and(|crashes| crashes >= SUSPECT.into())
 }
 
 pub(super) struct Crashes {
@@ -49,8 +47,8 @@ pub(super) struct Crashes {
     limit: Option<u32>,
     /// The lease of the idempotency store.
     lease: Option<Duration>,
-    /// Whether this consumer has caused redeliveries itself, by a reconnect, pause or requeue. It
-    /// then counts none. After a real crash, the restarted process does.
+    /// Whether this consumer has caused redeliveries itself, by a reconnect or pause. It then
+    /// counts no crashes. After a real crash, the restarted process does.
     has_requeued: AtomicBool,
 }
 
@@ -61,6 +59,15 @@ impl Crashes {
 
     pub(super) fn note_requeue(&self) {
         self.has_requeued.store(true, Ordering::Relaxed);
+    }
+
+    fn suspect_from(&self) -> u32 {
+        if self.limit.is_some() { SUSPECT } else { NEAR_DELIVERY_LIMIT }
+    }
+
+    pub(super) fn is_suspect(&self, delivery: &Delivery) -> bool {
+        let crashes = delivery.properties.headers.get(CRASHES).and_then(HeaderValue::as_i64);
+        crashes.is_some_and(|crashes| crashes >= self.suspect_from().into())
     }
 
     /// Classifies a delivery, and updates the count in its headers.
@@ -78,30 +85,32 @@ impl Crashes {
             clock.now().duration_since(deferred_at).is_ok_and(|since| since < lease / 2)
         });
         // A classic queue counts no deliveries, so every restart would need copies.
-        let is_counted = deliveries.is_some() || self.limit.is_some();
-        let is_crash =
-            delivery.redelivered && is_counted && !self.has_requeued.load(Ordering::Relaxed);
+        let is_counted = delivery.redelivered && (deliveries.is_some() || self.limit.is_some());
+        let returns = if is_counted { deliveries.unwrap_or(1) } else { 0 };
+        let is_crash = is_counted && !is_leased && !self.has_requeued.load(Ordering::Relaxed);
         delivery.redelivered |= recorded > 0;
         if self.limit == Some(u32::MAX) {
             return Screening::Clear;
         }
-        if is_leased || !is_crash {
-            let is_suspect = recorded >= SUSPECT && !is_leased;
+        let suspect_from = self.suspect_from();
+        // Near the delivery limit a message is copied whatever the cause, or the broker would drop it.
+        if !is_crash && returns < NEAR_DELIVERY_LIMIT {
+            let is_suspect = recorded >= suspect_from && !is_leased;
             return if is_suspect { Screening::Suspect } else { Screening::Clear };
         }
-        let crashes = match recorded {
-            ..SUSPECT => recorded.saturating_add(deliveries.unwrap_or(1)).min(SUSPECT),
-            _ => recorded.saturating_add(1),
+        let crashes = match recorded < suspect_from {
+            true => recorded.saturating_add(returns).min(suspect_from),
+            false => recorded.saturating_add(is_crash.into()),
         };
-        if crashes >= self.limit.unwrap_or(DEFAULT_LIMIT) {
+        if is_crash && crashes >= self.limit.unwrap_or(DEFAULT_LIMIT) {
             return Screening::DeadLetter(format!(
                 "the process crashed {crashes} times while this message was in flight"
             ));
         }
         headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(crashes)));
         headers.remove(DEFERRED_AT);
-        if crashes < SUSPECT && deliveries.is_some() {
-            Screening::CrashedOnce
+        if crashes < suspect_from && deliveries.is_some() {
+            Screening::Redelivered
         } else {
             Screening::Record
         }

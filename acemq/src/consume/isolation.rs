@@ -67,7 +67,7 @@ pub(super) async fn isolate(
     for (screening, delivery) in arrived {
         let mut task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
         match screening {
-            Screening::Clear | Screening::CrashedOnce => {}
+            Screening::Clear | Screening::Redelivered => {}
             Screening::DeadLetter(reason) => task.key = OrderKey::Invalid(reason),
             Screening::Suspect if permit.is_some() => task.suspect = permit.take(),
             Screening::Suspect | Screening::Record => {

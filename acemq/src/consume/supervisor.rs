@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     control::{DesiredState, Watcher},
-    crashes::{Screening, is_suspect},
+    crashes::Screening,
     dispatch::Task,
     isolation::{Probation, isolate, wait_for_suspect},
     order::OrderKey,
@@ -156,7 +156,7 @@ impl Supervisor {
             if subscribed.paused { Ok(()) } else { subscribed.cancel(deadline, arrived).await };
         // Another process would count a requeued suspect as a crash.
         let (copied, requeued): (Vec<_>, Vec<_>) =
-            tasks.into_iter().partition(|task| by_copy || is_suspect(&task.delivery));
+            tasks.into_iter().partition(|task| by_copy || crashes.is_suspect(&task.delivery));
         for task in requeued {
             crashes.note_requeue();
             settler.nack(task.delivery.tag, true);
@@ -281,7 +281,7 @@ impl Supervisor {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
                     Screening::Clear => OrderKey::Unordered,
                     // After a restart it may crash the process again, with suspects behind it.
-                    Screening::CrashedOnce if !is_first => OrderKey::Unordered,
+                    Screening::Redelivered if !is_first => OrderKey::Unordered,
                     flagged => return Stop::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,
