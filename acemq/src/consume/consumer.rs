@@ -165,9 +165,9 @@ impl Consumer {
         self.shared.settings.error(kind, what, why)
     }
 
-    /// Shuts down gracefully: unsubscribes, requeues prefetched messages and waits for running
-    /// handlers, up to the client's drain timeout. Retries waiting in the consumer move to the tail
-    /// of the queue immediately. Repeated calls return the first call's result.
+    /// Shuts down gracefully: waits for running handlers, up to the client's drain timeout, then
+    /// requeues prefetched messages in order and unsubscribes. Retries waiting in the consumer move
+    /// to the tail of the queue immediately. Repeated calls return the first call's result.
     ///
     /// # Errors
     /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and

@@ -335,10 +335,10 @@ impl<'t> AckToken<'t> {
         self.requeue()
     }
 
-    /// An ordered consumer sends no nack. It is about to close its channel, which requeues all
-    /// deliveries in order.
+    /// A closing or ordered consumer sends no nack. It is about to close its channel, which
+    /// requeues all deliveries in order.
     fn requeue(&self) -> Settlement {
-        if !self.settings.is_ordered() {
+        if !self.settings.is_ordered() && !self.cx.lifecycle.is_closing() {
             self.used.store(true, Ordering::Relaxed);
             self.consumer.crashes.note_requeue();
             self.settler.nack(self.tag, true);

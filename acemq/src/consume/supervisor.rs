@@ -7,6 +7,7 @@ use std::{
     task::Poll,
 };
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -322,22 +323,20 @@ impl Supervisor {
         OrderKey::Unordered
     }
 
-    /// Requeues unstarted deliveries, waits for the handlers and flushes their settlements. An
-    /// ordered consumer requeues only by closing its channel.
-    async fn drain(&self, mut open: Option<Subscribed>) {
+    /// Waits for the handlers, then closes the channel, which requeues the unstarted deliveries in
+    /// order. A cancel before that would let another consumer start on later messages.
+    async fn drain(&self, open: Option<Subscribed>) {
         let Shared { cx, settings, dispatcher, flush_timed_out, .. } = &*self.shared;
         dispatcher.stop();
-        if let Some(subscribed) = open.as_mut().filter(|_| !settings.is_ordered())
-            && let Err(error) =
-                self.cancel_and_requeue(subscribed, cx.lifecycle.deadline(), false).await
-        {
-            tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
-        }
+        let had_suspect = cx.client.suspect_lock().try_lock().is_none();
         cx.drain().await;
-        if let Some(Subscribed { channel, .. }) = open {
-            let close = match settings.is_ordered() {
-                true => channel.close_ordered(settings.is_single_active()),
-                false => channel.close(),
+        if let Some(mut subscribed) = open {
+            if !settings.is_ordered() {
+                self.release_suspects(&mut subscribed, had_suspect).await;
+            }
+            let close = match subscribed.paused {
+                true => subscribed.channel.close(),
+                false => subscribed.channel.close_ordered(settings.is_single_active()),
             };
             match timeout_at(cx.lifecycle.cleanup_deadline(), close).await {
                 Ok(Ok(())) => {}
@@ -349,5 +348,25 @@ impl Supervisor {
             }
         }
         dispatcher.clear();
+    }
+
+    /// Requeues suspects by copy, because closing the channel would count as a crash against them.
+    async fn release_suspects(&self, subscribed: &mut Subscribed, mut has_suspect: bool) {
+        let Shared { cx, dispatcher, crashes, .. } = &*self.shared;
+        let settler = subscribed.channel.settler();
+        while let Some(ConsumeEvent::Delivery(delivery)) =
+            poll_fn(|context| subscribed.channel.poll_next(context)).now_or_never()
+        {
+            has_suspect |= crashes.is_suspect(&delivery);
+            let task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
+            self.shared.spawn(dispatcher.add(task));
+        }
+        if has_suspect
+            && settler.is_open()
+            && let Err(error) =
+                self.cancel_and_requeue(subscribed, cx.lifecycle.cleanup_deadline(), false).await
+        {
+            tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
+        }
     }
 }
