@@ -1,7 +1,7 @@
 //! Settlement, the only place that acknowledges.
 //!
-//! The original is acknowledged after its copy is confirmed. If the copy fails, the original is
-//! requeued with backoff.
+//! The original is acknowledged after its copy is confirmed. If the copy fails, the original moves
+//! to the tail of its queue with backoff. A nack would use up a quorum queue's delivery limit.
 
 use std::{
     sync::{
@@ -13,7 +13,7 @@ use std::{
 
 use tokio::time::timeout;
 
-use super::{settings::Settings, shared::Shared, subscription::redeclare};
+use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
     handler::{
@@ -38,6 +38,8 @@ pub(super) struct AckToken<'a> {
     tag: u64,
     /// Whether a requeue would count as a crash. See [`super::crashes`].
     pub(super) is_suspect: bool,
+    /// Whether it stays in the consumer while its copy fails, instead of moving to the tail.
+    pub(super) keeps_place: bool,
     /// A second settlement would close the channel.
     used: AtomicBool,
 }
@@ -45,7 +47,8 @@ pub(super) struct AckToken<'a> {
 impl<'t> AckToken<'t> {
     pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
         let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
-        Self { consumer, cx, settings, settler, tag, is_suspect: false, used }
+        let keeps_place = settings.is_ordered();
+        Self { consumer, cx, settings, settler, tag, is_suspect: false, keeps_place, used }
     }
 
     pub(super) fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict) -> Settle<'a> {
@@ -68,14 +71,16 @@ impl<'t> AckToken<'t> {
             }
             Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received)),
             Verdict::Returned => return Settle::Done(self.requeue()),
-            Verdict::CommitUnknown => Box::pin(self.requeue_after(cx.pacing.failed(COMMIT))),
+            Verdict::CommitUnknown => {
+                Box::pin(self.requeue_after(received, cx.pacing.failed(COMMIT)))
+            }
             Verdict::ForwardFailed { target, reason } => {
                 let wait = cx.publish_failed(target);
                 tracing::warn!(
                     queue = %cx.queue, message_id = received.envelope.id(), stop = target, reason,
-                    "failed to publish a handler's output; requeueing the message in {wait:?}"
+                    "failed to publish a handler's output; requeueing the message within {wait:?}"
                 );
-                Box::pin(self.requeue_after(wait))
+                Box::pin(self.requeue_after(received, wait))
             }
             Verdict::InProgress => Box::pin(async {
                 cx.sleep(cx.in_progress_wait).await;
@@ -180,7 +185,12 @@ impl<'t> AckToken<'t> {
         .await
     }
 
-    async fn requeue_as(&self, received: &Received, mut copy: Outgoing) -> Settlement {
+    async fn requeue_as(&self, received: &Received, copy: Outgoing) -> Settlement {
+        if self.move_to_tail(received, copy).await { Settlement::Returned } else { self.requeue() }
+    }
+
+    /// Returns `false` if the copy failed, so that the message is still unsettled.
+    async fn move_to_tail(&self, received: &Received, mut copy: Outgoing) -> bool {
         let cx = self.cx;
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, cx.client.frame_max());
@@ -190,7 +200,10 @@ impl<'t> AckToken<'t> {
         let is_copied = self.settler.is_open()
             && !cx.client.is_blocked()
             && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));
-        if is_copied { self.ack(Settlement::Returned) } else { self.requeue() }
+        if is_copied {
+            self.ack(Settlement::Returned);
+        }
+        is_copied
     }
 
     /// Moves the message to the dead-letter or parking queue.
@@ -262,26 +275,27 @@ impl<'t> AckToken<'t> {
                 Err(error) => error,
             };
             let wait = cx.publish_failed(target);
-            let next =
-                if self.settings.is_ordered() { "will be retried" } else { "will be requeued" };
             tracing::warn!(
                 queue = %cx.queue, target, %error,
-                "failed to publish a message's copy; the message {next} in {wait:?}"
+                "failed to publish a message's copy; trying again within {wait:?}"
             );
-            if !self.keep_after(wait).await {
+            if !self.keep_after(received, wait).await {
                 return Settlement::Returned;
             }
         }
     }
 
-    /// Waits, then requeues the message. An ordered consumer keeps it instead and gets `true`,
-    /// because the next message would overtake a requeued one.
-    pub(super) async fn keep_after(&self, wait: Duration) -> bool {
-        let is_kept = self.cx.sleep(wait).await && self.settings.is_ordered();
-        if !is_kept {
+    /// Waits, then moves the message to the tail of its queue. Returns `true` if the message is still
+    /// held instead, because it keeps its place or that copy failed too.
+    pub(super) async fn keep_after(&self, received: &Received, wait: Duration) -> bool {
+        let permit = self.consumer.try_acquire_wait().filter(|_| !self.is_suspect);
+        let wait = if permit.is_some() || self.keeps_place { wait } else { wait.min(HOLD) };
+        if !self.cx.sleep(wait).await {
             self.requeue();
+            return false;
         }
-        is_kept
+        self.keeps_place
+            || !self.move_to_tail(received, copies::raw(received, &self.cx.queue)).await
     }
 
     /// Returns `false` without publishing if the broker has taken the original back, because the
@@ -330,9 +344,9 @@ impl<'t> AckToken<'t> {
         if self.settler.ack(self.tag) { settlement } else { Settlement::Returned }
     }
 
-    async fn requeue_after(&self, wait: Duration) -> Settlement {
-        self.cx.sleep(wait).await;
-        self.requeue()
+    async fn requeue_after(&self, received: &Received, wait: Duration) -> Settlement {
+        while self.keep_after(received, wait).await && self.settler.is_open() {}
+        Settlement::Returned
     }
 
     /// A closing or ordered consumer sends no nack. It is about to close its channel, which

@@ -29,8 +29,7 @@ use crate::{
 /// waiting for its thread.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// The delay before requeueing after a panic outside the handler. Each requeue counts against a
-/// quorum queue's delivery limit.
+/// The delay before requeueing after a panic outside the handler.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 
 impl Shared {
@@ -92,6 +91,8 @@ impl Shared {
             let received = Arc::new(self.read(*delivery));
             let mut token = AckToken::new(&self, &*settler, received.tag);
             token.is_suspect = suspect.is_some();
+            // At the tail, a message that has reached the crash limit would run again.
+            token.keeps_place |= matches!(key, OrderKey::Invalid(_));
             let slot = WorkerSlot {
                 shared: &self,
                 settler: &settler,
@@ -157,7 +158,7 @@ impl WorkerSlot<'_> {
             // A tracing layer, for example. Neither the worker nor the delivery may be lost.
             tracing::error!(queue = %cx.queue, "a settlement panicked");
             let is_held = self.token.is_unsettled() && self.halt.get().is_none();
-            if !(is_held && self.token.keep_after(AFTER_PANIC).await && self.is_open()) {
+            if !(is_held && self.token.keep_after(received, AFTER_PANIC).await && self.is_open()) {
                 return;
             }
         }

@@ -1,7 +1,4 @@
-//! Backoff before requeueing a message whose copy failed.
-//!
-//! Each requeue counts against a quorum queue's delivery limit. Without backoff, 20 are used in a
-//! quarter of a second.
+//! Backoff for a message whose copy failed, so that its handler does not rerun in a tight loop.
 
 use std::{collections::HashMap, time::Duration};
 
