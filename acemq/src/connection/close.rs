@@ -29,7 +29,7 @@ impl Client {
     /// Shuts down gracefully. Calling it again is harmless. These steps share the drain timeout:
     ///
     /// 1. Relays finish their current batch.
-    /// 2. Consumers stop, requeue prefetched messages and wait for running handlers.
+    /// 2. Consumers wait for running handlers, then requeue prefetched messages.
     /// 3. Requesters fail their pending requests.
     /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///

@@ -79,7 +79,8 @@ pub(super) async fn isolate(
     }
     drop(permit);
     let has_moved = !moved.is_empty();
-    shared.requeue_copies(moved).await;
+    // Those that cannot be moved run as they are. A nack would bring them back until they are dropped.
+    ready.extend(shared.move_to_tail(moved).await);
     // The broker must have those acks before the suspect can end the process.
     let ping = async { cx.client.consuming_link().await?.ping().await };
     if !matches!(timeout(bound, ping).await, Ok(Ok(()))) {

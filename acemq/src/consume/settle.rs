@@ -69,7 +69,7 @@ impl<'t> AckToken<'t> {
                 count(&cx.counters.duplicates);
                 return Settle::Done(self.ack(Settlement::Acknowledged));
             }
-            Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received)),
+            Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received, false)),
             Verdict::Returned => return Settle::Done(self.requeue()),
             Verdict::CommitUnknown => {
                 Box::pin(self.requeue_after(received, cx.pacing.failed(COMMIT)))
@@ -132,8 +132,7 @@ impl<'t> AckToken<'t> {
                     () = cx.interrupted() => true,
                 }
             {
-                // The process survived the attempt, so this copy has no crash count.
-                return self.requeue_as(received, copies::raw(received, &cx.queue)).await;
+                return self.requeue_copy(received, true).await;
             }
             self.retry_or_give_up(received, reason, delay, is_last).await
         })
@@ -175,23 +174,20 @@ impl<'t> AckToken<'t> {
         settlement
     }
 
-    /// Moves the message to the tail of its queue without using an attempt or the delivery limit. If
-    /// the copy fails, the message is requeued.
-    pub(super) async fn requeue_copy(&self, received: &Received) -> Settlement {
-        self.requeue_as(
-            received,
-            copies::with_crashes(received, copies::raw(received, &self.cx.queue)),
-        )
-        .await
+    /// Like [`move_to_tail`](Self::move_to_tail), but requeues the message if the copy fails.
+    pub(super) async fn requeue_copy(&self, received: &Received, has_run: bool) -> Settlement {
+        if self.move_to_tail(received, has_run).await {
+            Settlement::Returned
+        } else {
+            self.requeue()
+        }
     }
 
-    async fn requeue_as(&self, received: &Received, copy: Outgoing) -> Settlement {
-        if self.move_to_tail(received, copy).await { Settlement::Returned } else { self.requeue() }
-    }
-
-    /// Returns `false` if the copy failed, so that the message is still unsettled.
-    async fn move_to_tail(&self, received: &Received, mut copy: Outgoing) -> bool {
-        let cx = self.cx;
+    /// Moves the message to the tail of its queue without using an attempt or a delivery. One that
+    /// `has_run` without a crash loses its crash count. Returns `false` if the copy failed.
+    pub(super) async fn move_to_tail(&self, received: &Received, has_run: bool) -> bool {
+        let (cx, copy) = (self.cx, copies::raw(received, &self.cx.queue));
+        let mut copy = if has_run { copy } else { copies::with_crashes(received, copy) };
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, cx.client.frame_max());
         let is_aborted = cx.lifecycle.abort.is_cancelled();
@@ -279,6 +275,11 @@ impl<'t> AckToken<'t> {
                 queue = %cx.queue, target, %error,
                 "failed to publish a message's copy; trying again within {wait:?}"
             );
+            // No copy by this client can succeed, but another one may have a higher limit.
+            if error.kind() == ErrorKind::TooLarge && !self.keeps_place {
+                cx.sleep(wait).await;
+                return self.requeue();
+            }
             if !self.keep_after(received, wait).await {
                 return Settlement::Returned;
             }
@@ -294,8 +295,7 @@ impl<'t> AckToken<'t> {
             self.requeue();
             return false;
         }
-        self.keeps_place
-            || !self.move_to_tail(received, copies::raw(received, &self.cx.queue)).await
+        self.keeps_place || !self.move_to_tail(received, true).await
     }
 
     /// Returns `false` without publishing if the broker has taken the original back, because the
@@ -314,7 +314,8 @@ impl<'t> AckToken<'t> {
             if is_delayed {
                 cx.meter.rung_missing(&copy.routing_key);
                 SpanEvent::RungMissing { rung: &copy.routing_key }.add();
-                self.consumer.redeclare_delay_queue(&copy.routing_key).await;
+                let delay_queues = &self.consumer.retry_waits.delay_queues;
+                delay_queues.redeclare(&cx.client, &cx.queue, &copy.routing_key).await;
             }
             // The queue may have been deleted since this consumer declared it.
             if redeclare(self.settings, &*self.consumer.processor).await {

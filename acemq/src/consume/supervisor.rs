@@ -59,6 +59,7 @@ impl Supervisor {
             if self.probation.is_some() {
                 desired.prefetch = 1;
             }
+            shared.retry_waits.prefetch.store(desired.prefetch, Ordering::Relaxed);
             if let Some(subscribed) = open.take() {
                 open = self.reconcile(subscribed, &desired).await;
             }
@@ -158,11 +159,13 @@ impl Supervisor {
         // Another process would count a requeued suspect as a crash.
         let (copied, requeued): (Vec<_>, Vec<_>) =
             tasks.into_iter().partition(|task| by_copy || crashes.is_suspect(&task.delivery));
-        for task in requeued {
+        let requeue = |task: Task| {
             crashes.note_requeue();
             settler.nack(task.delivery.tag, true);
-        }
-        let copying = self.shared.requeue_copies(copied);
+        };
+        requeued.into_iter().for_each(requeue);
+        let copying =
+            async { self.shared.move_to_tail(copied).await.into_iter().for_each(requeue) };
         // After this error the channel is closed, which requeues the rest.
         let late = |_| Error::new(ErrorKind::Timeout, "the broker did not confirm in time");
         timeout_at(deadline.max(Instant::now() + GRACE), copying).await.map_err(late).and(cancelled)
@@ -230,7 +233,7 @@ impl Supervisor {
             // closes the whole connection (541).
             backoff.pause().await;
         }
-        self.shared.forget_delay_queues().await;
+        self.shared.retry_waits.delay_queues.forget().await;
         let mut attempt = 1_u32;
         loop {
             let desired = control.watch(settings).current();
@@ -334,10 +337,7 @@ impl Supervisor {
             if !settings.is_ordered() {
                 self.release_suspects(&mut subscribed, had_suspect).await;
             }
-            let close = match subscribed.paused {
-                true => subscribed.channel.close(),
-                false => subscribed.channel.close_ordered(settings.is_single_active()),
-            };
+            let close = subscribed.channel.close_ordered(settings.is_single_active());
             match timeout_at(cx.lifecycle.cleanup_deadline(), close).await {
                 Ok(Ok(())) => {}
                 // Redelivery after a lost connection is ordinary, and no failure of the close.

@@ -44,12 +44,15 @@ impl Shared {
     }
 
     /// Moves deliveries to the tail of the queue without using an attempt or the delivery limit.
-    pub(super) async fn requeue_copies(&self, tasks: impl IntoIterator<Item = Task>) {
-        let requeue = async |Task { delivery, settler, .. }: Task| {
-            let received = self.read(*delivery);
-            AckToken::new(self, &*settler, received.tag).requeue_copy(&received).await
+    /// Returns those whose copy failed.
+    pub(super) async fn move_to_tail(&self, tasks: Vec<Task>) -> Vec<Task> {
+        let try_move = async |task: Task| {
+            let received = self.read(Delivery::clone(&task.delivery));
+            let token = AckToken::new(self, &*task.settler, received.tag);
+            let is_moved = token.move_to_tail(&received, false).await;
+            (!is_moved).then_some(task)
         };
-        join_all(tasks.into_iter().map(requeue)).await;
+        join_all(tasks.into_iter().map(try_move)).await.into_iter().flatten().collect()
     }
 
     /// Waits for the rate limit, then takes a task. Without one, the worker's slot is free. A batch
@@ -141,7 +144,7 @@ impl WorkerSlot<'_> {
         let Shared { cx, processor, settings, timed_out, .. } = &**self.shared;
         if settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open()) {
             self.release_slot();
-            Box::pin(self.token.requeue_copy(received)).await;
+            Box::pin(self.token.requeue_copy(received, false)).await;
             return;
         }
         loop {

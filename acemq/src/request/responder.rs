@@ -113,8 +113,8 @@ impl Responder {
         self.counters.read()
     }
 
-    /// Unsubscribes, requeues prefetched requests and waits for running handlers and their replies,
-    /// up to the client's drain timeout.
+    /// Waits for running handlers and their replies, up to the drain timeout, then requeues
+    /// prefetched requests and unsubscribes.
     ///
     /// # Errors
     /// [`ErrorKind::Timeout`] if handlers were still running, in which case they are cancelled and

@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind};
 use crate::{
     connection::Client,
     error::Result,
-    retry::{RetryPolicy, Rung},
+    retry::RetryPolicy,
     stream::require_streams,
     transport::{BindTarget, BindingSpec, Link, QueueInfo, QueueSpec, Streams},
 };
@@ -172,13 +172,6 @@ pub(crate) async fn declare_for_consumer(
 ) -> Result<()> {
     let mut objects = Objects::set_aside(queue, DeadLetterType::Classic);
     objects.add(Objects::waiting(queue, &policy.rungs(queue)));
-    objects.declare(link).await
-}
-
-/// Declares one delay queue that leads back to `queue`.
-pub(crate) async fn declare_delay_queue(link: &dyn Link, queue: &str, rung: &Rung) -> Result<()> {
-    let objects = Objects::waiting(queue, std::slice::from_ref(rung));
-    objects.check_lengths()?;
     objects.declare(link).await
 }
 

@@ -33,20 +33,21 @@ mod limits;
 mod managed;
 mod names;
 mod objects;
+mod on_demand;
 mod plan;
 mod stream;
 
 use std::time::Duration;
 
 pub(crate) use self::declare::{
-    declare_auxiliary_topology, declare_delay_queue, declare_for_consumer,
-    declare_untyped_dead_letters,
+    declare_auxiliary_topology, declare_for_consumer, declare_untyped_dead_letters,
 };
 pub(crate) use self::existing::{differences, require_delay_queue};
 pub(crate) use self::names::{
     DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, check_names_of, classic_fallback, dead_letter_queue,
     holds_failures, parking_queue,
 };
+pub(crate) use self::on_demand::OnDemandDelayQueues;
 pub use self::{
     headers::HeaderMatch,
     limits::Overflow,
