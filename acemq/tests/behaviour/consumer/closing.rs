@@ -75,17 +75,18 @@ on_every_broker! {
 
         let closing = consumer.close();
         let finish = async {
-            // What no handler has begun does not wait for those that run.
-            bench.eventually_ready(&bench.queue, 98).await;
+            // Another consumer must not start on later messages while these handlers run.
+            let queue = bench.mq.inspect_queue(&bench.queue).await.unwrap().unwrap();
+            assert_eq!((queue.messages, queue.consumers), (0, 1));
             slow.permits.add_permits(100);
         };
-        let (closed, ()) = tokio::join!(closing, finish);
+        let (closed, ()) = tokio::join!(biased; closing, finish);
         closed.unwrap();
 
         assert_eq!(consumer.state(), ConsumerState::Closed);
         let finished = slow.finished.lock().unwrap().clone();
         assert_eq!((finished.len(), consumer.counters().acknowledged), (2, 2));
-        assert_eq!(bench.ready(&bench.queue).await, 98);
+        bench.eventually_ready(&bench.queue, 98).await;
         let (record, mut seen) = recorder::<String>();
         let rest = bench.mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
         for _ in 0..98 {

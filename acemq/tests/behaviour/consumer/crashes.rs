@@ -30,7 +30,7 @@ const CRASHED: i32 = 42;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A service that exits on the poison, and reports every other message to `{queue}.done`.
-async fn child(url: String, queue: String, limit: Option<u32>) {
+async fn child(url: String, queue: String, limit: u32) {
     let mq = acemq::connect(url).await.unwrap();
     let handle = async |(mq, done): (Client, String), message: Message<String>| {
         if message.payload() == "poison" {
@@ -40,10 +40,7 @@ async fn child(url: String, queue: String, limit: Option<u32>) {
     };
     let retries = RetryPolicy::exponential(5, Duration::from_secs(1), Duration::from_secs(10));
     let state = (mq.clone(), format!("{queue}.done"));
-    let mut builder = mq.consumer(queue).retry(retries);
-    if let Some(limit) = limit {
-        builder = builder.crash_limit(limit);
-    }
+    let builder = mq.consumer(queue).retry(retries).crash_limit(limit);
     let _consumer = builder.with_state(state).start(handle).await.unwrap();
     sleep(SOON * 2).await;
 }
@@ -53,7 +50,7 @@ async fn only_the_poison_is_dead_lettered(
     url: Option<String>,
     test: &str,
     poisoned: &[u32],
-    limit: Option<u32>,
+    limit: u32,
 ) {
     if let (Ok(url), Ok(queue)) = (std::env::var(CHILD_URL), std::env::var(CHILD_QUEUE)) {
         return child(url, queue, limit).await;
@@ -97,8 +94,7 @@ async fn only_the_poison_is_dead_lettered(
             () = restart_forever => {}
             () = all_settled => {}
         }
-        let times = limit.unwrap_or(5);
-        let reason = format!("the process crashed {times} times while this message was in flight");
+        let reason = format!("the process crashed {limit} times while this message was in flight");
         for _ in poisoned {
             let dead = bench.take(&bench.dead_letters()).await;
             assert_eq!(&dead.payload()[..], b"\"poison\"");
@@ -112,13 +108,13 @@ async fn only_the_poison_is_dead_lettered(
 
 #[tokio::test]
 async fn on_rabbitmq_3() {
-    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], None).await;
+    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], 5).await;
 }
 
 // promise: RT-6
 #[tokio::test]
 async fn on_rabbitmq_4() {
-    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], None).await;
+    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
 }
 
 /// With a limit of 3, one crash beside a suspect dead-letters it.
@@ -126,7 +122,7 @@ async fn on_rabbitmq_4() {
 #[tokio::test]
 async fn a_second_poison_is_not_blamed_on_suspects() {
     let test = "a_second_poison_is_not_blamed_on_suspects";
-    only_the_poison_is_dead_lettered(testkit::amqp4_url(), test, &[0, 19], Some(3)).await;
+    only_the_poison_is_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;
 }
 
 /// A service on the in-memory broker. A crash drops its connections and consumers.
@@ -197,7 +193,7 @@ impl Service {
     }
 
     async fn consume(&self, mq: &Client, queue: &str) -> Consumer {
-        let builder = mq.consumer(queue).concurrency(4).with_state(self.clone());
+        let builder = mq.consumer(queue).concurrency(4).crash_limit(5).with_state(self.clone());
         builder.start(Self::handle).await.unwrap()
     }
 
@@ -206,6 +202,12 @@ impl Service {
         dead.into_iter().map(Message::into_payload).collect()
     }
 }
+
+type Configure = fn(ConsumerBuilder<String>) -> ConsumerBuilder<String>;
+
+/// The default crash limit and an explicit one.
+const LIMITS: [(Configure, u32); 2] =
+    [(|builder| builder, 15), (|builder| builder.crash_limit(5), 5)];
 
 fn orders(prefix: &str) -> impl Iterator<Item = String> {
     (0..30).map(move |order| format!("{prefix}-{order}"))
@@ -218,13 +220,63 @@ fn poisoned() -> impl Iterator<Item = String> {
 // promise: RT-6
 #[tokio::test(start_paused = true)]
 async fn concurrent_handlers_and_other_queues_are_not_blamed() {
+    for (configure, limit) in LIMITS {
+        let service = Service::default();
+        service.fill(Queue::new("orders"), "orders", poisoned()).await;
+        service.fill(Queue::new("mails"), "mails", orders("m")).await;
+        assert_eq!(service.run(&["orders", "mails"], configure).await, limit);
+        assert_eq!(service.dead_letters("orders").await, ["poison"]);
+        assert_eq!(service.dead_letters("mails").await, [""; 0]);
+        assert_eq!(service.handled.lock().unwrap().len(), 60);
+    }
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn nine_kills_cost_no_time_or_order_and_twelve_dead_letter_nothing() {
+    let run = async |kills, configure: Configure| {
+        let service = Service::default();
+        service.fill(Queue::new("orders"), "orders", orders("o")).await;
+        service.kill("orders", kills).await;
+        let mq = acemq::connect(service.broker.url()).await.unwrap();
+        let (start, (record, mut seen)) = (Instant::now(), recorder::<String>());
+        let _consumer = configure(mq.consumer("orders")).start(record).await.unwrap();
+        let mut handled = Vec::new();
+        for _ in 0..30 {
+            handled.push(next(&mut seen).await.into_payload());
+        }
+        (start.elapsed().as_millis() / 100, handled)
+    };
+    let off = run(9, |builder| builder.crash_limit(u32::MAX)).await;
+    assert_eq!(off, (0, orders("o").collect()));
+    assert_eq!(run(9, |builder| builder).await, off);
+    assert_eq!(BTreeSet::from_iter(run(12, |builder| builder).await.1), orders("o").collect());
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_near_the_delivery_limit_are_handled_during_an_alarm() {
     let service = Service::default();
-    service.fill(Queue::new("orders"), "orders", poisoned()).await;
-    service.fill(Queue::new("mails"), "mails", orders("m")).await;
-    assert_eq!(service.run(&["orders", "mails"], |builder| builder).await, 5);
-    assert_eq!(service.dead_letters("orders").await, ["poison"]);
-    assert_eq!(service.dead_letters("mails").await, [""; 0]);
-    assert_eq!(service.handled.lock().unwrap().len(), 60);
+    service.fill(Queue::new("orders"), "orders", orders("o")).await;
+    service.kill("orders", 10).await;
+    service.broker.block("low on memory");
+    assert_eq!(service.run(&["orders"], |builder| builder).await, 0);
+    assert_eq!(service.handled.lock().unwrap().len(), 30);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnects_beyond_the_delivery_limit_lose_nothing() {
+    let service = Service::default();
+    service.fill(Queue::new("orders"), "orders", orders("o").take(3)).await;
+    let mq = acemq::connect(service.broker.url()).await.unwrap();
+    let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
+    let consumer = mq.consumer("orders").start(hang).await.unwrap();
+    for _ in 0..50 {
+        sleep(Duration::from_secs(90)).await;
+        service.broker.drop_connections();
+    }
+    drop(consumer);
+    assert_eq!(service.run(&["orders"], |builder| builder).await, 0);
+    assert_eq!(service.handled.lock().unwrap().len(), 3);
 }
 
 // promise: RT-6
@@ -292,12 +344,15 @@ async fn a_classic_queue_counts_crashes_on_request() {
 #[tokio::test(start_paused = true)]
 async fn the_count_survives_waiting_for_the_lease_of_the_crashed_process() {
     // The leases of a durable store outlive the process, and those of an in-memory store do not.
-    for failing in [&[Call::Release][..], &[]] {
-        let (service, store) = (Service::default(), Spy::on(MemoryIdempotencyStore::new()));
+    let cases =
+        [&[Call::Release][..], &[]].into_iter().flat_map(|it| LIMITS.map(|limit| (it, limit)));
+    for (failing, (configure, limit)) in cases {
+        let store = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_secs(30)));
+        let service = Service::default();
         store.fail(failing);
         service.fill(Queue::new("orders"), "orders", poisoned()).await;
-        let crashes = service.run(&["orders"], |builder| builder.idempotent(store.clone())).await;
-        assert_eq!(crashes, 5, "{failing:?}");
+        let crashes = service.run(&["orders"], |it| configure(it).idempotent(store.clone())).await;
+        assert_eq!(crashes, limit, "{failing:?}");
         assert_eq!(service.dead_letters("orders").await, ["poison"]);
         assert_eq!(service.handled.lock().unwrap().len(), 30);
     }
@@ -306,26 +361,31 @@ async fn the_count_survives_waiting_for_the_lease_of_the_crashed_process() {
 // promise: RT-6
 #[tokio::test(start_paused = true)]
 async fn restarts_and_reconnects_never_dead_letter_a_slow_message() {
-    let service = Service::default();
-    let unlimited = Queue::new("orders").argument("x-delivery-limit", 1_000);
-    service.fill(unlimited, "orders", orders("o").take(3)).await;
-    let slow = async |_: Message<String>| {
-        sleep(HOUR).await;
-        Ok(())
-    };
-    for restart in 0..30 {
-        let mq = acemq::connect(service.broker.url()).await.unwrap();
-        let consumer = mq.consumer("orders").start(slow).await.unwrap();
-        for _ in 0..restart % 3 * 5 {
-            sleep(Duration::from_secs(1)).await;
-            service.broker.drop_connections();
-            eventually("it has reconnected", SOON, async || mq.is_ready()).await;
+    for (configure, _) in LIMITS {
+        let service = Service::default();
+        let unlimited = Queue::new("orders").argument("x-delivery-limit", 1_000);
+        service.fill(unlimited, "orders", orders("o").take(3)).await;
+        let slow = async |_: Message<String>| {
+            sleep(HOUR).await;
+            Ok(())
+        };
+        for restart in 0..30 {
+            let mq = acemq::connect(service.broker.url()).await.unwrap();
+            let consumer = configure(mq.consumer("orders")).start(slow).await.unwrap();
+            for _ in 0..restart % 3 * 5 {
+                sleep(Duration::from_secs(1)).await;
+                service.broker.drop_connections();
+                eventually("it has reconnected", SOON, async || mq.is_ready()).await;
+            }
+            sleep(Duration::from_secs(2)).await;
+            assert!(
+                timeout(HOUR, mq.close()).await.unwrap().is_err(),
+                "a handler outlasts the drain"
+            );
+            assert_eq!(consumer.counters().rejected, 0, "restart {restart}");
         }
-        sleep(Duration::from_secs(2)).await;
-        assert!(timeout(HOUR, mq.close()).await.unwrap().is_err(), "a handler outlasts the drain");
-        assert_eq!(consumer.counters().rejected, 0, "restart {restart}");
+        assert_eq!(service.run(&["orders"], |builder| builder).await, 0);
+        assert_eq!(service.dead_letters("orders").await, [""; 0]);
+        assert_eq!(service.handled.lock().unwrap().len(), 3);
     }
-    assert_eq!(service.run(&["orders"], |builder| builder).await, 0);
-    assert_eq!(service.dead_letters("orders").await, [""; 0]);
-    assert_eq!(service.handled.lock().unwrap().len(), 3);
 }

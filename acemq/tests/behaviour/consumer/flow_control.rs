@@ -51,12 +51,13 @@ async fn health(mq: &Client) -> (HealthStatus, String) {
 on_every_broker! {
     async fn a_healthy_message_does_not_wait_for_the_retries_before_it(broker: Broker) {
         let bench = Bench::new(&broker).await;
-        let payloads: Vec<i32> = (-100..=0).collect();
+        broker.leaves(format!("{}.retry.quorum.29s", bench.queue));
+        let (payloads, calls) = (Vec::from_iter(-100..=0), Calls::default());
         bench.mq.publisher("", &*bench.queue).send_all(&payloads).await.unwrap();
         let consumer = bench.mq.consumer(&*bench.queue).retry(RetryPolicy::fixed(2, 29 * SECOND));
-        let consumer = consumer.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+        let consumer = consumer.with_state((Arc::clone(&calls), Instant::now())).start(call).await.unwrap();
         eventually("the healthy one is handled", SOON, async || consumer.counters().acknowledged == 1).await;
-        assert_eq!(consumer.counters().retried, 0, "it waited for a retry");
+        assert_eq!(calls.lock().unwrap().len(), 101, "it waited for a retry");
 
         bench.mq.close().await.unwrap();
         assert_eq!(consumer.counters().retried, 100);
@@ -137,16 +138,19 @@ async fn a_drain_that_times_out_names_the_handler_and_flushes_waiting_retries() 
 
 // promise: RT-7
 #[tokio::test(start_paused = true)]
-async fn healthy_messages_start_at_once_while_100_keep_failing() {
-    let (_broker, mq) = orders(Queue::new("orders"), -100..0).await;
-    let policy = RetryPolicy::exponential(8, SECOND, 300 * SECOND);
-    let builder = mq.consumer("orders").retry(policy);
-    let consumer =
-        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
-    for healthy in 1..=120 {
-        mq.send_to_queue("orders", &1).await.unwrap();
-        sleep(SECOND).await;
-        assert_eq!(consumer.counters().acknowledged, healthy);
+async fn a_healthy_message_waits_under_10_s_while_100_keep_failing() {
+    for policy in
+        [RetryPolicy::exponential(8, SECOND, 300 * SECOND), RetryPolicy::fixed(99, 9 * SECOND)]
+    {
+        let (_broker, mq) = orders(Queue::new("orders").delivery_limit(0), -100..0).await;
+        let builder = mq.consumer("orders").retry(policy);
+        let consumer =
+            builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+        for healthy in 1..=12 {
+            mq.send_to_queue("orders", &1).await.unwrap();
+            sleep(9 * SECOND).await;
+            assert_eq!(consumer.counters().acknowledged, healthy);
+        }
     }
 }
 
@@ -164,15 +168,77 @@ async fn an_outage_longer_than_the_retry_schedule_does_not_use_up_a_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_retries_are_bounded() {
-    let (broker, mq) = orders(Queue::new("orders"), -120..0).await;
-    let builder = mq.consumer("orders").prefetch(2).retry(RetryPolicy::fixed(2, 2 * SECOND));
+async fn retries_beyond_a_quarter_of_the_prefetch_overflow_if_they_may() {
+    let policy = || RetryPolicy::fixed(2, 10 * SECOND);
+    let in_consumer = policy().wait_in_broker_from(Duration::ZERO);
+    for (policy, declares, overflowed) in
+        [(policy(), true, Some(7)), (policy(), false, None), (in_consumer, true, None)]
+    {
+        let (broker, mq) = orders(Queue::new("orders"), -12..0).await;
+        let calls = Calls::default();
+        let builder = mq.consumer("orders").retry(policy).declare(declares);
+        let consumer =
+            builder.with_state((Arc::clone(&calls), Instant::now())).start(call).await.unwrap();
+        sleep(9 * SECOND).await;
+        assert_eq!(broker.queue("orders.retry.quorum.10s").map(|it| it.len()), overflowed);
+        assert_eq!(calls.lock().unwrap().len(), 12, "a retry came early");
+        broker.wait_until_idle(DAY).await.unwrap();
+        assert_eq!(consumer.counters().dead_lettered, 12);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn overflowing_retries_survive_deleted_queues() {
+    let (broker, mq) = orders(Queue::new("orders"), []).await;
+    let builder = mq.consumer("orders").prefetch(1).retry(RetryPolicy::fixed(2, SECOND));
     let consumer =
         builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
-    sleep(SECOND).await;
-    assert!((100..=104).contains(&consumer.counters().in_flight), "{:?}", consumer.counters());
+    for (deleted, sent) in ["none", "orders.retry.quorum.1s", "orders"].into_iter().zip(1..) {
+        mq.delete_queue(deleted).await.unwrap();
+        mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+        mq.send_to_queue("orders", &-1).await.unwrap();
+        sleep(60 * SECOND).await;
+        let counters = consumer.counters();
+        assert_eq!((counters.dead_lettered, counters.returned), (sent, 0), "{deleted}");
+    }
+    assert_eq!(broker.queue("orders.dlq").unwrap().len(), 3);
+}
+
+// promise: RT-3
+#[tokio::test(start_paused = true)]
+async fn five_minutes_without_a_dead_letter_queue_spend_no_delivery_and_block_nothing() {
+    let (broker, mq) = orders(Queue::new("orders").delivery_limit(0), -70..0).await;
+    mq.delete_queue("orders.dlq").await.unwrap();
+    let builder = mq.consumer("orders").declare(false);
+    let consumer =
+        builder.with_state((Calls::default(), Instant::now())).start(call).await.unwrap();
+    for healthy in 1..=60 {
+        mq.send_to_queue("orders", &1).await.unwrap();
+        sleep(5 * SECOND).await;
+        assert_eq!(consumer.counters().acknowledged, healthy);
+    }
+    mq.declare_queue(&Queue::new("orders.dlq").classic()).await.unwrap();
     broker.wait_until_idle(DAY).await.unwrap();
-    assert_eq!(consumer.counters().dead_lettered, 120);
+    assert_eq!(broker.queue("orders.dlq").unwrap().len(), 70);
+}
+
+// promise: RT-3
+#[tokio::test(start_paused = true)]
+async fn a_message_that_can_be_copied_nowhere_stays_in_the_consumer() {
+    let full = Queue::new("orders").delivery_limit(0).argument("x-max-length", 0);
+    let (broker, mq) = orders(full.argument("x-overflow", "reject-publish"), [-1]).await;
+    mq.delete_queue("orders.dlq").await.unwrap();
+    let slow = async |_: Message<i32>| {
+        sleep(SECOND).await;
+        Err::<(), _>(HandlerError::fatal("invalid"))
+    };
+    let consumer = mq.consumer("orders").prefetch(1).declare(false).start(slow).await.unwrap();
+    mq.send_to_queue("orders", &-2).await.unwrap();
+    sleep(600 * SECOND).await;
+    assert_eq!(consumer.counters().returned, 0);
+    mq.declare_queue(&Queue::new("orders.dlq").classic()).await.unwrap();
+    broker.wait_until_idle(DAY).await.unwrap();
+    assert_eq!(broker.queue("orders.dlq").unwrap().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

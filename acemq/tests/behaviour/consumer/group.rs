@@ -71,9 +71,8 @@ on_every_broker! {
         bench.eventually_ready(&bench.queue, 12).await;
         let shrinking = group.scale_to(1);
         let finishing = async {
-            // What the three had not begun is there for the others.
-            eventually("three hand back", SOON, async || bench.ready(&bench.queue).await == 15)
-                .await;
+            eventually("three are closing", SOON, async || group.members() == 1).await;
+            assert_eq!(bench.ready(&bench.queue).await, 12, "they keep their prefetch until then");
             assert_eq!((group.members(), group.counters().in_flight), (1, 4));
             gate.let_go(4);
         };

@@ -11,8 +11,9 @@ mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
 mod faults;
-#[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
+mod fleet;
 mod flow_control;
+#[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
 mod formats;
 pub(crate) mod gate;
 mod group;

@@ -176,13 +176,15 @@ on_every_broker! {
         next(&mut seen).await;
         for _ in 0..2 {
             let again = next(&mut seen).await;
-            assert!(again.redelivered());
+            assert!(!again.redelivered(), "it has spent a delivery");
             assert_eq!(again.attempt(), 1);
         }
         assert!(begun.elapsed() >= Duration::from_secs(3), "it went back unpaced");
+        // A copy may be handled before its original is settled.
+        eventually("two are returned", SOON, async || consumer.counters().returned >= 2).await;
         let counters = consumer.counters();
         assert_eq!((counters.retried, counters.dead_lettered), (0, 0));
-        assert!(counters.copies_failed >= 2 && counters.returned >= 2);
+        assert!(counters.copies_failed >= 2);
         bench.mq.close().await.unwrap();
     }
 

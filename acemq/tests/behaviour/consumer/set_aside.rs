@@ -235,8 +235,9 @@ on_every_broker! {
         let consumer = builder.start(handler).await.unwrap();
         bench.send("fails").await;
         let begun = Instant::now();
-        for again in [false, true, true] {
-            assert_eq!(next(&mut seen).await.redelivered(), again);
+        for _ in 0..3 {
+            let failing = next(&mut seen).await;
+            assert_eq!((failing.payload().as_str(), failing.redelivered()), ("fails", false));
             // The neighbours of a message that is held go on.
             bench.send("works").await;
             assert_eq!(next(&mut seen).await.payload(), "works");

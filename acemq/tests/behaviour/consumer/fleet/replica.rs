@@ -1,0 +1,170 @@
+//! The service that runs in each process of a fleet. It logs what its handler does.
+
+use std::{fs::File, io::Write as _, path::PathBuf, sync::Arc, time::Duration};
+
+use acemq::{
+    CommitError, HandlerError, MemoryIdempotencyStore, Message, Result, RetryPolicy,
+    TransactionClaim, TransactionalStore,
+    consume::{BatchClaim, BatchTransactionalStore, KeyClaim},
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+/// The variable that holds a replica's [`Config`].
+pub(super) const CONFIG: &str = "ACEMQ_TEST_REPLICA";
+/// The payload that crashes the process, and the exit code of that crash.
+pub(super) const POISON: i32 = 42_000;
+pub(super) const CRASHED: i32 = 42;
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(super) enum Kind {
+    #[default]
+    Plain,
+    Concurrent,
+    Ordered,
+    Idempotent,
+    Batch,
+    Transaction,
+    BatchInTransaction,
+    Pika,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(super) struct Config {
+    pub(super) url: String,
+    pub(super) queue: String,
+    pub(super) log: PathBuf,
+    pub(super) kind: Kind,
+    pub(super) work_millis: u64,
+    /// Whether odd payloads fail their first attempt. Negative ones are always rejected.
+    pub(super) is_flaky: bool,
+    /// Handlers hang while this file exists.
+    pub(super) hang_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(super) enum Step {
+    Subscribed,
+    Started,
+    Handled,
+    /// Logged by the test, just before the kill.
+    Killed,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(super) struct Event {
+    pub(super) step: Step,
+    pub(super) pid: u32,
+    pub(super) payload: i32,
+    pub(super) redelivered: bool,
+}
+
+impl Event {
+    pub(super) fn new(step: Step, pid: u32) -> Self {
+        Self { step, pid, payload: 0, redelivered: false }
+    }
+
+    /// One appending write, so that the log orders the events of all processes.
+    pub(super) fn append_to(self, mut log: &File) {
+        log.write_all((serde_json::to_string(&self).unwrap() + "\n").as_bytes()).unwrap();
+    }
+}
+
+type Service = Arc<(Config, File)>;
+
+async fn handle(service: Service, batch: Vec<Message<i32>>) -> Result<(), HandlerError> {
+    let (config, log) = &*service;
+    for message in batch {
+        let (payload, redelivered) = (*message.payload(), message.redelivered());
+        let event = |step| Event { step, pid: std::process::id(), payload, redelivered };
+        event(Step::Started).append_to(log);
+        match payload {
+            POISON => std::process::exit(CRASHED),
+            ..0 => return Err(HandlerError::fatal("invalid")),
+            _ if config.is_flaky && payload % 2 == 1 && message.attempt() == 1 => {
+                return Err(HandlerError::transient("not yet"));
+            }
+            _ => {}
+        }
+        if config.work_millis > 0 {
+            sleep(Duration::from_millis(config.work_millis)).await;
+        }
+        while config.hang_file.as_ref().is_some_and(|file| file.exists()) {
+            sleep(Duration::from_millis(50)).await;
+        }
+        event(Step::Handled).append_to(log);
+    }
+    Ok(())
+}
+
+/// Consumes with default settings and the tutorial's retry policy until SIGTERM.
+pub(super) async fn run(config: Config) {
+    let mq = acemq::connect(&*config.url).await.unwrap();
+    let terminated = mq.run_until_signal();
+    let log = File::options().append(true).open(&config.log).unwrap();
+    let service = Arc::new((config, log));
+    let second = Duration::from_secs(1);
+    let builder = || mq.consumer::<i32>(&*service.0.queue);
+    let retrying = builder().retry(RetryPolicy::exponential(5, second, 60 * second));
+    let (state, wait) = (Arc::clone(&service), Duration::from_millis(20));
+    let one = |service, message| handle(service, vec![message]);
+    let starting = match service.0.kind {
+        Kind::Plain => retrying.with_state(state).start(one),
+        Kind::Concurrent => retrying.concurrency(8).with_state(state).start(one),
+        Kind::Ordered => builder().ordered_by_routing_key().with_state(state).start(one),
+        Kind::Idempotent => {
+            retrying.idempotent(MemoryIdempotencyStore::new()).with_state(state).start(one)
+        }
+        Kind::Batch => retrying.batch(20, wait).with_state(state).start(handle),
+        Kind::Transaction => retrying
+            .with_state(state)
+            .start_in_transaction(Forgetful, move |service, message, ()| one(service, message)),
+        Kind::BatchInTransaction => retrying
+            .batch(20, wait)
+            .with_state(state)
+            .start_in_transaction(Forgetful, |service, batch, ()| handle(service, batch)),
+        Kind::Pika => panic!("pika runs in Python"),
+    };
+    let consumer = starting.await.unwrap();
+    let log_subscriptions = async {
+        let mut states = consumer.states();
+        loop {
+            if *states.borrow_and_update() == acemq::ConsumerState::Receiving {
+                Event::new(Step::Subscribed, std::process::id()).append_to(&service.1);
+            }
+            states.changed().await.unwrap();
+        }
+    };
+    tokio::select! {
+        closed = terminated.into_future() => closed.unwrap(),
+        () = log_subscriptions => {}
+    }
+}
+
+/// A store that grants every claim. Exactly-once effects are tested in `tools/crash`.
+struct Forgetful;
+
+impl TransactionalStore for Forgetful {
+    type Transaction = ();
+    type Hold = ();
+
+    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<(), ()>> {
+        Ok(TransactionClaim::Owned { transaction: (), hold: () })
+    }
+
+    async fn commit(&self, (): (), (): ()) -> Result<(), CommitError> {
+        Ok(())
+    }
+
+    async fn roll_back(&self, (): ()) {}
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl BatchTransactionalStore for Forgetful {
+    async fn begin_batch(&self, keys: &[&str], _: Duration) -> Result<BatchClaim<(), ()>> {
+        Ok(BatchClaim { transaction: (), hold: (), keys: vec![KeyClaim::Owned; keys.len()] })
+    }
+}
