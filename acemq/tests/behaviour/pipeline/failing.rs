@@ -165,7 +165,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_the_broker_takes_nothing_the_input_goes_back_and_costs_no_attempt() {
+async fn while_the_broker_takes_nothing_the_input_is_held_and_costs_no_attempt() {
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
     let mq = acemq::connect(&*broker.url)
@@ -191,14 +191,15 @@ async fn while_the_broker_takes_nothing_the_input_goes_back_and_costs_no_attempt
 
     memory.block("low on memory");
     let line = start().await.unwrap();
-    eventually("it was tried often", 100 * SOON, async || seen.all().len() >= 5).await;
+    // Long enough for requeues to use up the delivery limit.
+    tokio::time::sleep(60 * SOON).await;
+    assert_eq!(seen.all(), ["attempt 1"]);
     memory.unblock();
     eventually("it arrived", 100 * SOON, async || line.counters().completed == 1).await;
     let seen = seen.all();
     let (last, before) = seen.split_last().unwrap();
     assert_eq!(last, "o-1.");
     assert!(before.iter().all(|attempt| attempt == "attempt 1"), "{before:?}");
-    // It went back each time, and later and later.
     let stats = line.step("a").unwrap().stats().await.unwrap();
     assert_eq!((stats.completed, stats.failed), (1, 0));
     assert_eq!(memory.queue("line.a.dlq").unwrap().len(), 0);

@@ -55,11 +55,10 @@ on_every_broker! {
             let counters = || responder.consumer().counters();
             eventually("two run", SOON, async || counters().in_flight == 2).await;
             let finish = async {
-                eventually("the rest is back", SOON, async || bench.ready(&bench.queue).await == 3)
-                    .await;
+                eventually("it has the rest", SOON, async || bench.ready(&bench.queue).await == 0).await;
                 gate.add_permits(2);
             };
-            let (closed, ()) = tokio::join!(responder.close(), finish);
+            let (closed, ()) = tokio::join!(biased; responder.close(), finish);
             closed.unwrap();
             assert_eq!(responder.counters().answered, 2);
             bench.shouter().await
