@@ -2,6 +2,7 @@
 
 mod cluster;
 mod database;
+mod deploy;
 mod disk;
 mod evidence;
 mod inject;
@@ -137,6 +138,10 @@ async fn run_on(
         fleet.start_crew(*role, &[])?;
     }
     settle::warm_up(&mut fleet, &shop).await?;
+    let deploys = match settings.without.contains(&Fault::WorkerDeploy) {
+        true => None,
+        false => Some(deploy::before_faults(&mut fleet, &*tables, &shop).await?),
+    };
     let plan = |target| Plan::new(target, settings, random.fork());
     let [for_workers, for_broker, for_database] =
         [Target::Workers, Target::Broker, Target::Database].map(plan);
@@ -158,7 +163,7 @@ async fn run_on(
     let took = started.elapsed();
 
     let books = Books::gather(fleet.into_lives(), &*tables, &observer, &names, diary).await?;
-    let mut evidence = Evidence::of_database(&shop).await?;
+    let mut evidence = Evidence { deploys, ..Evidence::of_database(&shop).await? };
     evidence.add_broker(&observer).await?;
     evidence.keep(diary)?;
     let wrong = [books::check(&books, lease), rules::check(&books, &evidence, lease)].concat();
@@ -187,6 +192,7 @@ fn add_faults(report: &mut Report, faults: &[Fault], books: &Books) {
     for role in Role::SHOP {
         report.add(format!("{}s killed", role.name()), report::killed(books, role));
     }
+    report.add("messages redelivered", books.count(Deed::Redelivered));
     report.add("messages doubled by the proxy", books.count(Deed::Doubled));
     report.add("messages reordered by the proxy", books.count(Deed::Delayed));
 }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long a worker may take to end in an orderly way.
-const CLOSING: Duration = Duration::from_secs(40);
+pub(crate) const CLOSING: Duration = Duration::from_secs(40);
 /// How long a worker with a point has to get there before it may be killed like any other.
 const TIME_TO_ITS_POINT: Duration = Duration::from_secs(2);
 /// At which time that it comes to its point a worker ends, at most.
@@ -209,6 +209,18 @@ impl<'a> Fleet<'a> {
         self.start(role, place, true)
     }
 
+    /// Asks whoever is in that place to end. [`reap`](Self::reap) starts its next life.
+    pub(crate) fn replace(&mut self, role: Role, place: usize) -> Result<()> {
+        let index = self.index_of(role, place)?;
+        self.workers[index].input = None;
+        self.diary.note(format_args!("deploy over {}", self.workers[index].life))
+    }
+
+    /// A worker that was asked to end and has not.
+    pub(crate) fn closing(&self) -> Option<&str> {
+        self.workers.iter().find(|worker| worker.input.is_none()).map(|worker| &*worker.life)
+    }
+
     /// Stops whoever is in that place. The first [`reap`](Self::reap) after that long resumes it.
     pub(crate) fn pause(&mut self, role: Role, place: usize, length: Duration) -> Result<()> {
         let index = self.index_of(role, place)?;
@@ -265,20 +277,23 @@ impl<'a> Fleet<'a> {
             }
             let Some(status) = worker.child.try_wait()? else { continue };
             let worker = self.workers.swap_remove(index);
-            let (role, place) = (worker.role, worker.place);
+            let (role, place, is_deployed) = (worker.role, worker.place, worker.input.is_none());
             self.note_end(worker, status, false)?;
-            self.start(role, place, true)?;
+            self.start(role, place, !is_deployed)?;
         }
         Ok(())
     }
 
     fn note_end(&mut self, worker: Worker, status: ExitStatus, killed: bool) -> Result<()> {
-        let Worker { role, place, life, point, .. } = worker;
+        let Worker { role, place, life, point, input, .. } = worker;
         let ending = match (status.signal(), point) {
             (Some(SIGABRT), Some(point)) => Ending::Died(point),
             // A lethal order.
             (Some(SIGABRT), None) if role == Role::Inspector => Ending::Died(Point::InHandler),
             (Some(_), _) if killed => Ending::Killed,
+            _ if input.is_none() && status.success() => Ending::Closed,
+            // Its shutdown timed out, as it may while a server is unavailable.
+            _ if input.is_none() && status.code() == Some(1) => Ending::Killed,
             _ => bail!("{life} ended by itself ({status}); see {}-{place}.log", role.name()),
         };
         self.diary.note(format_args!("{life} has ended: {ending:?}"))?;

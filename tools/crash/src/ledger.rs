@@ -76,10 +76,12 @@ pub(crate) enum Deed {
     Doubled,
     /// The proxy has passed these on behind others that came later.
     Delayed,
+    /// The broker had delivered this message before. It is named `queue/id/attempt`.
+    Redelivered,
 }
 
 impl Deed {
-    const NAMES: [(Self, &'static str); 16] = [
+    const NAMES: [(Self, &'static str); 17] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
@@ -96,6 +98,7 @@ impl Deed {
         (Self::Dying, "dying"),
         (Self::Doubled, "doubled"),
         (Self::Delayed, "delayed"),
+        (Self::Redelivered, "redelivered"),
     ];
 }
 

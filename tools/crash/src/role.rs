@@ -15,7 +15,9 @@ mod writer;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use acemq::{Client, RelayOrder, SharedOutboxStore};
+use acemq::{
+    Client, ConsumeContext, ConsumeInterceptor, HandlerError, RelayOrder, SharedOutboxStore,
+};
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use tokio_util::sync::CancellationToken;
@@ -28,7 +30,7 @@ pub(crate) use self::{
     transaction::Fused,
 };
 use crate::{
-    ledger::Ledger,
+    ledger::{Deed, Ledger},
     names::Names,
     shop::Shop,
     tables::{self, Tables},
@@ -247,7 +249,8 @@ impl Worker {
     /// A connection to the broker, which may be down just now; none when asked to end meanwhile.
     async fn connect(&self) -> Option<Client> {
         loop {
-            match acemq::connect(&*self.broker).client_name(&*self.life).await {
+            let connect = acemq::connect(&*self.broker).client_name(&*self.life);
+            match connect.intercept_consume(Redeliveries(Arc::clone(&self.ledger))).await {
                 Ok(client) => return Some(client),
                 Err(error) => eprintln!("{error}"),
             }
@@ -282,6 +285,20 @@ impl Worker {
             () = self.stop.cancelled() => false,
             () = tokio::time::sleep(pause) => true,
         }
+    }
+}
+
+/// Records redelivered messages in the ledger.
+struct Redeliveries(Arc<Ledger>);
+
+impl ConsumeInterceptor for Redeliveries {
+    fn before_handle(&self, context: &mut ConsumeContext) -> Result<(), HandlerError> {
+        if context.redelivered {
+            let envelope = &context.envelope;
+            let name = format!("{}/{}/{}", context.queue, envelope.id(), envelope.attempt());
+            self.0.note(Deed::Redelivered, std::iter::once(&*name));
+        }
+        Ok(())
     }
 }
 

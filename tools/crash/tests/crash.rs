@@ -188,6 +188,7 @@ fn an_order_system_keeps_its_books_through_a_short_run_of_chaos() {
     let Some(numbers) = run(&line.split(' ').collect::<Vec<_>>()) else { return };
     for name in [
         "fault: worker-kill",
+        "fault: worker-deploy",
         "fault: node-cut",
         "fault: database-disk",
         "messages doubled by the proxy",

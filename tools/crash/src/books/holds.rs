@@ -210,7 +210,8 @@ impl<'a> Hold<'a> {
             | Deed::Batched
             | Deed::Dying
             | Deed::Doubled
-            | Deed::Delayed => {}
+            | Deed::Delayed
+            | Deed::Redelivered => {}
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::ValueEnum as _;
 
+use super::deploy::Deploys;
 use crate::{
     diary::Diary,
     ledger::Moment,
@@ -26,6 +27,7 @@ pub(super) struct Evidence {
     pub(super) dead_letters: BTreeMap<(String, String), String>,
     /// Queues that still hold messages.
     pub(super) left_over: Vec<String>,
+    pub(super) deploys: Option<Deploys>,
 }
 
 /// A row of the journal.

@@ -6,7 +6,10 @@ use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::plan::{Fault, Plan, Step};
+use super::{
+    deploy,
+    plan::{Fault, Plan, Step},
+};
 use crate::{diary::Diary, fleet::Fleet, role::Role};
 
 /// How often the workers are looked after.
@@ -50,6 +53,7 @@ pub(super) async fn into_workers(
         match step.fault {
             Fault::WorkerKill => fleet.kill_at(role, place).await?,
             Fault::WorkerPause => fleet.pause(role, place, step.lasts)?,
+            Fault::WorkerDeploy => deploy::roll(fleet, &[role]).await?,
             Fault::ClockShift => {
                 fleet.shift_clock(role, place, SHIFTS[random.usize(..SHIFTS.len())])?
             }

@@ -11,6 +11,7 @@ use super::Settings;
 pub(super) enum Fault {
     WorkerKill,
     WorkerPause,
+    WorkerDeploy,
     ClockShift,
     NodeKill,
     NodeRestart,
@@ -43,9 +44,13 @@ pub(super) enum Target {
 impl Target {
     fn faults(self) -> &'static [Fault] {
         match self {
-            Self::Workers => {
-                &[Fault::WorkerKill, Fault::WorkerKill, Fault::WorkerPause, Fault::ClockShift]
-            }
+            Self::Workers => &[
+                Fault::WorkerKill,
+                Fault::WorkerKill,
+                Fault::WorkerPause,
+                Fault::WorkerDeploy,
+                Fault::ClockShift,
+            ],
             Self::Broker => &[
                 Fault::NodeKill,
                 Fault::NodeRestart,

@@ -10,10 +10,13 @@ use std::{
 
 use clap::ValueEnum as _;
 
-use super::evidence::{Entry, Evidence};
+use super::{
+    deploy::{self, Deploys},
+    evidence::{Entry, Evidence},
+};
 use crate::{
     books::{Books, Holds, Wrong, allowed, broken, holding},
-    ledger::Moment,
+    ledger::{Deed, Moment},
     role::Role,
     shop::{
         Effect,
@@ -37,6 +40,7 @@ pub(super) fn check(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<
 fn rules(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<(&'static str, Vec<String>)> {
     let orders = &books.orders;
     let (packers, couriers) = (Holds::of(books, Role::Packer), Holds::of(books, Role::Courier));
+    let deploys = evidence.deploys.iter();
     vec![
         ("a committed order has all its effects", missing(orders, evidence)),
         ("what was rolled back or refused has no effect", undue(orders, evidence)),
@@ -51,6 +55,11 @@ fn rules(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<(&'static s
         ("no two packers hold one order", holding(&packers, lease)),
         ("the dead letters are the planted poison", dead_letters(orders, evidence)),
         ("the shop's queues are empty", evidence.left_over.clone()),
+        (
+            "only a deploy or a fault redelivers",
+            deploys.clone().flat_map(|it| redelivered(books, it)).collect(),
+        ),
+        ("a deploy stalls no order", deploys.flat_map(|it| it.stalled.clone()).collect()),
     ]
 }
 
@@ -82,6 +91,31 @@ fn effects_where<'a>(
 
 pub(super) fn missing(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     effects_where(orders, |order, effect| is_due(order, effect) && !evidence.has(order, effect))
+}
+
+/// The missing effects, except those that wait for a due time or for a crashing inspector.
+pub(super) fn stalled(orders: &Orders, evidence: &Evidence) -> Vec<String> {
+    effects_where(orders, |order, effect| {
+        let may_wait = matches!(effect, Effect::Reminded | Effect::Inspected | Effect::Dispatched);
+        !may_wait && is_due(order, effect) && !evidence.has(order, effect)
+    })
+}
+
+/// Nothing is redelivered before the deploys, and during them at most once per replaced worker.
+/// Inspectors are left out, because planted orders crash them.
+fn redelivered(books: &Books, deploys: &Deploys) -> Vec<String> {
+    let (mut counts, mut cases) = (BTreeMap::new(), Vec::new());
+    for (life, lines) in books.lives.iter().filter(|(life, _)| life.role != Role::Inspector) {
+        for line in lines.iter().filter(|it| it.deed == Deed::Redelivered && it.from < deploys.to) {
+            let count: &mut usize = counts.entry(&line.ids).or_default();
+            *count += 1;
+            // The proxy may have doubled the message.
+            if line.from < deploys.from || *count > 2 * deploy::ROUNDS * life.role.crew() {
+                cases.push(format!("{}: redelivery {count}, to {}", line.ids.concat(), life.name));
+            }
+        }
+    }
+    cases
 }
 
 fn undue(orders: &Orders, evidence: &Evidence) -> Vec<String> {

@@ -42,8 +42,6 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
                 .consumer::<Order>(&*worker.names.work)
                 .prefetch(PREFETCH)
                 .concurrency(CONCURRENCY)
-                // A run aborts this handler so often that a healthy message would look like poison.
-                .crash_limit(u32::MAX)
                 .retry(RetryPolicy::exponential(
                     ATTEMPTS,
                     Duration::from_millis(20),

@@ -38,6 +38,9 @@ impl Run {
                 &[&format!("1 2 claimed {order}"), &format!("3 4 done {order}")],
             );
         }
+        run.evidence.deploys = Some(Deploys { from: Moment(10), to: Moment(20), stalled: vec![] });
+        run.live(Role::Biller, &["11 11 redelivered billing/o-1/1"; 8]);
+        run.live(Role::Biller, &["21 21 redelivered billing/o-1/1"]);
         run.entry("o-6", Posted).number = 2;
         run.entry("o-1", Reminded).number = NOW;
         run.set_aside("billing.dlq", "o-3");
@@ -114,6 +117,15 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         ("poison", "o-4: in billing.dlq", |run| run.set_aside("billing.dlq", "o-4")),
         ("poison", "o-5:garbled: not set aside", |run| run.evidence.dead_letters.clear()),
         ("queues", "bank", |run| run.evidence.left_over.push("bank: 1".to_owned())),
+        ("redelivers", "bank/o-2/1", |run| run.live(Role::Payer, &["9 9 redelivered bank/o-2/1"])),
+        ("redelivers", "billing/o-1/1: redelivery 9", |run| {
+            run.live(Role::Biller, &["12 12 redelivered billing/o-1/1"]);
+        }),
+        ("stalls", "o-1: Shipped", |run| {
+            run.remove("o-1", Shipped);
+            let stalled = stalled(&run.books.orders, &run.evidence);
+            run.evidence.deploys.as_mut().unwrap().stalled = stalled;
+        }),
     ];
     let mut failed = BTreeSet::new();
     for (rule, case, spoil) in cases {
