@@ -16,10 +16,14 @@ use tokio::time::sleep;
 
 use super::consume::{MANY_HANDLERS, PREFETCH, consumer};
 use crate::{
-    bench::{Bench, QueueKind::Classic, declare, holds, send_all},
+    bench::{
+        Bench,
+        QueueKind::{Classic, Quorum},
+        declare, holds, send_all,
+    },
     countdown::Countdown,
     finding::Measure,
-    pairs::{Reading, Way, in_turns, timed},
+    pairs::{Pair, Reading, Way, in_turns, timed},
     raw::{self, Raw},
     row::Row,
 };
@@ -29,6 +33,8 @@ const IN_BROKER: &str = "every message fails once, waits 1 ms in a queue with th
     persistent, mandatory and confirmed before the ack; classic queues, prefetch 200, 200 at once";
 const IN_CONSUMER: &str =
     "as `retry/in-broker`, with the wait in the consumer and the copy sent to the queue itself";
+const OVERFLOW: &str = "every second message fails once and waits 1 s, with default settings, \
+    against acemq with every retry in a delay queue; quorum queues, no message may be redelivered";
 
 const WAIT: Duration = Duration::from_millis(1);
 const ATTEMPT: &str = "x-acemq-attempt";
@@ -49,7 +55,54 @@ pub(super) fn rows() -> Vec<Row> {
     vec![
         row("retry/in-broker", IN_BROKER, Waits::InBroker),
         row("retry/in-consumer", IN_CONSUMER, Waits::InConsumer),
+        Row::compare("retry/overflow", OVERFLOW, Measure::time_at_most(2.0), overflow)
+            .messages(10_000),
     ]
+}
+
+async fn overflow(bench: &Bench) -> Result<Vec<Pair>> {
+    in_turns(bench.rounds, async |way| half_fail_once(bench, way).await).await
+}
+
+async fn half_fail_once(bench: &Bench, way: Way) -> Result<Reading> {
+    let (mq, messages, delay) = (&bench.mq, bench.messages, Duration::from_secs(1));
+    let queue = declare(mq, Quorum).await?;
+    let policy = match way {
+        Way::Acemq => RetryPolicy::fixed(2, delay),
+        Way::Reference => RetryPolicy::fixed(2, delay).wait_in_broker_from(delay),
+    };
+    send_all(mq.clone(), queue.clone(), messages).await?;
+    let left = Countdown::new(messages);
+    let (first_attempts, redeliveries) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let state = Arc::new((left, first_attempts, redeliveries));
+    let handler = {
+        let state = Arc::clone(&state);
+        move |message: Message<Bytes>| {
+            let (left, first_attempts, redeliveries) = &*state;
+            redeliveries.fetch_add(message.redelivered().into(), Ordering::Relaxed);
+            if message.attempt() == 1 && first_attempts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
+                return std::future::ready(Err(HandlerError::transient("not yet")));
+            }
+            left.count();
+            std::future::ready(Ok(()))
+        }
+    };
+    let start = mq.consumer(&*queue).codec(RawBytes::default()).retry(policy).start(handler);
+    let took = timed(async move {
+        let (left, _, redeliveries) = &*state;
+        let consumer = start.await?;
+        left.ended().await;
+        consumer.close().await?;
+        let redeliveries = redeliveries.load(Ordering::Relaxed);
+        ensure!(redeliveries == 0, "{redeliveries} messages were redelivered");
+        Ok(())
+    })
+    .await?;
+    holds(mq, &queue, 0).await?;
+    for suffix in ["", ".dlq", ".parked", ".retry.quorum.1s"] {
+        mq.delete_queue(&format!("{queue}{suffix}")).await?;
+    }
+    Ok(took)
 }
 
 async fn reading(bench: &Bench, waits: Waits, way: Way) -> Result<Reading> {
