@@ -1,4 +1,4 @@
-//! Checks that every command line of the release still parses. See `tools/compat/README.md`.
+//! Checks that every command line of the releases still parses. See `tools/compat/README.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,11 @@ fn properties(command: &Command, argument: &Arg) -> BTreeSet<String> {
 #[test]
 fn released_commands_flags_and_variables_still_work() {
     let current = surface();
-    for line in include_str!("../tests/released.txt").lines() {
+    let records = [
+        include_str!("../tests/released/dc9b3bb.txt"),
+        include_str!("../tests/released/f69e564.txt"),
+    ];
+    for line in records.into_iter().flat_map(str::lines) {
         let (name, released) = line.split_once(": ").unwrap();
         let released: BTreeSet<_> = released.split("; ").map(str::to_owned).collect();
         let now = current.get(name).unwrap_or_else(|| panic!("`{name}` was removed"));
