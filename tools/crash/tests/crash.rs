@@ -183,7 +183,7 @@ fn a_database_that_is_killed_in_a_batch_costs_no_record() {
 #[test]
 fn an_order_system_keeps_its_books_through_a_short_run_of_chaos() {
     // A node takes too long to start again, and to look at its disk.
-    let line = "chaos --seed 1 --seconds 8 --rate 4 --outage 400 --lease 1000 \
+    let line = "chaos --seed 3 --seconds 8 --rate 4 --outage 400 --lease 1000 \
         --without node-kill,node-restart,node-disk";
     let Some(numbers) = run(&line.split(' ').collect::<Vec<_>>()) else { return };
     for name in [
