@@ -243,7 +243,7 @@ on_every_broker! {
             assert_eq!(next(&mut seen).await.payload(), "works");
         }
         assert!(begun.elapsed() >= Duration::from_secs(3), "it went back unpaced");
-        assert_eq!(consumer.counters().dead_lettered, 0);
+        assert_eq!((consumer.counters().dead_lettered, consumer.counters().losses), (0, 0));
 
         bench.mq.declare_queue(&Queue::new(bench.dead_letters()).classic()).await.unwrap();
         let dead = bench.take(&bench.dead_letters()).await;
