@@ -78,8 +78,8 @@ impl Client {
 }
 
 impl<T, C> ConsumerBuilder<T, C> {
-    /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Up to 50 times as
-    /// many retries may wait in the consumer beside them, unless it is [exclusive](Self::exclusive).
+    /// Sets the maximum number of unacknowledged messages. Default 20, minimum 1. Retries that wait
+    /// in the consumer occupy up to a quarter of it.
     pub fn prefetch(mut self, count: u16) -> Self {
         (self.settings.prefetch, self.settings.is_prefetch_set) = (count, true);
         self
@@ -239,11 +239,13 @@ impl<T, C> ConsumerBuilder<T, C> {
         self
     }
 
-    /// Sets after how many process crashes a message is dead-lettered. Default 5, minimum 3.
+    /// Sets after how many process crashes a message is dead-lettered. Default 15, minimum 3.
     ///
-    /// After two crashes, the messages that were in flight move to the tail of the queue and run
-    /// one at a time, so that only the one at fault reaches the limit. Graceful shutdowns and
-    /// reconnects do not count.
+    /// By default a message is left alone until it has been redelivered ten times, because deploys
+    /// redeliver messages too. It then moves to the tail of the queue and runs by itself, so that
+    /// only the one at fault reaches the limit. With this option that happens after two
+    /// redeliveries. From then on, graceful shutdowns and reconnects do not count. Set it if the
+    /// queue's delivery limit is 10 or less.
     ///
     /// On a classic queue, crashes are counted only if you call this, and every restart then moves
     /// the redelivered messages to the tail. Ordered consumers do not count crashes, and
@@ -320,7 +322,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// With `false`, starting checks that the retry policy's delay queues exist. If a quorum delay
     /// queue is missing, its classic counterpart is used with a warning. If both are missing,
-    /// starting fails with [`ErrorKind::NotFound`].
+    /// starting fails with [`ErrorKind::NotFound`]. Short retries cannot overflow to delay queues
+    /// then, so they can fill the prefetch.
     pub fn declare(mut self, declare: bool) -> Self {
         self.settings.declares = declare;
         self

@@ -67,7 +67,7 @@ pub(super) async fn isolate(
     for (screening, delivery) in arrived {
         let mut task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
         match screening {
-            Screening::Clear | Screening::CrashedOnce => {}
+            Screening::Clear | Screening::Redelivered => {}
             Screening::DeadLetter(reason) => task.key = OrderKey::Invalid(reason),
             Screening::Suspect if permit.is_some() => task.suspect = permit.take(),
             Screening::Suspect | Screening::Record => {
@@ -79,7 +79,8 @@ pub(super) async fn isolate(
     }
     drop(permit);
     let has_moved = !moved.is_empty();
-    shared.requeue_copies(moved).await;
+    // Those that cannot be moved run as they are. A nack would bring them back until they are dropped.
+    ready.extend(shared.move_to_tail(moved).await);
     // The broker must have those acks before the suspect can end the process.
     let ping = async { cx.client.consuming_link().await?.ping().await };
     if !matches!(timeout(bound, ping).await, Ok(Ok(()))) {

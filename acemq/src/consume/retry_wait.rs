@@ -1,97 +1,94 @@
-//! Retries that wait in the consumer, without holding up healthy messages.
+//! Where a failed message waits, so that it does not hold up healthy ones.
 //!
-//! A waiting retry is unacknowledged. RabbitMQ counts the prefetch per subscription, so replacing
-//! the subscription frees the slots that waiting retries occupy.
+//! A message that waits in the consumer is unacknowledged and occupies the prefetch. A quarter of
+//! the prefetch may wait like that, and further retries overflow to delay queues.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU16, Ordering},
+    time::Duration,
+};
 
-use tokio::{sync::Semaphore, time::sleep};
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
-use super::control::Control;
-use crate::{handler::HandlerContext, sync::Mutex};
+use super::{settings::Settings, shared::Shared};
+use crate::{
+    retry::{RetryPolicy, Wait},
+    sync::Mutex,
+    topology::OnDemandDelayQueues,
+};
 
-/// At most this many times the prefetch may wait. That bounds memory, and keeps the last of them
-/// within the broker's consumer timeout.
-const MAX_WINDOWS: usize = 50;
+/// The longest that a message occupies the prefetch outside the quarter.
+pub(super) const HOLD: Duration = Duration::from_secs(1);
 
-/// How often a slowed retry checks whether handlers succeed again.
-const RECHECK: Duration = Duration::from_secs(1);
-
-pub(super) struct RetryWaits {
-    waiting: Mutex<Waiting>,
-    /// While no handler succeeds, only a prefetch of delays runs at once. An outage would otherwise
-    /// use up the attempts of the whole backlog within one retry schedule.
-    timers: Semaphore,
-}
+/// More failures in a row than this are an outage.
+const OUTAGE: u32 = 20;
 
 #[derive(Default)]
-struct Waiting {
-    total: usize,
-    /// Those that occupy the prefetch of the current subscription.
-    current: usize,
-    subscription: u64,
+pub(super) struct RetryWaits {
+    /// The prefetch in effect, which may be lower than the configured one.
+    pub(super) prefetch: AtomicU16,
+    waiting: TaskTracker,
+    /// The number of acks at the last failure, and the failures since that number changed.
+    failures: Mutex<(u64, u32)>,
+    pub(super) delay_queues: OnDemandDelayQueues,
 }
 
-impl RetryWaits {
-    pub(super) fn new(prefetch: u16) -> Self {
-        Self { waiting: Mutex::default(), timers: Semaphore::new(prefetch.into()) }
+impl Shared {
+    /// Takes a place in the quarter of the prefetch until the token is dropped.
+    pub(super) fn try_acquire_wait(&self) -> Option<TaskTrackerToken> {
+        let RetryWaits { prefetch, waiting, .. } = &self.retry_waits;
+        let share = usize::from(prefetch.load(Ordering::Relaxed) / 4);
+        Some(waiting.token()).filter(|_| waiting.len() <= share)
     }
 
-    /// Waits at least `delay`, unless the consumer is interrupted. `is_starved` tells whether no
-    /// delivery is ready for a handler.
-    pub(super) async fn wait(
+    /// Waits after a failed `attempt`, or returns the delay queue that does. `requested` is the
+    /// handler's `retry_after`. A suspect does not wait here, because it holds up the consumer.
+    pub(super) async fn wait_for_retry(
         &self,
-        cx: &HandlerContext,
-        control: &Control,
-        is_starved: impl Fn() -> bool,
-        delay: Duration,
-    ) {
-        if delay.is_zero() {
-            return;
-        }
-        let subscription = self.update(control, is_starved(), |waiting| {
-            waiting.total += 1;
-            waiting.current += 1;
-        });
-        let acknowledged = || cx.counters.read().acknowledged;
-        let before = acknowledged();
-        let slowed = async {
-            let _timer = self.timers.acquire().await;
-            sleep(delay).await;
+        attempt: u32,
+        requested: Option<Duration>,
+        is_suspect: bool,
+    ) -> Wait {
+        let Settings { client, queue, policy, declares, .. } = &self.settings;
+        let delay_queues = &self.retry_waits.delay_queues;
+        let plan = |policy: &RetryPolicy, may_declare| match requested {
+            Some(delay) => policy.with_delay(queue, delay, may_declare).wait(queue, 1),
+            None => policy.wait(queue, attempt),
         };
-        let on_time = async {
-            sleep(delay).await;
-            while acknowledged() == before {
-                sleep(RECHECK).await;
+        let is_outage = self.count_failure() > OUTAGE;
+        let mut wait = plan(policy, *declares);
+        if let (Some(_), Wait::InBroker(rung)) = (requested, &wait)
+            && !policy.rungs(queue).contains(rung)
+            && !delay_queues.declare(client, queue, rung).await
+        {
+            wait = plan(policy, false);
+        }
+        let Wait::InConsumer(delay) = wait else { return wait };
+        if is_suspect || delay.is_zero() {
+            return Wait::InConsumer(Duration::ZERO);
+        }
+        let permit = self.try_acquire_wait();
+        if permit.is_none()
+            && *declares
+            && let Wait::InBroker(rung) = plan(&policy.overflowing(), true)
+            && delay_queues.declare(client, queue, &rung).await
+        {
+            if is_outage {
+                // Otherwise a whole backlog would use up its attempts within one retry schedule.
+                self.cx.sleep(delay.min(HOLD)).await;
             }
-        };
-        tokio::select! {
-            () = cx.interrupted() => {}
-            () = slowed => {}
-            () = on_time => {}
+            return Wait::InBroker(rung);
         }
-        self.update(control, is_starved(), |waiting| {
-            waiting.total -= 1;
-            waiting.current -= usize::from(waiting.subscription == subscription);
-        });
+        self.cx.sleep(delay).await;
+        wait
     }
 
-    /// Applies `change`, and has the subscription replaced if retries fill half of its prefetch.
-    /// Returns the subscription that the change applied to.
-    fn update(
-        &self,
-        control: &Control,
-        is_starved: bool,
-        change: impl FnOnce(&mut Waiting),
-    ) -> u64 {
-        let prefetch = usize::from(control.desired().prefetch);
-        let mut waiting = self.waiting.lock();
-        change(&mut waiting);
-        let subscription = waiting.subscription;
-        if is_starved && waiting.current * 2 >= prefetch && waiting.total < prefetch * MAX_WINDOWS {
-            (waiting.current, waiting.subscription) = (0, subscription + 1);
-            control.replace_subscription();
-        }
-        subscription
+    /// Returns the number of failures since the last success.
+    fn count_failure(&self) -> u32 {
+        let acknowledged = self.cx.counters.read().acknowledged;
+        let mut failures = self.retry_waits.failures.lock();
+        let before = if failures.0 == acknowledged { failures.1 } else { 0 };
+        *failures = (acknowledged, before.saturating_add(1));
+        failures.1
     }
 }

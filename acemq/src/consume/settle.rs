@@ -1,7 +1,7 @@
 //! Settlement, the only place that acknowledges.
 //!
-//! The original is acknowledged after its copy is confirmed. If the copy fails, the original is
-//! requeued with backoff.
+//! The original is acknowledged after its copy is confirmed. If the copy fails, the original moves
+//! to the tail of its queue with backoff. A nack would use up a quorum queue's delivery limit.
 
 use std::{
     sync::{
@@ -13,7 +13,7 @@ use std::{
 
 use tokio::time::timeout;
 
-use super::{settings::Settings, shared::Shared, subscription::redeclare};
+use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
     handler::{
@@ -22,7 +22,7 @@ use crate::{
     lifecycle::GRACE,
     retry::Wait,
     telemetry::SpanEvent,
-    topology::{classic_fallback, dead_letter_queue, declare_for_consumer, parking_queue},
+    topology::{classic_fallback, dead_letter_queue, parking_queue},
     transport::{BoxFuture, Outgoing, Settler, properties_frame_len},
 };
 
@@ -38,6 +38,8 @@ pub(super) struct AckToken<'a> {
     tag: u64,
     /// Whether a requeue would count as a crash. See [`super::crashes`].
     pub(super) is_suspect: bool,
+    /// Whether it stays in the consumer while its copy fails, instead of moving to the tail.
+    pub(super) keeps_place: bool,
     /// A second settlement would close the channel.
     used: AtomicBool,
 }
@@ -45,7 +47,8 @@ pub(super) struct AckToken<'a> {
 impl<'t> AckToken<'t> {
     pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
         let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
-        Self { consumer, cx, settings, settler, tag, is_suspect: false, used }
+        let keeps_place = settings.is_ordered();
+        Self { consumer, cx, settings, settler, tag, is_suspect: false, keeps_place, used }
     }
 
     pub(super) fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict) -> Settle<'a> {
@@ -66,16 +69,18 @@ impl<'t> AckToken<'t> {
                 count(&cx.counters.duplicates);
                 return Settle::Done(self.ack(Settlement::Acknowledged));
             }
-            Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received)),
+            Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received, false)),
             Verdict::Returned => return Settle::Done(self.requeue()),
-            Verdict::CommitUnknown => Box::pin(self.requeue_after(cx.pacing.failed(COMMIT))),
+            Verdict::CommitUnknown => {
+                Box::pin(self.requeue_after(received, cx.pacing.failed(COMMIT)))
+            }
             Verdict::ForwardFailed { target, reason } => {
                 let wait = cx.publish_failed(target);
                 tracing::warn!(
                     queue = %cx.queue, message_id = received.envelope.id(), stop = target, reason,
-                    "failed to publish a handler's output; requeueing the message in {wait:?}"
+                    "failed to publish a handler's output; requeueing the message within {wait:?}"
                 );
-                Box::pin(self.requeue_after(wait))
+                Box::pin(self.requeue_after(received, wait))
             }
             Verdict::InProgress => Box::pin(async {
                 cx.sleep(cx.in_progress_wait).await;
@@ -127,8 +132,7 @@ impl<'t> AckToken<'t> {
                     () = cx.interrupted() => true,
                 }
             {
-                // The process survived the attempt, so this copy has no crash count.
-                return self.requeue_as(received, copies::raw(received, &cx.queue)).await;
+                return self.requeue_copy(received, true).await;
             }
             self.retry_or_give_up(received, reason, delay, is_last).await
         })
@@ -154,22 +158,11 @@ impl<'t> AckToken<'t> {
             let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
             return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
         }
-        let wait = match delay {
-            Some(delay) => self.requested_wait(delay).await,
-            None => policy.wait(&cx.queue, attempt),
-        };
-        let (copy, delay) = match wait {
-            Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
-            // A suspect holds up the consumer until it is settled.
-            Wait::InConsumer(_) if self.is_suspect => {
-                (copies::next_attempt(received, &cx.queue), Duration::ZERO)
-            }
-            Wait::InConsumer(wait) => {
-                let Shared { retry_waits, control, dispatcher, .. } = self.consumer;
-                retry_waits.wait(cx, control, || dispatcher.is_starved(), wait).await;
-                (copies::next_attempt(received, &cx.queue), wait)
-            }
-        };
+        let (copy, delay) =
+            match self.consumer.wait_for_retry(attempt, delay, self.is_suspect).await {
+                Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
+                Wait::InConsumer(waited) => (copies::next_attempt(received, &cx.queue), waited),
+            };
         let settlement = self.replace(received, copy, reason, Settlement::Retried).await;
         if settlement == Settlement::Retried {
             SpanEvent::Retried { attempt, delay, reason }.add();
@@ -181,36 +174,20 @@ impl<'t> AckToken<'t> {
         settlement
     }
 
-    /// Where to wait for the `delay` that the handler asked for. Declares its delay queue if needed.
-    async fn requested_wait(&self, delay: Duration) -> Wait {
-        let Settings { client, queue, policy, declares, .. } = self.settings;
-        let requested = policy.with_delay(queue, delay, *declares);
-        let wait = requested.wait(queue, 1);
-        let Wait::InBroker(rung) = &wait else { return wait };
-        if policy.rungs(queue).contains(rung) {
-            return wait;
+    /// Like [`move_to_tail`](Self::move_to_tail), but requeues the message if the copy fails.
+    pub(super) async fn requeue_copy(&self, received: &Received, has_run: bool) -> Settlement {
+        if self.move_to_tail(received, has_run).await {
+            Settlement::Returned
+        } else {
+            self.requeue()
         }
-        // Declared every time, because a missing queue is otherwise noticed only for the policy's own.
-        let declare = async {
-            declare_for_consumer(&*client.consuming_link().await?, queue, &requested).await
-        };
-        let Err(error) = declare.await else { return wait };
-        tracing::warn!(%queue, %error, "failed to declare the delay queue for retry_after");
-        policy.with_delay(queue, delay, false).wait(queue, 1)
     }
 
-    /// Moves the message to the tail of its queue without using an attempt or the delivery limit. If
-    /// the copy fails, the message is requeued.
-    pub(super) async fn requeue_copy(&self, received: &Received) -> Settlement {
-        self.requeue_as(
-            received,
-            copies::with_crashes(received, copies::raw(received, &self.cx.queue)),
-        )
-        .await
-    }
-
-    async fn requeue_as(&self, received: &Received, mut copy: Outgoing) -> Settlement {
-        let cx = self.cx;
+    /// Moves the message to the tail of its queue without using an attempt or a delivery. One that
+    /// `has_run` without a crash loses its crash count. Returns `false` if the copy failed.
+    pub(super) async fn move_to_tail(&self, received: &Received, has_run: bool) -> bool {
+        let (cx, copy) = (self.cx, copies::raw(received, &self.cx.queue));
+        let mut copy = if has_run { copy } else { copies::with_crashes(received, copy) };
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, cx.client.frame_max());
         let is_aborted = cx.lifecycle.abort.is_cancelled();
@@ -219,7 +196,10 @@ impl<'t> AckToken<'t> {
         let is_copied = self.settler.is_open()
             && !cx.client.is_blocked()
             && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));
-        if is_copied { self.ack(Settlement::Returned) } else { self.requeue() }
+        if is_copied {
+            self.ack(Settlement::Returned);
+        }
+        is_copied
     }
 
     /// Moves the message to the dead-letter or parking queue.
@@ -291,26 +271,31 @@ impl<'t> AckToken<'t> {
                 Err(error) => error,
             };
             let wait = cx.publish_failed(target);
-            let next =
-                if self.settings.is_ordered() { "will be retried" } else { "will be requeued" };
             tracing::warn!(
                 queue = %cx.queue, target, %error,
-                "failed to publish a message's copy; the message {next} in {wait:?}"
+                "failed to publish a message's copy; trying again within {wait:?}"
             );
-            if !self.keep_after(wait).await {
+            // No copy by this client can succeed, but another one may have a higher limit.
+            if error.kind() == ErrorKind::TooLarge && !self.keeps_place {
+                cx.sleep(wait).await;
+                return self.requeue();
+            }
+            if !self.keep_after(received, wait).await {
                 return Settlement::Returned;
             }
         }
     }
 
-    /// Waits, then requeues the message. An ordered consumer keeps it instead and gets `true`,
-    /// because the next message would overtake a requeued one.
-    pub(super) async fn keep_after(&self, wait: Duration) -> bool {
-        let is_kept = self.cx.sleep(wait).await && self.settings.is_ordered();
-        if !is_kept {
+    /// Waits, then moves the message to the tail of its queue. Returns `true` if the message is still
+    /// held instead, because it keeps its place or that copy failed too.
+    pub(super) async fn keep_after(&self, received: &Received, wait: Duration) -> bool {
+        let permit = self.consumer.try_acquire_wait().filter(|_| !self.is_suspect);
+        let wait = if permit.is_some() || self.keeps_place { wait } else { wait.min(HOLD) };
+        if !self.cx.sleep(wait).await {
             self.requeue();
+            return false;
         }
-        is_kept
+        self.keeps_place || !self.move_to_tail(received, true).await
     }
 
     /// Returns `false` without publishing if the broker has taken the original back, because the
@@ -329,6 +314,8 @@ impl<'t> AckToken<'t> {
             if is_delayed {
                 cx.meter.rung_missing(&copy.routing_key);
                 SpanEvent::RungMissing { rung: &copy.routing_key }.add();
+                let delay_queues = &self.consumer.retry_waits.delay_queues;
+                delay_queues.redeclare(&cx.client, &cx.queue, &copy.routing_key).await;
             }
             // The queue may have been deleted since this consumer declared it.
             if redeclare(self.settings, &*self.consumer.processor).await {
@@ -358,15 +345,15 @@ impl<'t> AckToken<'t> {
         if self.settler.ack(self.tag) { settlement } else { Settlement::Returned }
     }
 
-    async fn requeue_after(&self, wait: Duration) -> Settlement {
-        self.cx.sleep(wait).await;
-        self.requeue()
+    async fn requeue_after(&self, received: &Received, wait: Duration) -> Settlement {
+        while self.keep_after(received, wait).await && self.settler.is_open() {}
+        Settlement::Returned
     }
 
-    /// An ordered consumer sends no nack. It is about to close its channel, which requeues all
-    /// deliveries in order.
+    /// A closing or ordered consumer sends no nack. It is about to close its channel, which
+    /// requeues all deliveries in order.
     fn requeue(&self) -> Settlement {
-        if !self.settings.is_ordered() {
+        if !self.settings.is_ordered() && !self.cx.lifecycle.is_closing() {
             self.used.store(true, Ordering::Relaxed);
             self.consumer.crashes.note_requeue();
             self.settler.nack(self.tag, true);

@@ -7,11 +7,12 @@ use std::{
     task::Poll,
 };
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     control::{DesiredState, Watcher},
-    crashes::{Screening, is_suspect},
+    crashes::Screening,
     dispatch::Task,
     isolation::{Probation, isolate, wait_for_suspect},
     order::OrderKey,
@@ -58,6 +59,7 @@ impl Supervisor {
             if self.probation.is_some() {
                 desired.prefetch = 1;
             }
+            shared.retry_waits.prefetch.store(desired.prefetch, Ordering::Relaxed);
             if let Some(subscribed) = open.take() {
                 open = self.reconcile(subscribed, &desired).await;
             }
@@ -111,12 +113,11 @@ impl Supervisor {
         desired: &DesiredState,
     ) -> Option<Subscribed> {
         let Shared { cx, settings, .. } = &*self.shared;
-        let DesiredState { prefetch, subscription, .. } = *desired;
+        let prefetch = desired.prefetch;
         let is_resized = subscribed.prefetch != prefetch;
         if settings.is_ordered() && (desired.is_suspended() || is_resized) {
             return self.close_ordered(subscribed).await;
         }
-        let is_replaced = subscribed.subscription != subscription && !settings.exclusive;
         let deadline = Instant::now() + cx.client.options().connect_timeout;
         let applied = match (subscribed.paused, desired.is_suspended()) {
             (_, true) => {
@@ -130,16 +131,14 @@ impl Supervisor {
                     failed => failed,
                 }
             }
-            (false, false) if is_resized || is_replaced => {
-                subscribed.channel.set_prefetch(prefetch).await
-            }
+            (false, false) if is_resized => subscribed.channel.set_prefetch(prefetch).await,
             (false, false) => Ok(()),
         };
         if let Err(error) = applied {
             self.lost(&ConsumeEnd::Lost(error.to_string()));
             return None;
         }
-        Some(Subscribed { paused: desired.is_suspended(), prefetch, subscription, ..subscribed })
+        Some(Subscribed { paused: desired.is_suspended(), prefetch, ..subscribed })
     }
 
     /// Stops deliveries and requeues those that no handler has started. `by_copy` preserves their
@@ -159,12 +158,14 @@ impl Supervisor {
             if subscribed.paused { Ok(()) } else { subscribed.cancel(deadline, arrived).await };
         // Another process would count a requeued suspect as a crash.
         let (copied, requeued): (Vec<_>, Vec<_>) =
-            tasks.into_iter().partition(|task| by_copy || is_suspect(&task.delivery));
-        for task in requeued {
+            tasks.into_iter().partition(|task| by_copy || crashes.is_suspect(&task.delivery));
+        let requeue = |task: Task| {
             crashes.note_requeue();
             settler.nack(task.delivery.tag, true);
-        }
-        let copying = self.shared.requeue_copies(copied);
+        };
+        requeued.into_iter().for_each(requeue);
+        let copying =
+            async { self.shared.move_to_tail(copied).await.into_iter().for_each(requeue) };
         // After this error the channel is closed, which requeues the rest.
         let late = |_| Error::new(ErrorKind::Timeout, "the broker did not confirm in time");
         timeout_at(deadline.max(Instant::now() + GRACE), copying).await.map_err(late).and(cancelled)
@@ -232,6 +233,7 @@ impl Supervisor {
             // closes the whole connection (541).
             backoff.pause().await;
         }
+        self.shared.retry_waits.delay_queues.forget().await;
         let mut attempt = 1_u32;
         loop {
             let desired = control.watch(settings).current();
@@ -283,7 +285,7 @@ impl Supervisor {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
                     Screening::Clear => OrderKey::Unordered,
                     // After a restart it may crash the process again, with suspects behind it.
-                    Screening::CrashedOnce if !is_first => OrderKey::Unordered,
+                    Screening::Redelivered if !is_first => OrderKey::Unordered,
                     flagged => return Stop::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,
@@ -324,23 +326,18 @@ impl Supervisor {
         OrderKey::Unordered
     }
 
-    /// Requeues unstarted deliveries, waits for the handlers and flushes their settlements. An
-    /// ordered consumer requeues only by closing its channel.
-    async fn drain(&self, mut open: Option<Subscribed>) {
+    /// Waits for the handlers, then closes the channel, which requeues the unstarted deliveries in
+    /// order. A cancel before that would let another consumer start on later messages.
+    async fn drain(&self, open: Option<Subscribed>) {
         let Shared { cx, settings, dispatcher, flush_timed_out, .. } = &*self.shared;
         dispatcher.stop();
-        if let Some(subscribed) = open.as_mut().filter(|_| !settings.is_ordered())
-            && let Err(error) =
-                self.cancel_and_requeue(subscribed, cx.lifecycle.deadline(), false).await
-        {
-            tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
-        }
+        let had_suspect = cx.client.suspect_lock().try_lock().is_none();
         cx.drain().await;
-        if let Some(Subscribed { channel, .. }) = open {
-            let close = match settings.is_ordered() {
-                true => channel.close_ordered(settings.is_single_active()),
-                false => channel.close(),
-            };
+        if let Some(mut subscribed) = open {
+            if !settings.is_ordered() {
+                self.release_suspects(&mut subscribed, had_suspect).await;
+            }
+            let close = subscribed.channel.close_ordered(settings.is_single_active());
             match timeout_at(cx.lifecycle.cleanup_deadline(), close).await {
                 Ok(Ok(())) => {}
                 // Redelivery after a lost connection is ordinary, and no failure of the close.
@@ -351,5 +348,25 @@ impl Supervisor {
             }
         }
         dispatcher.clear();
+    }
+
+    /// Requeues suspects by copy, because closing the channel would count as a crash against them.
+    async fn release_suspects(&self, subscribed: &mut Subscribed, mut has_suspect: bool) {
+        let Shared { cx, dispatcher, crashes, .. } = &*self.shared;
+        let settler = subscribed.channel.settler();
+        while let Some(ConsumeEvent::Delivery(delivery)) =
+            poll_fn(|context| subscribed.channel.poll_next(context)).now_or_never()
+        {
+            has_suspect |= crashes.is_suspect(&delivery);
+            let task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
+            self.shared.spawn(dispatcher.add(task));
+        }
+        if has_suspect
+            && settler.is_open()
+            && let Err(error) =
+                self.cancel_and_requeue(subscribed, cx.lifecycle.cleanup_deadline(), false).await
+        {
+            tracing::debug!(%error, "failed to cancel the consumer; closing its channel instead");
+        }
     }
 }

@@ -29,8 +29,7 @@ use crate::{
 /// waiting for its thread.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// The delay before requeueing after a panic outside the handler. Each requeue counts against a
-/// quorum queue's delivery limit.
+/// The delay before requeueing after a panic outside the handler.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 
 impl Shared {
@@ -45,12 +44,15 @@ impl Shared {
     }
 
     /// Moves deliveries to the tail of the queue without using an attempt or the delivery limit.
-    pub(super) async fn requeue_copies(&self, tasks: impl IntoIterator<Item = Task>) {
-        let requeue = async |Task { delivery, settler, .. }: Task| {
-            let received = self.read(*delivery);
-            AckToken::new(self, &*settler, received.tag).requeue_copy(&received).await
+    /// Returns those whose copy failed.
+    pub(super) async fn move_to_tail(&self, tasks: Vec<Task>) -> Vec<Task> {
+        let try_move = async |task: Task| {
+            let received = self.read(Delivery::clone(&task.delivery));
+            let token = AckToken::new(self, &*task.settler, received.tag);
+            let is_moved = token.move_to_tail(&received, false).await;
+            (!is_moved).then_some(task)
         };
-        join_all(tasks.into_iter().map(requeue)).await;
+        join_all(tasks.into_iter().map(try_move)).await.into_iter().flatten().collect()
     }
 
     /// Waits for the rate limit, then takes a task. Without one, the worker's slot is free. A batch
@@ -92,6 +94,8 @@ impl Shared {
             let received = Arc::new(self.read(*delivery));
             let mut token = AckToken::new(&self, &*settler, received.tag);
             token.is_suspect = suspect.is_some();
+            // At the tail, a message that has reached the crash limit would run again.
+            token.keeps_place |= matches!(key, OrderKey::Invalid(_));
             let slot = WorkerSlot {
                 shared: &self,
                 settler: &settler,
@@ -140,7 +144,7 @@ impl WorkerSlot<'_> {
         let Shared { cx, processor, settings, timed_out, .. } = &**self.shared;
         if settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open()) {
             self.release_slot();
-            Box::pin(self.token.requeue_copy(received)).await;
+            Box::pin(self.token.requeue_copy(received, false)).await;
             return;
         }
         loop {
@@ -157,7 +161,7 @@ impl WorkerSlot<'_> {
             // A tracing layer, for example. Neither the worker nor the delivery may be lost.
             tracing::error!(queue = %cx.queue, "a settlement panicked");
             let is_held = self.token.is_unsettled() && self.halt.get().is_none();
-            if !(is_held && self.token.keep_after(AFTER_PANIC).await && self.is_open()) {
+            if !(is_held && self.token.keep_after(received, AFTER_PANIC).await && self.is_open()) {
                 return;
             }
         }

@@ -33,6 +33,7 @@ mod limits;
 mod managed;
 mod names;
 mod objects;
+mod on_demand;
 mod plan;
 mod stream;
 
@@ -46,6 +47,7 @@ pub(crate) use self::names::{
     DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, check_names_of, classic_fallback, dead_letter_queue,
     holds_failures, parking_queue,
 };
+pub(crate) use self::on_demand::OnDemandDelayQueues;
 pub use self::{
     headers::HeaderMatch,
     limits::Overflow,
