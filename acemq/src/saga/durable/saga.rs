@@ -290,7 +290,11 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///         let saga = saga.clone();
     ///         async move {
     ///             if let Some(id) = saga.id_in(room.envelope()) {
-    ///                 let _outcome = saga.reply(id, "hotel", room.payload()).await?;
+    ///                 let outcome = saga.reply(id, "hotel", room.payload()).await?;
+    ///                 if matches!(outcome, ReplyOutcome::NotAwaited) {
+    ///                     // An early reply is not stored, so it has to be delivered again.
+    ///                     return Err(HandlerError::transient("the saga is not waiting yet"));
+    ///                 }
     ///             }
     ///             Ok::<_, HandlerError>(())
     ///         }
