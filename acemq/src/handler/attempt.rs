@@ -83,7 +83,12 @@ impl<'a> Attempt<'a> {
     /// Records that something other than the message keeps this attempt from finishing.
     pub(super) fn record_deferral(&self) {
         let cx = self.job.cx;
-        cx.deferrals.record(cx, self.received.envelope.id(), self.started);
+        cx.deferrals.record(
+            &cx.queue,
+            self.received.envelope.id(),
+            self.started,
+            cx.in_progress_wait,
+        );
     }
 
     /// Settles the delivery or decides to retry it in place, and reports the attempt.

@@ -8,7 +8,6 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::context::HandlerContext;
 use crate::{connection::Condition, counted::counted, sync::Mutex};
 
 /// A message that is still being deferred after this long is reported.
@@ -39,18 +38,19 @@ impl Deferred {
         self.last - self.first >= OVERDUE
     }
 
-    fn is_recent(&self, cx: &HandlerContext) -> bool {
-        self.last.elapsed() < RECENT.saturating_add(cx.in_progress_wait)
+    fn is_recent(&self, wait: Duration) -> bool {
+        self.last.elapsed() < RECENT.saturating_add(wait)
     }
 }
 
 impl Deferrals {
-    /// Records that the attempt that began at `started` could not proceed.
-    pub(super) fn record(&self, cx: &HandlerContext, message_id: &str, started: Instant) {
+    /// Records that the attempt that began at `started` could not proceed. `wait` is the consumer's
+    /// delay before each deferral.
+    pub(super) fn record(&self, queue: &str, message_id: &str, started: Instant, wait: Duration) {
         *self.latest.lock() = Some(Instant::now());
         let mut messages = self.messages.lock();
         if messages.len() == CAPACITY && !messages.contains_key(message_id) {
-            messages.retain(|_, it| it.is_recent(cx));
+            messages.retain(|_, it| it.is_recent(wait));
             if messages.len() == CAPACITY {
                 return;
             }
@@ -64,7 +64,7 @@ impl Deferrals {
         drop(messages);
         if became_overdue {
             tracing::warn!(
-                queue = %cx.queue, message_id,
+                %queue, message_id,
                 "a message has been deferred for over {OVERDUE:?}; {CAUSES}"
             );
         }
@@ -84,9 +84,9 @@ impl Deferrals {
             && self.latest.lock().is_some_and(|latest| latest.elapsed() < RECENT)
     }
 
-    pub(super) fn condition(&self, cx: &HandlerContext) -> Option<Condition> {
+    pub(super) fn condition(&self, wait: Duration) -> Option<Condition> {
         let messages = self.messages.lock();
-        let overdue = messages.iter().filter(|(_, it)| it.is_overdue() && it.is_recent(cx));
+        let overdue = messages.iter().filter(|(_, it)| it.is_overdue() && it.is_recent(wait));
         let (oldest, _) = overdue.clone().min_by_key(|(_, it)| it.first)?;
         Some(Condition::Degraded(format!(
             "{} deferred for over {OVERDUE:?}, the oldest being {oldest}; {CAUSES}",

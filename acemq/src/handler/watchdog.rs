@@ -71,7 +71,9 @@ impl HandlerContext {
                 "stalled: {} running for over {STALLED_AFTER:?}",
                 counted(stalled, "handler")
             )),
-            (up @ Condition::Up(None), _) => self.deferrals.condition(self).unwrap_or(up),
+            (up @ Condition::Up(None), _) => {
+                self.deferrals.condition(self.in_progress_wait).unwrap_or(up)
+            }
             (condition, _) => condition,
         }
     }
