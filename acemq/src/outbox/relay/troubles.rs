@@ -34,8 +34,8 @@ impl Troubles {
             tracing::warn!(
                 %error,
                 has_unwritten_marks,
-                "the outbox relay failed; retrying with exponential backoff up to \
-                 {LONGEST_PAUSE:?}, without republishing unmarked records"
+                "the outbox relay failed; retrying with exponential backoff, without republishing \
+                 unmarked records"
             );
         }
         pause
