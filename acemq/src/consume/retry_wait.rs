@@ -10,8 +10,9 @@ use std::{
 
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
-use super::{settings::Settings, shared::Shared};
+use super::settings::Settings;
 use crate::{
+    handler::HandlerContext,
     retry::{RetryPolicy, Wait},
     sync::Mutex,
     topology::OnDemandDelayQueues,
@@ -33,33 +34,33 @@ pub(super) struct RetryWaits {
     pub(super) delay_queues: OnDemandDelayQueues,
 }
 
-impl Shared {
+impl RetryWaits {
     /// Takes a place in the quarter of the prefetch until the token is dropped.
-    pub(super) fn try_acquire_wait(&self) -> Option<TaskTrackerToken> {
-        let RetryWaits { prefetch, waiting, .. } = &self.retry_waits;
-        let share = usize::from(prefetch.load(Ordering::Relaxed) / 4);
-        Some(waiting.token()).filter(|_| waiting.len() <= share)
+    pub(super) fn try_acquire(&self) -> Option<TaskTrackerToken> {
+        let share = usize::from(self.prefetch.load(Ordering::Relaxed) / 4);
+        Some(self.waiting.token()).filter(|_| self.waiting.len() <= share)
     }
 
     /// Waits after a failed `attempt`, or returns the delay queue that does. `requested` is the
     /// handler's `retry_after`. A suspect does not wait here, because it holds up the consumer.
-    pub(super) async fn wait_for_retry(
+    pub(super) async fn wait(
         &self,
+        cx: &HandlerContext,
+        settings: &Settings,
         attempt: u32,
         requested: Option<Duration>,
         is_suspect: bool,
     ) -> Wait {
-        let Settings { client, queue, policy, declares, .. } = &self.settings;
-        let delay_queues = &self.retry_waits.delay_queues;
+        let Settings { client, queue, policy, declares, .. } = settings;
         let plan = |policy: &RetryPolicy, may_declare| match requested {
             Some(delay) => policy.with_delay(queue, delay, may_declare).wait(queue, 1),
             None => policy.wait(queue, attempt),
         };
-        let is_outage = self.count_failure() > OUTAGE;
+        let is_outage = self.count_failure(cx.counters.read().acknowledged) > OUTAGE;
         let mut wait = plan(policy, *declares);
         if let (Some(_), Wait::InBroker(rung)) = (requested, &wait)
             && !policy.rungs(queue).contains(rung)
-            && !delay_queues.declare(client, queue, rung).await
+            && !self.delay_queues.declare(client, queue, rung).await
         {
             wait = plan(policy, false);
         }
@@ -67,26 +68,25 @@ impl Shared {
         if is_suspect || delay.is_zero() {
             return Wait::InConsumer(Duration::ZERO);
         }
-        let permit = self.try_acquire_wait();
+        let permit = self.try_acquire();
         if permit.is_none()
             && *declares
             && let Wait::InBroker(rung) = plan(&policy.overflowing(), true)
-            && delay_queues.declare(client, queue, &rung).await
+            && self.delay_queues.declare(client, queue, &rung).await
         {
             if is_outage {
                 // Otherwise a whole backlog would use up its attempts within one retry schedule.
-                self.cx.sleep(delay.min(HOLD)).await;
+                cx.sleep(delay.min(HOLD)).await;
             }
             return Wait::InBroker(rung);
         }
-        self.cx.sleep(delay).await;
+        cx.sleep(delay).await;
         wait
     }
 
     /// Returns the number of failures since the last success.
-    fn count_failure(&self) -> u32 {
-        let acknowledged = self.cx.counters.read().acknowledged;
-        let mut failures = self.retry_waits.failures.lock();
+    fn count_failure(&self, acknowledged: u64) -> u32 {
+        let mut failures = self.failures.lock();
         let before = if failures.0 == acknowledged { failures.1 } else { 0 };
         *failures = (acknowledged, before.saturating_add(1));
         failures.1

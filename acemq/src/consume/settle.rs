@@ -158,8 +158,9 @@ impl<'t> AckToken<'t> {
             let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
             return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
         }
+        let waits = &self.consumer.retry_waits;
         let (copy, delay) =
-            match self.consumer.wait_for_retry(attempt, delay, self.is_suspect).await {
+            match waits.wait(cx, self.settings, attempt, delay, self.is_suspect).await {
                 Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
                 Wait::InConsumer(waited) => (copies::next_attempt(received, &cx.queue), waited),
             };
@@ -289,7 +290,7 @@ impl<'t> AckToken<'t> {
     /// Waits, then moves the message to the tail of its queue. Returns `true` if the message is still
     /// held instead, because it keeps its place or that copy failed too.
     pub(super) async fn keep_after(&self, received: &Received, wait: Duration) -> bool {
-        let permit = self.consumer.try_acquire_wait().filter(|_| !self.is_suspect);
+        let permit = self.consumer.retry_waits.try_acquire().filter(|_| !self.is_suspect);
         let wait = if permit.is_some() || self.keeps_place { wait } else { wait.min(HOLD) };
         if !self.cx.sleep(wait).await {
             self.requeue();
