@@ -159,7 +159,7 @@ async fn a_nack_and_a_return_are_different_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_retry_requeues_only_its_message_even_without_confirms() {
+async fn a_refused_retry_repeats_only_its_message_even_without_confirms() {
     on_broker(async |driver, mq, name| {
         driver.ok("begin", json!({ "confirms": false }));
         let arguments =
@@ -172,7 +172,7 @@ async fn a_refused_retry_requeues_only_its_message_even_without_confirms() {
             driver.ok("publish", message(name, id));
         }
         let tally = driver.handled(json!({ "m1": 2, "m2": 1, "m3": 1 })).await;
-        assert_eq!(tally["redelivered"], json!({ "m1": 1 }));
+        assert_eq!(tally["redelivered"], json!({}), "a failed copy must spend no delivery");
     })
     .await;
 }
