@@ -209,7 +209,7 @@ impl<'a> Fleet<'a> {
         self.start(role, place, true)
     }
 
-    /// Asks whoever is in that place to end. [`reap`](Self::reap) starts its next life.
+    /// Asks the worker in that place to shut down. [`reap`](Self::reap) starts its replacement.
     pub(crate) fn replace(&mut self, role: Role, place: usize) -> Result<()> {
         let index = self.index_of(role, place)?;
         self.workers[index].input = None;
