@@ -8,11 +8,11 @@ use std::time::UNIX_EPOCH;
 
 use crate::{
     Client,
-    clock::Clock,
     envelope::{self, ReadContext},
     handler::{Received, copies::for_queue},
     pipeline, saga, scheduler,
     transport::{check_texts, fuzzing as amqp},
+    util::clock::Clock,
 };
 
 /// What a broker sends: frames, and the deliveries that they are parts of.

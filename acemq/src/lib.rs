@@ -83,19 +83,29 @@
 //! | `protobuf` | the Protobuf codec, for prost 0.14 |
 //! | `toml`, `xml`, `yaml` | those codecs. The default decoder, [`AnyFormat`], then accepts them too |
 
+// A module imports only from lower layers. `tests.rs` reads this list and checks every import.
+//
+// layer 11: fuzzing
+// layer 10: maintenance partition pipeline replay request scheduler
+// layer  9: consume saga streams testing
+// layer  8: handler
+// layer  7: actuator publish
+// layer  6: claim_check encryption health outbox topology
+// layer  5: codec connection
+// layer  4: idempotency management schema telemetry
+// layer  3: interceptor itinerary transport
+// layer  2: envelope retry runtime security
+// layer  1: error util
+
 #[cfg(test)]
 extern crate self as acemq;
 
 #[cfg(feature = "actuator")]
 pub mod actuator;
-mod backoff;
 pub mod claim_check;
-mod clock;
 pub mod codec;
 pub mod connection;
 pub mod consume;
-mod counted;
-mod digest;
 #[cfg(feature = "encryption")]
 pub mod encryption;
 pub mod envelope;
@@ -105,8 +115,8 @@ pub mod fuzzing;
 mod handler;
 pub mod health;
 pub mod idempotency;
+mod interceptor;
 pub mod itinerary;
-mod lifecycle;
 pub mod maintenance;
 #[cfg(feature = "management")]
 pub mod management;
@@ -117,30 +127,30 @@ pub mod publish;
 pub mod replay;
 pub mod request;
 mod retry;
+mod runtime;
 pub mod saga;
 pub mod scheduler;
 pub mod schema;
 #[cfg(any(feature = "amqp", feature = "dev-certificates"))]
 pub mod security;
-mod small_string;
-mod store_call;
-mod stream;
 pub mod streams;
 #[cfg(test)]
 #[path = "../tests/support/broker.rs"]
 mod support;
-mod sync;
 mod telemetry;
 pub mod testing;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
-pub mod text_file;
 pub mod topology;
 mod transport;
+mod util;
 
 #[cfg(feature = "object-store")]
 pub use object_store;
+
+// For the CLI. Not part of the stable API.
+#[doc(hidden)]
+pub use self::util::text_file;
 
 #[doc(inline)]
 pub use self::{
@@ -215,7 +225,7 @@ pub use self::{
         MemorySchemaRegistry, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry,
         SharedSchemaRegistry,
     },
-    stream::{
+    streams::{
         MemoryStreamCheckpoints, STREAM_FILTER_VALUE, StartStreamConsumer, StreamCheckpointStore,
         StreamConsumer, StreamConsumerBuilder, StreamCounters, StreamGap, StreamOffset, StreamStop,
         TransactionalCheckpointStore,

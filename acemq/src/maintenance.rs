@@ -36,15 +36,13 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    clock::CENTURY,
-    connection::{Client, Component, ComponentKind, Condition, Phase, Report},
+    connection::Client,
     error::{Error, ErrorKind, Result},
     idempotency::IdempotencyStore,
-    lifecycle::Lifecycle,
     outbox::OutboxStore,
+    runtime::{Component, ComponentKind, Condition, Lifecycle, Phase, Report},
     saga::SagaStore,
-    sync::Mutex,
-    transport::BoxFuture,
+    util::{BoxFuture, clock::CENTURY, sync::Mutex},
 };
 
 const EVERY: Duration = Duration::from_secs(3_600);

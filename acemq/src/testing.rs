@@ -32,12 +32,12 @@ use tokio::time::{Instant, sleep};
 
 pub use crate::transport::{MemoryBroker, MemoryMessage};
 use crate::{
-    clock::Clock,
     codec::{AnyFormat, Decode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     handler::{Message, Received, payload_of},
     transport::{Delivery, Properties},
+    util::clock::Clock,
 };
 
 impl MemoryBroker {

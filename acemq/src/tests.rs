@@ -1,27 +1,130 @@
-//! The import rules of the core modules.
+//! The import rules of the crate.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
 type ModulePath = Vec<String>;
+/// The imports of each file, as absolute paths.
+type Graph = BTreeMap<ModulePath, Vec<ModulePath>>;
+
+/// The modules whose files must not import each other in a cycle.
+const ACYCLIC: [&str; 4] = ["transport::amqp", "handler", "consume", "streams"];
+
+/// The layers within `transport::amqp`, lowest first.
+const DRIVER_LAYERS: [&str; 9] =
+    ["frame", "address", "error", "limits", "connection", "channel", "link", "dial", "fuzzing"];
+
+#[test]
+fn imports_follow_layers_without_cycles() {
+    let mut graph = Graph::new();
+    scan(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &["crate".to_owned()], &mut graph);
+    let root_exports = graph.remove(&split("crate::lib")).unwrap();
+    check_layers(&graph, &root_exports);
+    check_driver_layers(&file_graph(&graph, "transport::amqp"));
+    for root in ACYCLIC {
+        check_acyclic(file_graph(&graph, root));
+    }
+}
+
+/// Checks the imports between top-level modules against the list in `lib.rs`.
+fn check_layers(graph: &Graph, root_exports: &[ModulePath]) {
+    let mut layers = BTreeMap::new();
+    for line in include_str!("lib.rs").lines().filter_map(|line| line.strip_prefix("// layer ")) {
+        let (number, modules) = line.split_once(':').unwrap();
+        let number: u32 = number.trim().parse().unwrap();
+        layers.extend(modules.split_whitespace().map(|module| (module, number)));
+    }
+    for (file, imports) in graph {
+        let from = file[1].as_str();
+        assert!(layers.contains_key(from), "lib.rs lists no layer for {from}");
+        for import in imports.iter().filter(|import| import.len() > 1) {
+            // `crate::Name` counts as the module that the root re-exports it from.
+            let export = root_exports.iter().find(|export| export.last() == import.get(1));
+            let to = export.map_or(&import[1], |export| &export[2]).as_str();
+            assert!(
+                to == from || layers.get(to).is_some_and(|layer| *layer < layers[from]),
+                "{} imports {}, which is not in a lower layer",
+                file.join("::"),
+                import.join("::"),
+            );
+        }
+    }
+}
+
+fn check_driver_layers(files: &Graph) {
+    let layer = |file: &ModulePath| match file.get(3) {
+        Some(name) => DRIVER_LAYERS.iter().position(|layer| layer == name).expect("a known layer"),
+        None => DRIVER_LAYERS.len(),
+    };
+    for (file, imports) in files {
+        for import in imports {
+            assert!(layer(import) <= layer(file), "{file:?} imports {import:?}");
+        }
+    }
+}
+
+fn check_acyclic(mut files: Graph) {
+    while !files.is_empty() {
+        let before = files.clone();
+        files.retain(|_, imports| imports.iter().any(|import| before.contains_key(import)));
+        assert!(files.len() < before.len(), "import cycle among {:?}", files.keys());
+    }
+}
+
+/// Which files under `root` each file under `root` imports.
+fn file_graph(graph: &Graph, root: &str) -> Graph {
+    let root = split(&format!("crate::{root}"));
+    let mut graph = graph.clone();
+    graph.retain(|file, _| file.starts_with(&root));
+    let files: Vec<_> = graph.keys().cloned().collect();
+    for (module, imports) in &mut graph {
+        let file_of = |path: &ModulePath| files.iter().rfind(|file| path.starts_with(file));
+        *imports =
+            imports.iter().filter_map(file_of).filter(|file| *file != module).cloned().collect();
+    }
+    assert!(graph.values().flatten().count() > files.len(), "imports were not recognized");
+    graph
+}
 
 /// Collects the imports of every file except tests.
-fn scan(directory: &Path, parent: &[String], modules: &mut BTreeMap<ModulePath, Vec<ModulePath>>) {
+fn scan(directory: &Path, parent: &[String], graph: &mut Graph) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let module = match path.file_stem().unwrap().to_str().unwrap() {
-            "tests" => continue,
+            "tests" | "conformance" => continue,
             "mod" => parent.to_vec(),
             name => [parent, &[name.to_owned()]].concat(),
         };
         if path.is_dir() {
-            scan(&path, &module, modules);
-        } else {
-            let source = fs::read_to_string(path).unwrap().replace(") use ", "\nuse ");
-            let trees = source.split("\nuse ").skip(1);
-            let imports = trees.flat_map(|tree| expand(tree, &module)).collect();
-            modules.insert(module, imports);
+            scan(&path, &module, graph);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let imports = imports(&fs::read_to_string(path).unwrap(), &module);
+            graph.insert(module, imports);
         }
     }
+}
+
+/// The `use` trees and inline `crate::` paths of a file, up to its test module.
+fn imports(source: &str, module: &[String]) -> Vec<ModulePath> {
+    let code = source.lines().take_while(|line| *line != "mod tests {");
+    let mut lines = code.map(str::trim).filter(|line| !line.starts_with("//"));
+    let mut paths = Vec::new();
+    while let Some(line) = lines.next() {
+        let statement = match line.split_once(' ') {
+            Some((visibility, rest)) if visibility.starts_with("pub") => rest,
+            _ => line,
+        };
+        if let Some(tree) = statement.strip_prefix("use ") {
+            let mut tree = tree.to_owned();
+            while !tree.contains(';') {
+                tree.push_str(lines.next().unwrap());
+            }
+            paths.extend(expand(&tree, module));
+        } else {
+            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+            paths.extend(words.filter(|word| word.starts_with("crate::")).map(split));
+        }
+    }
+    paths
 }
 
 /// Expands the `use` tree at the start of `source` into absolute paths.
@@ -50,64 +153,6 @@ fn expand(source: &str, module: &[String]) -> Vec<ModulePath> {
     paths
 }
 
-/// The imports of each file under `root`, as absolute paths.
-fn imports(root: &str) -> BTreeMap<ModulePath, Vec<ModulePath>> {
-    let mut graph = BTreeMap::new();
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(root);
-    let module: ModulePath =
-        ["crate"].into_iter().chain(root.split('/')).map(str::to_owned).collect();
-    scan(&directory, &module, &mut graph);
-    graph
-}
-
-/// Which files under `root` each file imports.
-fn file_graph(root: &str) -> BTreeMap<ModulePath, Vec<ModulePath>> {
-    let mut graph = imports(root);
-    let files: Vec<_> = graph.keys().cloned().collect();
-    for (module, imports) in &mut graph {
-        let file_of = |path: &ModulePath| files.iter().rfind(|file| path.starts_with(file));
-        *imports =
-            imports.iter().filter_map(file_of).filter(|file| *file != module).cloned().collect();
-    }
-    assert!(graph.values().flatten().count() > files.len(), "imports were not recognized");
-    graph
-}
-
-#[test]
-fn the_core_modules_have_no_import_cycle() {
-    for root in ["transport/amqp", "handler", "consume", "stream"] {
-        let mut graph = file_graph(root);
-        while !graph.is_empty() {
-            let before = graph.clone();
-            graph.retain(|_, imports| imports.iter().any(|import| before.contains_key(import)));
-            assert!(graph.len() < before.len(), "import cycle among {:?}", graph.keys());
-        }
-    }
-}
-
-#[test]
-fn the_amqp_driver_imports_only_lower_layers() {
-    const LAYERS: [&str; 9] =
-        ["frame", "address", "error", "limits", "connection", "channel", "link", "dial", "fuzzing"];
-    let layer = |module: &ModulePath| match module.get(3) {
-        Some(name) => LAYERS.iter().position(|layer| layer == name).expect("a known layer"),
-        None => LAYERS.len(),
-    };
-    for (module, imports) in file_graph("transport/amqp") {
-        for import in imports {
-            assert!(layer(&import) <= layer(&module), "{module:?} imports {import:?}");
-        }
-    }
-}
-
-#[test]
-fn the_handler_pipeline_and_the_stream_consumer_do_not_import_the_queue_consumer() {
-    for (root, forbidden) in [("handler", "consume"), ("handler", "stream"), ("stream", "consume")]
-    {
-        for (module, imports) in imports(root) {
-            let is_forbidden =
-                |path: &ModulePath| path.get(1).is_some_and(|name| name == forbidden);
-            assert!(!imports.iter().any(is_forbidden), "{module:?} imports {forbidden}");
-        }
-    }
+fn split(path: &str) -> ModulePath {
+    path.split("::").map(str::to_owned).collect()
 }

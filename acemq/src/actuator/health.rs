@@ -10,8 +10,9 @@ use serde::{Serialize, Serializer};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
-    connection::{Client, ComponentKind},
+    connection::Client,
     health::{HealthComponent, HealthStatus},
+    runtime::ComponentKind,
 };
 
 type Check = BoxFuture<'static, Arc<Report>>;

@@ -13,7 +13,7 @@ use crate::{
     codec::{Decode, Encode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
-    store_call::with_retries,
+    runtime::store_call::with_retries,
 };
 
 /// Bodies of that many bytes and more go to the store, unless set otherwise.

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 
 use super::ClaimCheckStore;
-use crate::{error::Result, transport::BoxFuture};
+use crate::{error::Result, util::BoxFuture};
 
 /// [`ClaimCheckStore`] with boxed futures, method for method.
 trait ErasedClaimCheckStore: Send + Sync {

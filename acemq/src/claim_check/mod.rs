@@ -42,8 +42,8 @@ pub use self::{
     memory::MemoryClaimCheckStore,
 };
 use crate::{
-    counted::counted,
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 /// The largest object that a store takes and gives, in bytes, unless set otherwise: 1 GiB. It is

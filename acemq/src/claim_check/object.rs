@@ -10,8 +10,8 @@ use object_store::{
 
 use super::{ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum, key, too_large};
 use crate::{
-    counted::counted,
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 /// A payload of more bytes than that goes up in parts of that many: an HTTP client gives each

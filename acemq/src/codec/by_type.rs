@@ -12,7 +12,7 @@ use super::{Decode, no_codec_reads};
 use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// Selects the payload type by message type and version, for queues that carry several. `T` is

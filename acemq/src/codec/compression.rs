@@ -9,9 +9,9 @@ use flate2::{
 };
 
 use crate::{
-    counted::counted,
     error::{Error, ErrorKind, Result},
     transport::Properties,
+    util::counted,
 };
 
 /// The header in which kombu and Celery name the compression.

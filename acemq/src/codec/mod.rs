@@ -82,9 +82,9 @@ pub(crate) use self::{
     unaccepted::no_codec_reads,
 };
 use crate::{
-    counted::counted,
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 /// Room for many a body, in bytes: one that grows into its length is copied each time it doubles.

@@ -4,11 +4,11 @@ use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Client, Component, Phase};
+use super::Client;
 use crate::{
-    counted::counted,
     error::{BoxError, Result},
-    transport::BoxFuture,
+    runtime::{Component, Phase},
+    util::{BoxFuture, counted},
 };
 
 pub(crate) type HealthCheck =

@@ -16,12 +16,11 @@ use super::{
 #[cfg(feature = "amqp")]
 use crate::security::{Access, CredentialsProvider, Tls};
 use crate::{
-    clock::Clock,
     error::{Error, ErrorKind, Result},
-    handler::ConsumeInterceptor,
-    publish::PublishInterceptor,
+    interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
-    transport::{BoxFuture, DialOptions, MemoryTransport, Transport},
+    transport::{DialOptions, MemoryTransport, Transport},
+    util::{BoxFuture, clock::Clock, sync::TryLock},
 };
 
 /// Longer than any wait makes sense, and short enough to be counted with.
@@ -289,7 +288,7 @@ impl Connect {
             meters: Meters::new(transport.name()),
             owned: Mutex::default(),
             paused: tokio::sync::watch::Sender::new(false),
-            suspect_lock: crate::sync::TryLock::default(),
+            suspect_lock: TryLock::default(),
             moving_suspects: tokio_util::task::TaskTracker::new(),
             transport,
             publish_interceptors,

@@ -9,7 +9,7 @@ use std::{
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::{Client, ConnectionState};
-use crate::clock::Clock;
+use crate::util::clock::Clock;
 
 /// How many changes are kept for a reader that does not keep up. A connection that is lost again and
 /// again makes a few in a second.

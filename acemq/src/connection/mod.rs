@@ -17,7 +17,6 @@
 //! ```
 
 mod close;
-mod component;
 mod connect;
 mod events;
 mod flight;
@@ -44,7 +43,6 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) use self::{
     close::{HealthCheck, Owned},
-    component::{Component, Condition, Phase, Report},
     connect::Options,
     flight::Flight,
     probe::Probed,
@@ -52,22 +50,19 @@ pub(crate) use self::{
     resubscribe::ResubscribeBackoff,
 };
 pub use self::{
-    component::ComponentKind,
     connect::{Connect, connect, connect_lazy},
     events::{ConnectionEvent, ConnectionEvents, ConnectionRole},
     signal::{RunUntilSignal, StopAsked},
     state::{ConnectionState, StateWatch},
 };
 use self::{events::Announcer, keeper::LinkKeeper, owned::OwnedTopology};
+pub use crate::runtime::ComponentKind;
 use crate::{
-    clock::Clock,
     error::Result,
-    handler::ConsumeInterceptor,
-    publish::PublishInterceptor,
-    small_string::SmallString,
-    sync::TryLock,
+    interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
     transport::{Link, Transport},
+    util::{SmallString, clock::Clock, sync::TryLock},
 };
 
 /// A broker client, returned by [`connect()`]. Clones are cheap and share the same connections.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    backoff::Backoff,
     error::{Error, ErrorKind},
+    runtime::Backoff,
 };
 
 const FIRST: Duration = Duration::from_millis(100);

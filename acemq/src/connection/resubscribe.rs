@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 use super::Client;
-use crate::{backoff::Backoff, transport::Link};
+use crate::{runtime::Backoff, transport::Link};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);

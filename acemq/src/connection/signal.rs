@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Client, ConnectionState};
 use crate::{
     error::{BoxError, Error, ErrorKind, Result},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 type Serve = Box<dyn FnOnce(StopAsked) -> BoxFuture<'static, Result<(), BoxError>> + Send>;

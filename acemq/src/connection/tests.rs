@@ -14,10 +14,10 @@ use testkit::eventually;
 
 use super::{Client, ConnectionRole, connect, events::Announcer, keeper::LinkKeeper};
 use crate::{
-    clock::Clock,
     error::Result,
     topology::Queue,
-    transport::{BoxFuture, DialOptions, Link, MemoryBroker, MemoryTransport, Transport},
+    transport::{DialOptions, Link, MemoryBroker, MemoryTransport, Transport},
+    util::{BoxFuture, clock::Clock},
 };
 
 const PERMITS: usize = 5;

@@ -11,9 +11,10 @@ use super::{
 };
 use crate::{
     codec::{AnyFormat, Decode},
+    error::HandlerError,
     handler::{
-        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, HandlerError, Message, Pipeline,
-        Processor, UserHandler,
+        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, Message, Pipeline, Processor,
+        UserHandler,
     },
 };
 

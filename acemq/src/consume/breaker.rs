@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::clock::CENTURY;
+use crate::util::clock::CENTURY;
 
 /// The breaker of a consumer, shared by the members of a group.
 #[derive(Debug)]

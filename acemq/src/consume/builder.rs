@@ -10,9 +10,10 @@ use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode},
     connection::Client,
+    error::HandlerError,
     handler::{
-        Ack, HandlerError, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure,
-        Pipeline, Plain, Transactional, TransactionalStore, UserHandler,
+        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure, Pipeline, Plain,
+        Transactional, TransactionalStore, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,

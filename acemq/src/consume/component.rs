@@ -7,11 +7,10 @@ use tokio::time::Instant;
 
 use super::{order::HaltedKey, shared::Shared};
 use crate::{
-    connection::{Component, ComponentKind, Condition, Report},
-    counted::counted,
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
-    transport::BoxFuture,
+    runtime::{Component, ComponentKind, Condition, Report},
+    util::{BoxFuture, counted},
 };
 
 /// Shuts down consumers of one queue together. `what` names them in an error.

@@ -11,9 +11,9 @@ use std::{
 };
 
 use crate::{
-    clock::{Clock, from_epoch_millis},
     envelope::{CRASHES, DEFERRED_AT, HeaderValue},
     transport::Delivery,
+    util::clock::{Clock, from_epoch_millis},
 };
 
 const DEFAULT_LIMIT: u32 = 15;

@@ -18,9 +18,9 @@ use tokio::sync::Notify;
 use super::order::{HaltedKey, OrderKey};
 use crate::{
     handler::ConsumerState,
-    sync::{Mutex, TryLockGuard},
     telemetry::Gauged,
     transport::{Delivery, Settler},
+    util::sync::{Mutex, TryLockGuard},
 };
 
 pub(super) struct Task {

@@ -16,8 +16,7 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerCounters, ConsumerState, Counters},
-    sync::Mutex,
-    transport::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
 /// Manages several consumers of one queue as a unit. Created by

@@ -9,11 +9,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{
-    connection::Condition,
-    handler::{Received, Settlement},
-    sync::Mutex,
-};
+use crate::{handler::Received, interceptor::Settlement, runtime::Condition, util::sync::Mutex};
 
 /// The consumer is degraded if `FAILING` of its last `RECENT` messages were dead-lettered or parked.
 const RECENT: u32 = 20;

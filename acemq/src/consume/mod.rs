@@ -66,8 +66,11 @@ pub use self::{
     start::StartConsumer,
     with_state::WithState,
 };
-pub use crate::handler::{
-    Ack, BatchClaim, BatchTransactionalStore, CommitError, ConsumeContext, ConsumeInterceptor,
-    ConsumerCounters, ConsumerState, HandlerError, KeyClaim, Message, Next, OnFailure, Settlement,
-    TransactionClaim, TransactionalStore,
+pub use crate::{
+    error::HandlerError,
+    handler::{
+        Ack, BatchClaim, BatchTransactionalStore, CommitError, ConsumerCounters, ConsumerState,
+        KeyClaim, Message, Next, OnFailure, TransactionClaim, TransactionalStore,
+    },
+    interceptor::{ConsumeContext, ConsumeInterceptor, Settlement},
 };

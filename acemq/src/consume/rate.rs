@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::{clock::CENTURY, sync::Mutex};
+use crate::util::{clock::CENTURY, sync::Mutex};
 
 /// Timers tick in milliseconds, so a faster rate has to catch up on this much.
 const TIMER_SLACK: Duration = Duration::from_millis(5);

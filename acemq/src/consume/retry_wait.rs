@@ -14,8 +14,8 @@ use super::settings::Settings;
 use crate::{
     handler::HandlerContext,
     retry::{RetryPolicy, Wait},
-    sync::Mutex,
     topology::OnDemandDelayQueues,
+    util::sync::Mutex,
 };
 
 /// The longest that a message occupies the prefetch outside the quarter.

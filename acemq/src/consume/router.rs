@@ -7,8 +7,9 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use super::{builder::ConsumerBuilder, start::StartConsumer};
 use crate::{
     codec::{AnyFormat, ByType, Decode},
-    handler::{Ack, HandlerError, Message, TransactionalStore},
-    transport::BoxFuture,
+    error::HandlerError,
+    handler::{Ack, Message, TransactionalStore},
+    util::BoxFuture,
 };
 
 type Output<O> = BoxFuture<'static, Result<O, HandlerError>>;

@@ -16,14 +16,14 @@ use tokio::time::timeout;
 use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
-    handler::{
-        COMMIT, Destination, HandlerContext, Received, Settle, Settlement, Verdict, copies, count,
-    },
-    lifecycle::GRACE,
+    handler::{COMMIT, Destination, HandlerContext, Received, Settle, Verdict, copies, count},
+    interceptor::Settlement,
     retry::Wait,
+    runtime::GRACE,
     telemetry::SpanEvent,
     topology::{classic_fallback, dead_letter_queue, parking_queue},
-    transport::{BoxFuture, Outgoing, Settler, properties_frame_len},
+    transport::{Outgoing, Settler, properties_frame_len},
+    util::BoxFuture,
 };
 
 /// Bounds a copy that replaces a requeue, because a plain requeue is the fallback.

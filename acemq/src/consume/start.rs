@@ -19,11 +19,11 @@ use super::{
     supervisor::Supervisor,
 };
 use crate::{
-    connection::Phase,
     error::{ErrorKind, Result},
     handler::{ConsumerState, Counters, HandlerContext, Processor},
+    runtime::Phase,
     topology::require_delay_queue,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// Starts a consumer when awaited. Created by

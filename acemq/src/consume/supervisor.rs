@@ -23,7 +23,7 @@ use crate::{
     connection::ResubscribeBackoff,
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, Verdict, count},
-    lifecycle::GRACE,
+    runtime::GRACE,
     transport::{ConsumeEnd, ConsumeEvent, Delivery, Settler},
 };
 

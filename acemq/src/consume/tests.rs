@@ -5,10 +5,11 @@ use std::{future::poll_fn, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::{HandlerError, Message};
+use super::Message;
 use crate::{
     Client, MemoryIdempotencyStore, Queue, RetryPolicy,
     envelope::{HeaderValue, Headers},
+    error::HandlerError,
     on_every_broker,
     support::Broker,
     transport::{ConsumeEvent, Delivery, Outgoing, Properties, Subscription},

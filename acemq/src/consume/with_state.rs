@@ -7,7 +7,8 @@ use futures_util::TryFutureExt as _;
 use super::{builder::ConsumerBuilder, start::StartConsumer};
 use crate::{
     codec::{AnyFormat, Decode},
-    handler::{Ack, HandlerError, Message, TransactionalStore},
+    error::HandlerError,
+    handler::{Ack, Message, TransactionalStore},
 };
 
 impl<T, C> ConsumerBuilder<T, C> {

@@ -20,9 +20,10 @@ use super::{
     shared::Shared,
 };
 use crate::{
-    handler::{self, Job, OnFailure, Received, Settle, Settlement, Source, Then, Verdict},
-    sync::{Mutex, TryLockGuard},
+    handler::{self, Job, OnFailure, Received, Settle, Source, Then, Verdict},
+    interceptor::Settlement,
     transport::{Delivery, Settler},
+    util::sync::{Mutex, TryLockGuard},
 };
 
 /// How long a worker runs before it yields. Tasks that it has woken, such as the connection, may be

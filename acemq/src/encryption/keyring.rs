@@ -15,8 +15,8 @@ use zeroize::Zeroizing;
 use super::frame;
 use crate::{
     codec::USUAL_LENGTH,
-    counted::counted,
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 /// Of every algorithm that a key can have.

@@ -23,7 +23,7 @@ mod write;
 
 use std::time::{Duration, SystemTime};
 
-use crate::small_string::SmallString;
+use crate::util::SmallString;
 
 pub use value::{HeaderValue, Headers};
 pub(crate) use value::{encoded_len, value_len};

@@ -9,7 +9,7 @@ use super::{
     ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX,
     ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, Usual, escaped,
 };
-use crate::{clock::from_epoch_millis, small_string::SmallString};
+use crate::util::{SmallString, clock::from_epoch_millis};
 
 /// What a delivery says beside its headers.
 #[derive(Clone, Copy, Debug, Default)]

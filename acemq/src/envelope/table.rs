@@ -13,7 +13,7 @@ use super::{
     ATTEMPT, CAUSATION, CORRELATION, FIRST_SEEN, HeaderValue, Headers, ID, ORIGIN, TYPE, VERSION,
     encoded_len,
 };
-use crate::small_string::SmallString;
+use crate::util::SmallString;
 
 /// All headers of a message.
 ///

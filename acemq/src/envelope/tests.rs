@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
-use crate::clock::from_epoch_millis;
+use crate::util::clock::from_epoch_millis;
 
 const KEY: ReadContext<'static> = ReadContext {
     message_id: None,

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use super::{Envelope, HeaderValue, check_application_header};
-use crate::{error::Result, small_string::SmallString};
+use crate::{error::Result, util::SmallString};
 
 /// Each of these returns a new envelope with one field changed.
 impl Envelope {

@@ -9,8 +9,8 @@ use super::{
     REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Scalar, Usual,
 };
 use crate::{
-    clock::epoch_millis,
     error::{Error, ErrorKind, Result},
+    util::clock::epoch_millis,
 };
 
 /// Writes everything an envelope says into one header table.

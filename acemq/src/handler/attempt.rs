@@ -7,12 +7,15 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     in_place::{self, Retry},
-    interceptor::{self, ConsumeContext},
+    interceptor,
     job::{Job, Settle},
     message::Received,
-    verdict::{Settlement, Verdict},
+    verdict::Verdict,
 };
-use crate::telemetry::{Cause, ConsumeOutcome, MessageSpan};
+use crate::{
+    interceptor::{ConsumeContext, Settlement},
+    telemetry::{Cause, ConsumeOutcome, MessageSpan, Operation},
+};
 
 pub(crate) struct Attempt<'a> {
     job: &'a Job<'a>,
@@ -27,13 +30,13 @@ pub(crate) struct Attempt<'a> {
 impl<'a> Attempt<'a> {
     pub(crate) fn begin(job: &'a Job<'a>, received: Arc<Received>) -> Self {
         job.cx.meter.attempted(received.envelope.attempt);
-        let span = MessageSpan::process(&job.cx.client, &received, job.offset);
+        let span = begin_span(job, &received, job.offset);
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
 
     /// Begins the attempt of a batch's member. It counts only if it is acknowledged.
     pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
-        let span = MessageSpan::process(&job.cx.client, &received, None);
+        let span = begin_span(job, &received, None);
         batch.span().follows_from(span.span());
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
@@ -121,6 +124,14 @@ impl<'a> Attempt<'a> {
         }
         retry
     }
+}
+
+/// Begins the span of a delivery. One from a stream has an offset.
+fn begin_span(job: &Job<'_>, received: &Received, offset: Option<u64>) -> MessageSpan {
+    let Received { envelope, queue, exchange, routing_key, tag, .. } = received;
+    let operation =
+        Operation::Process { queue, attempt: envelope.attempt(), delivery_tag: *tag, offset };
+    MessageSpan::begin(operation, job.cx.client.server(), (exchange, routing_key), envelope)
 }
 
 fn outcome(settlement: Settlement, verdict: &Verdict) -> ConsumeOutcome {

@@ -16,7 +16,7 @@ use super::{
     job::Job,
     key::MessageKey,
     message::{Message, Received},
-    pipeline::{InFlight, Pipeline},
+    stages::{InFlight, Pipeline},
     transaction::KeyClaim,
     verdict::Verdict,
 };
@@ -24,7 +24,7 @@ use crate::{
     codec::Decode,
     error::Result,
     telemetry::{Cause, ConsumeOutcome, MessageSpan},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// One delivery of a batch.

@@ -7,7 +7,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::sync::Mutex;
+use crate::util::sync::Mutex;
 
 /// A call starts at once if none is running. Calls that arrive meanwhile are merged into the next.
 #[derive(Debug)]

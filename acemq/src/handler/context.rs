@@ -17,10 +17,10 @@ use super::{
 };
 use crate::{
     connection::Client,
-    counted::counted,
     error::{Error, ErrorKind, Result},
-    lifecycle::Lifecycle,
+    runtime::Lifecycle,
     telemetry::ConsumeMeter,
+    util::counted,
 };
 
 pub(crate) struct HandlerContext {

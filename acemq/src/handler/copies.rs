@@ -8,12 +8,11 @@ use bytes::Bytes;
 
 use super::message::Received;
 use crate::{
-    clock::epoch_millis,
     envelope::{
         self, CRASHES, DEFERRED_AT, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len,
     },
-    small_string::SmallString,
     transport::{Outgoing, Properties, properties_frame_len},
+    util::{SmallString, clock::epoch_millis},
 };
 
 /// The longest reason on a copy, in characters.

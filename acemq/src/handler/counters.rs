@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use super::verdict::Settlement;
+use crate::interceptor::Settlement;
 
 /// A snapshot from [`Consumer::counters`](crate::Consumer::counters) or
 /// [`ConsumerGroup::counters`](crate::ConsumerGroup::counters).

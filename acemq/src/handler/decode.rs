@@ -1,9 +1,9 @@
 //! The decode stage.
 
-use super::{ack::chain, message::Received, verdict::Verdict};
+use super::{message::Received, verdict::Verdict};
 use crate::{
     codec::{Decode, decode_encoded, has_encoding, no_codec_reads},
-    error::Error,
+    error::{Error, chain},
 };
 
 pub(crate) async fn payload_of<T, C: Decode<T>>(

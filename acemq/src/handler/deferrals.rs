@@ -8,7 +8,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{connection::Condition, counted::counted, sync::Mutex};
+use crate::{
+    runtime::Condition,
+    util::{counted, sync::Mutex},
+};
 
 /// A message that is still being deferred after this long is reported.
 const OVERDUE: Duration = Duration::from_secs(30);

@@ -1,11 +1,10 @@
 //! Publishing a handler's output before its input is acknowledged.
 
-use super::{
-    ack::{Forward, chain},
-    job::Job,
-    verdict::Verdict,
+use super::{ack::Forward, job::Job, verdict::Verdict};
+use crate::{
+    connection::Patience,
+    error::{ErrorKind, chain},
 };
-use crate::{connection::Patience, error::ErrorKind};
 
 pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward) -> Verdict {
     // The redelivery will be forwarded instead.

@@ -18,8 +18,8 @@ use super::{
 use crate::{
     error::{ErrorKind, Result},
     idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore},
-    store_call::{self, bounded},
-    sync::Mutex,
+    runtime::store_call::{self, bounded},
+    util::sync::Mutex,
 };
 
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(1);

@@ -2,13 +2,8 @@
 
 use std::time::Duration;
 
-use super::{
-    job::Job,
-    message::Received,
-    pacing::COMMIT,
-    verdict::{Settlement, Verdict},
-};
-use crate::{envelope::Envelope, telemetry::SpanEvent};
+use super::{job::Job, message::Received, pacing::COMMIT, verdict::Verdict};
+use crate::{envelope::Envelope, interceptor::Settlement, telemetry::SpanEvent};
 
 /// The decision to run another attempt without settling the delivery.
 pub(crate) struct Retry {

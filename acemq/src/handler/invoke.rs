@@ -4,15 +4,11 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::{FutureExt as _, TryFutureExt as _, future::Either};
 
-use super::{
-    ack::{HandlerError, panic_text},
-    job::Job,
-    message::Received,
-    middleware,
-    verdict::Verdict,
-    watchdog,
+use super::{job::Job, message::Received, middleware, verdict::Verdict, watchdog};
+use crate::{
+    error::{HandlerError, panic_text},
+    runtime::GRACE,
 };
-use crate::lifecycle::GRACE;
 
 /// Runs a handler inside the consumer's middleware. Returns a verdict instead of its result if it
 /// panics, times out, is aborted or is skipped.

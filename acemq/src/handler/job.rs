@@ -1,12 +1,7 @@
 //! One delivery on its way through the pipeline.
 
-use super::{
-    context::HandlerContext,
-    message::Received,
-    on_failure::OnFailure,
-    verdict::{Settlement, Verdict},
-};
-use crate::transport::BoxFuture;
+use super::{context::HandlerContext, message::Received, on_failure::OnFailure, verdict::Verdict};
+use crate::{interceptor::Settlement, util::BoxFuture};
 
 /// The queue or stream that a delivery came from.
 pub(crate) trait Source: Sync {

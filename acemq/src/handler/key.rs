@@ -6,11 +6,10 @@ use std::{
 };
 
 use super::{
-    ack::panic_text,
     message::{Message, Received, stream_offset},
     verdict::Verdict,
 };
-use crate::digest::sha256_hex;
+use crate::{error::panic_text, util::sha256_hex};
 
 /// The longest key that a store has to hold, in bytes.
 const MAX_KEY: usize = 255;

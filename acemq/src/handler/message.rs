@@ -10,10 +10,9 @@ use bytes::Bytes;
 
 use super::destination::Destination;
 use crate::{
-    clock::Clock,
     envelope::{Envelope, HeaderTable, HeaderValue, Headers},
-    small_string::SmallString,
     transport::{Delivery, Properties, STREAM_OFFSET},
+    util::{SmallString, clock::Clock},
 };
 
 /// A delivery with its parsed envelope. The handler and the settlement share it.

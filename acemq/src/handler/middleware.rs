@@ -2,11 +2,11 @@
 
 use std::{fmt, sync::Arc};
 
-use super::{
-    ack::HandlerError,
-    message::{Message, Received},
+use super::message::{Message, Received};
+use crate::{
+    error::HandlerError,
+    util::{BoxFuture, sync::Mutex},
 };
-use crate::{sync::Mutex, transport::BoxFuture};
 
 type Call = BoxFuture<'static, Result<(), HandlerError>>;
 

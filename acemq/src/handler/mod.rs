@@ -1,6 +1,6 @@
 //! The handler pipeline under queue and stream consumers.
 //!
-//! [`pipeline`] shows the stages in order. This module knows no queues, offsets or acks: a consumer
+//! [`stages`] shows the stages in order. This module knows no queues, offsets or acks: a consumer
 //! passes each delivery with a [`Source`] that settles it.
 
 mod ack;
@@ -13,6 +13,7 @@ mod counters;
 mod decode;
 mod deferrals;
 mod destination;
+mod follow_up;
 mod forward;
 mod idempotency;
 mod in_place;
@@ -24,8 +25,8 @@ mod message;
 mod middleware;
 mod on_failure;
 mod pacing;
-mod pipeline;
 mod plain;
+mod stages;
 mod state;
 mod store_outage;
 mod transaction;
@@ -34,9 +35,8 @@ mod verdict;
 mod watchdog;
 
 pub use self::{
-    ack::{Ack, HandlerError},
+    ack::Ack,
     counters::ConsumerCounters,
-    interceptor::{ConsumeContext, ConsumeInterceptor},
     message::Message,
     middleware::Next,
     on_failure::OnFailure,
@@ -45,10 +45,8 @@ pub use self::{
         BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
         TransactionalStore,
     },
-    verdict::Settlement,
 };
 pub(crate) use self::{
-    ack::{chain, panic_text},
     attempt::Attempt,
     batch::{BatchPipeline, BatchProcessor, BatchStages, Member},
     context::HandlerContext,
@@ -63,8 +61,8 @@ pub(crate) use self::{
     middleware::Middleware,
     on_failure::Then,
     pacing::COMMIT,
-    pipeline::{MakeOrderKey, Pipeline, Processor, handle},
     plain::{Invoke, Plain, UserHandler},
+    stages::{MakeOrderKey, Pipeline, Processor, handle},
     transactional::Transactional,
     verdict::{REJECTED, Verdict},
 };

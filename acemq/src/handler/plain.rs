@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 
 use super::{
-    ack::{AckKind, IntoAck, chain},
+    ack::{AckKind, IntoAck},
     batch::BatchStages,
     forward::forward,
     idempotency::Idempotency,
@@ -13,14 +13,14 @@ use super::{
     job::Job,
     key::MessageKey,
     message::{Message, Received},
-    pipeline::{Conflict, Stages},
+    stages::{Conflict, Stages},
     transaction::KeyClaim,
     verdict::{REJECTED, Verdict},
 };
 use crate::{
-    error::Result,
+    error::{Result, chain},
     idempotency::{Claim, Lease, SharedIdempotencyStore},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// The [`Stages::invoke`] and [`Stages::report`] of a handler or responder.

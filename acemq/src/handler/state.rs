@@ -1,6 +1,6 @@
 //! The observable state of a queue or stream consumer.
 
-use crate::{connection::Condition, counted::counted};
+use crate::{runtime::Condition, util::counted};
 
 /// The state of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]

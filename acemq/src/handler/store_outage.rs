@@ -6,8 +6,8 @@ use super::{
     context::HandlerContext, counters::count, job::Job, state::ConsumerState, verdict::Verdict,
 };
 use crate::{
-    backoff::Backoff,
     error::{Error, Result},
+    runtime::Backoff,
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

@@ -5,14 +5,13 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 use super::{
-    ack::{HandlerError, chain},
     batch::BatchStages,
     invoke::invoke,
     job::Job,
     key::MessageKey,
     message::{Message, Received},
     pacing::COMMIT,
-    pipeline::{Conflict, Stages},
+    stages::{Conflict, Stages},
     store_outage::wait_for_store,
     transaction::{
         BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
@@ -21,8 +20,8 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    error::Result,
-    store_call::{self, bounded},
+    error::{HandlerError, Result, chain},
+    runtime::store_call::{self, bounded},
 };
 
 /// Caps the wait for a competing transaction, whatever the in-progress wait.

@@ -1,8 +1,8 @@
-//! The result of an attempt, and how its message was settled.
+//! The result of an attempt.
 
 use std::time::Duration;
 
-use super::ack::HandlerError;
+use crate::error::HandlerError;
 
 /// The prefix of the reason when a handler rejects a message.
 pub(crate) const REJECTED: &str = "the handler rejected it: ";
@@ -68,28 +68,4 @@ impl From<HandlerError> for Verdict {
             Self::Failed(error.to_string(), error.retry_after)
         }
     }
-}
-
-/// How a message was settled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Settlement {
-    /// Acknowledged after handling, or as a duplicate.
-    Acknowledged,
-    /// Scheduled for a retry, possibly in place.
-    Retried,
-    /// Dead-lettered at the handler's request.
-    Rejected,
-    /// Dead-lettered after reaching the attempt or age limit.
-    DeadLettered,
-    /// Moved to the parking queue.
-    Parked,
-    /// In progress elsewhere or in contention with other transactions, so requeued or held in
-    /// place.
-    InProgress,
-    /// Requeued or lost with its channel, and will be redelivered. An ordered consumer may instead
-    /// hold it, if publishing its result failed.
-    Returned,
-    /// Failed and halted its key or partition. It is retried on resume.
-    Halted,
 }

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     context::HandlerContext, counters::count, job::Job, message::Received, verdict::Verdict,
 };
-use crate::{connection::Condition, counted::counted, transport::ConsumeEnd};
+use crate::{runtime::Condition, transport::ConsumeEnd, util::counted};
 
 /// A handler without a timeout counts as stalled after this long.
 const STALLED_AFTER: Duration = Duration::from_secs(60);

@@ -7,8 +7,9 @@ use tokio::time::timeout;
 
 use super::{Health, HealthComponent, HealthStatus, component};
 use crate::{
-    connection::{Client, ComponentKind, Condition, HealthCheck, Report},
+    connection::{Client, HealthCheck},
     error::BoxError,
+    runtime::{ComponentKind, Condition, Report},
 };
 
 /// How long a connection may take to answer.

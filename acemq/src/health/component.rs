@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 
 use super::{HealthComponent, HealthStatus};
-use crate::connection::{ComponentKind, Condition, Probed, Report};
+use crate::{
+    connection::Probed,
+    runtime::{ComponentKind, Condition, Report},
+};
 
 /// The two connections.
 pub(super) fn connection((name, probed): (String, Probed)) -> HealthComponent {

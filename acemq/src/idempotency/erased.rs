@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{Claim, IdempotencyStore, Lease};
-use crate::{error::Result, transport::BoxFuture};
+use crate::{error::Result, util::BoxFuture};
 
 /// [`IdempotencyStore`] with boxed futures, method for method.
 pub(crate) trait ErasedIdempotencyStore: Send + Sync {

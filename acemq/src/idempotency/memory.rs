@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use super::{Claim, DEFAULT_LEASE, DEFAULT_RETENTION, IdempotencyStore, Lease};
 use crate::{
-    clock::{CENTURY, Clock},
     error::{Error, ErrorKind, Result},
+    util::clock::{CENTURY, Clock},
 };
 
 const DEFAULT_CAPACITY: usize = 100_000;

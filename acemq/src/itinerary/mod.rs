@@ -19,9 +19,9 @@ use std::{fmt, time::SystemTime};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339, macros::format_description};
 
 use crate::{
-    clock::epoch_millis,
     envelope::{Envelope, HeaderValue},
     error::{Error, ErrorKind, Result},
+    util::clock::epoch_millis,
 };
 
 /// A routing slip with a message's remaining and completed stops.

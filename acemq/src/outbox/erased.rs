@@ -6,7 +6,7 @@ use super::{
     ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxSignal, OutboxStore,
     RecordClaim, RelayLock, StuckRecord,
 };
-use crate::{error::Result, transport::BoxFuture};
+use crate::{error::Result, util::BoxFuture};
 
 /// [`OutboxStore`] with boxed futures, method for method.
 pub(crate) trait ErasedOutboxStore: Send + Sync {

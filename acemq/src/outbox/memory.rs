@@ -17,8 +17,8 @@ use super::{
     OutboxStore, RecordClaim, RelayLock, StuckRecord,
 };
 use crate::{
-    clock::{CENTURY, Clock},
     error::Result,
+    util::clock::{CENTURY, Clock},
 };
 
 const DEFAULT_MAX_ATTEMPTS: u32 = 10;

@@ -33,10 +33,10 @@ use self::{
 };
 use super::{ClaimRequest, OutboxStore, RelayOrder, SharedOutboxStore};
 use crate::{
-    clock::CENTURY,
-    connection::{Client, Component as _, Phase},
+    connection::Client,
     error::{Error, Result},
-    lifecycle::Lifecycle,
+    runtime::{Component as _, Lifecycle, Phase},
+    util::clock::CENTURY,
 };
 
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;

@@ -11,12 +11,12 @@ use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode},
     consume::{
-        Ack, Consumer, ConsumerBuilder, ConsumerCounters, ConsumerState, HandlerError, Message,
-        OnFailure, StartConsumer, TransactionalStore,
+        Ack, Consumer, ConsumerBuilder, ConsumerCounters, ConsumerState, Message, OnFailure,
+        StartConsumer, TransactionalStore,
     },
-    error::Result,
+    error::{HandlerError, Result},
     idempotency::IdempotencyStore,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// How many partitions are subscribed to at once.

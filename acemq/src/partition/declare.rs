@@ -13,7 +13,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     retry::RetryPolicy,
     topology::{Exchange, Queue, Topology, check_names_of},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// A consumer of all partitions has a channel for each, and a connection has 2,047 by default.

@@ -17,7 +17,8 @@ use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode, Encode, Json},
     connection::Client,
-    handler::{HandlerError, Message},
+    error::HandlerError,
+    handler::Message,
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,
 };

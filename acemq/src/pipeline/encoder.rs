@@ -8,7 +8,7 @@ use crate::{
     codec::{Decode, Encode},
     envelope::Envelope,
     error::Result,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// Writes what a step hands on.

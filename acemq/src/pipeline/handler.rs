@@ -14,8 +14,8 @@ use super::{
 use crate::{
     codec::{Decode, remove_compression_header},
     consume::StartConsumer,
-    error::Result,
-    handler::{Ack, HandlerError, Message, Received},
+    error::{HandlerError, Result},
+    handler::{Ack, Message, Received},
     telemetry::RunOutcome,
 };
 

@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use uuid::Builder;
 
 use super::slip::Next;
-use crate::small_string::SmallString;
+use crate::util::SmallString;
 
 /// The id of the message that the step on `queue` forwards, as a version 8 UUID.
 ///

@@ -14,12 +14,11 @@ use bytes::Bytes;
 use super::{name, plan::Plan};
 use crate::{
     connection::Patience,
-    counted::counted,
     envelope::{self, Envelope, Route},
     error::{Error, ErrorKind, Result},
     itinerary::Itinerary,
     publish::{Draft, Publisher, draft_options},
-    transport::BoxFuture,
+    util::{BoxFuture, counted},
 };
 
 /// What a frame holds beside the application's headers: the library's own and the properties.

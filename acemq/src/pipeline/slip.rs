@@ -5,8 +5,7 @@ use std::{fmt, time::SystemTime};
 use super::plan::Plan;
 use crate::{
     envelope::{Envelope, Route},
-    error::{Error, ErrorKind},
-    handler::HandlerError,
+    error::{Error, ErrorKind, HandlerError},
     itinerary::{Itinerary, Stop},
 };
 

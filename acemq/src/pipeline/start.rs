@@ -13,11 +13,10 @@ use super::{
 };
 use crate::{
     connection::Client,
-    counted::counted,
     error::{Conflict, Error, ErrorKind, Result},
     retry::RetryPolicy,
     topology::{Exchange, Queue, Topology, check_names_of, declare_untyped_dead_letters},
-    transport::BoxFuture,
+    util::{BoxFuture, counted},
 };
 
 /// Starts a pipeline when awaited. Created by

@@ -4,12 +4,12 @@ use std::{fmt, future::IntoFuture, pin::Pin, task::Poll};
 
 use futures_util::{StreamExt, future, poll, stream::FuturesOrdered};
 
-use super::{Receipt, SendMessage, send::Prepared};
+use super::{SendMessage, send::Prepared};
 use crate::{
     connection::{Flight, Patience},
-    counted::counted,
     error::{Error, Result},
-    transport::BoxFuture,
+    interceptor::Receipt,
+    util::{BoxFuture, counted},
 };
 
 /// How many messages are encoded ahead of the one that is handed over.

@@ -6,7 +6,7 @@ use stackfuture::StackFuture;
 use crate::{
     codec::{Compression, Encode},
     error::Result,
-    small_string::SmallString,
+    util::SmallString,
 };
 
 /// Room in bytes for the future of a codec that waits for nothing; a larger one is boxed.

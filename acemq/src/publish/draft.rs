@@ -6,7 +6,7 @@ use crate::{
     connection::Client,
     envelope::{Envelope, HeaderValue, check_application_header, strip_reserved},
     error::{Error, ErrorKind, Result},
-    small_string::SmallString,
+    util::SmallString,
 };
 
 /// The envelope of a message in the making, and the first mistake that was made with it.

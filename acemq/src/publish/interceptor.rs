@@ -1,30 +1,18 @@
-//! Code of the application's that sees every message on its way out.
+//! Running the publish interceptors.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
 
-use super::Receipt;
 use crate::{
     envelope::Envelope,
-    error::{BoxError, Error, ErrorKind, Result},
-    small_string::SmallString,
+    error::{Error, ErrorKind, Result},
+    interceptor::{PublishContext, PublishInterceptor, Receipt},
+    util::SmallString,
 };
 
-/// An outgoing message before encoding. Interceptors may modify every field.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct PublishContext {
-    /// The target exchange.
-    pub exchange: String,
-    /// The routing key.
-    pub routing_key: String,
-    /// The envelope. Use [`Envelope::with_header`] to add a header.
-    pub envelope: Envelope,
-}
-
-/// The same in a form that takes no allocation, since most clients have no interceptor.
+/// A [`PublishContext`] in a form that takes no allocation, since most clients have no interceptor.
 #[derive(Clone)]
 pub(super) struct Addressed {
     pub(super) exchange: SmallString,
@@ -42,32 +30,6 @@ impl From<PublishContext> for Addressed {
     fn from(PublishContext { exchange, routing_key, envelope }: PublishContext) -> Self {
         Self { exchange: exchange.into(), routing_key: routing_key.into(), envelope }
     }
-}
-
-/// Hooks that run around every publish. Each hook does nothing by default.
-///
-/// Runs once per message, including in batches, before encoding. Outbox records are not
-/// intercepted: their headers are fixed when the record is created.
-pub trait PublishInterceptor: Send + Sync + 'static {
-    /// The sort key. Lower values run first before a publish and last after it. Ties keep their
-    /// registration order.
-    fn order(&self) -> i32 {
-        0
-    }
-
-    /// Inspects or modifies the message before it is published.
-    ///
-    /// # Errors
-    /// Return an error to cancel the publish. A panic has the same effect.
-    fn before_publish(&self, _message: &mut PublishContext) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    /// Called after a successful publish.
-    fn after_confirm(&self, _message: &PublishContext, _receipt: &Receipt) {}
-
-    /// Called when the publish fails or a later interceptor rejects the message.
-    fn on_error(&self, _message: &PublishContext, _error: &Error) {}
 }
 
 /// Runs the interceptors in order until one refuses; those that had their turn before it hear of

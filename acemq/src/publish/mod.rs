@@ -21,7 +21,6 @@ mod batch;
 mod content;
 mod draft;
 mod extras;
-mod follow_up;
 mod interceptor;
 mod publisher;
 mod record;
@@ -31,13 +30,13 @@ mod send;
 use self::interceptor::{after_confirm, before_publish, on_error};
 pub use self::{
     batch::{BatchError, SendBatch},
-    interceptor::{PublishContext, PublishInterceptor},
     publisher::Publisher,
     record::MakeRecord,
-    send::{Receipt, SendMessage},
+    send::SendMessage,
 };
 pub(crate) use self::{
     draft::{Draft, draft_options},
     extras::{Extras, property_options},
     send::Prepared,
 };
+pub use crate::interceptor::{PublishContext, PublishInterceptor, Receipt};

@@ -18,9 +18,9 @@ use crate::{
     connection::Client,
     envelope::Envelope,
     error::{Error, Result},
-    small_string::SmallString,
     telemetry::PublishMeter,
     transport::Outgoing,
+    util::SmallString,
 };
 
 /// Publishes messages of type `T` to one exchange with one routing key. Returned by

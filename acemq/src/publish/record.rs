@@ -12,7 +12,7 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     outbox::OutboxRecord,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// An outbox record builder, returned by [`Publisher::record`](super::Publisher::record). Await it

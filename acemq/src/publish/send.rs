@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tracing::Instrument as _;
 
 use super::{
-    PublishContext, after_confirm, before_publish,
+    after_confirm, before_publish,
     content::{Content, Encoding},
     draft::{Draft, draft_options, expiration},
     extras::{Extras, property_options},
@@ -24,31 +24,11 @@ use crate::{
     connection::{Client, InFlight, Patience},
     envelope::{self, Envelope},
     error::{Error, ErrorKind, Result},
-    small_string::SmallString,
+    interceptor::{PublishContext, Receipt},
     telemetry::{MessageSpan, Operation},
-    transport::{BoxFuture, Outgoing, Properties},
+    transport::{Outgoing, Properties},
+    util::{BoxFuture, SmallString},
 };
-
-/// The result of a successful publish.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
-    message_id: SmallString,
-    confirmed: bool,
-}
-
-impl Receipt {
-    /// The message id.
-    #[must_use]
-    pub fn message_id(&self) -> &str {
-        &self.message_id
-    }
-
-    /// Whether the broker has confirmed the message; `false` only without confirms.
-    #[must_use]
-    pub fn confirmed(&self) -> bool {
-        self.confirmed
-    }
-}
 
 /// How a message goes out.
 #[derive(Clone, Debug)]
@@ -165,7 +145,12 @@ impl<'a> SendMessage<'a> {
     /// Begins the span of the request that this message is.
     pub(crate) fn request_span(&self) -> MessageSpan {
         let destination = (&*self.target.exchange, &*self.target.routing_key);
-        MessageSpan::begin(Operation::Request, Some(self.client), destination, &self.draft.envelope)
+        MessageSpan::begin(
+            Operation::Request,
+            self.client.server(),
+            destination,
+            &self.draft.envelope,
+        )
     }
 
     async fn run(self) -> Result<Receipt> {
@@ -237,8 +222,12 @@ impl Sending {
         };
         // Only now is it known where the message goes.
         let destination = (&*addressed.exchange, &*addressed.routing_key);
-        report.span =
-            MessageSpan::begin(Operation::Publish, Some(client), destination, &addressed.envelope);
+        report.span = MessageSpan::begin(
+            Operation::Publish,
+            client.server(),
+            destination,
+            &addressed.envelope,
+        );
         intercepted.map_err(|error| report.failed(error))?;
         report.span.inject(Operation::Publish, &mut addressed.envelope.headers);
         if !target.describes(&addressed) {
@@ -265,7 +254,7 @@ impl Sending {
     }
 
     fn sent(mut self) -> Receipt {
-        let receipt = Receipt { message_id: self.message_id, confirmed: self.confirmed };
+        let receipt = Receipt::new(self.message_id, self.confirmed);
         if let Some(seen) = &self.seen {
             after_confirm(self.client.publish_interceptors(), seen, &receipt);
         }

@@ -12,9 +12,8 @@ use crate::{
     connection::Client,
     consume::RateLimit,
     error::{Error, ErrorKind, Result},
-    sync::Mutex,
     topology::{dead_letter_queue, parking_queue},
-    transport::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
 /// Configures a replay. Created by [`Client::replay`].

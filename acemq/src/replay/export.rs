@@ -9,10 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use super::{QueuedMessage, keep::republished};
 use crate::{
     connection::Client,
-    digest::sha256_hex,
     envelope::{HeaderValue, Headers},
     error::Result,
     transport::{Delivery, Properties},
+    util::sha256_hex,
 };
 
 impl QueuedMessage {

@@ -16,11 +16,11 @@ use tokio_util::sync::DropGuard;
 
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
 use crate::{
-    connection::{Client, Component, Phase, Report},
+    connection::Client,
     consume::RateLimit,
     error::{Error, ErrorKind, Result},
-    lifecycle::Lifecycle,
-    transport::BoxFuture,
+    runtime::{Component, Lifecycle, Phase, Report},
+    util::BoxFuture,
 };
 
 pub(super) type Filter = Box<dyn Fn(&QueuedMessage) -> bool + Send + Sync>;

@@ -22,11 +22,11 @@ use crate::{
     codec::remove_compression_header,
     connection::{InFlight, Patience},
     consume::RateLimit,
-    counted::counted,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::for_queue},
     transport::{Delivery, Outgoing},
+    util::counted,
 };
 
 /// A rate-limited replay collects its confirms during a wait of this length, to report progress.

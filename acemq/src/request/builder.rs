@@ -5,11 +5,7 @@ use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 use super::{Requester, replies::Replies, requester::Inner};
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{
-    connection::{Client, Phase},
-    error::Result,
-    transport::BoxFuture,
-};
+use crate::{connection::Client, error::Result, runtime::Phase, util::BoxFuture};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 

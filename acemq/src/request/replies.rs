@@ -22,16 +22,15 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{RequesterCounters, waiting::Waiting};
 use crate::{
-    backoff::Backoff,
-    connection::{Client, Component, ComponentKind, Condition, Report},
-    counted::counted,
+    connection::Client,
     envelope::{Headers, Usual},
     error::{Error, ErrorKind, Result},
-    lifecycle::Lifecycle,
+    runtime::{Backoff, Component, ComponentKind, Condition, Lifecycle, Report},
     transport::{
-        BoxFuture, ConsumeChannel, ConsumeEvent, DIRECT_REPLY_TO, Delivery, Link, QueueSpec,
-        ReplyStream, Settler, Subscription,
+        ConsumeChannel, ConsumeEvent, DIRECT_REPLY_TO, Delivery, Link, QueueSpec, ReplyStream,
+        Settler, Subscription,
     },
+    util::{BoxFuture, counted},
 };
 
 /// The pauses between attempts at reading replies again: doubling between these, with jitter.

@@ -11,18 +11,16 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    backoff::Backoff,
     codec::Encode,
     connection::Client,
     envelope::{self, Envelope, REPLY_ERROR},
-    error::{ErrorKind, Result},
-    handler::{
-        HandlerError, Invoke, Job, Message, REJECTED, Received, Verdict, chain, copies::put_reason,
-        invoke,
-    },
+    error::{ErrorKind, HandlerError, Result, chain},
+    handler::{Invoke, Job, Message, REJECTED, Received, Verdict, copies::put_reason, invoke},
     retry::RetryPolicy,
+    runtime::Backoff,
     telemetry::{MessageSpan, Operation},
-    transport::{BoxFuture, DIRECT_REPLY_TO, Outgoing},
+    transport::{DIRECT_REPLY_TO, Outgoing},
+    util::BoxFuture,
 };
 
 /// The message type of a reply. The default, its routing key, would be the reply queue's name.
@@ -204,7 +202,7 @@ async fn send_error(job: &Job<'_>, received: &Received, reason: &str) {
 
 /// One attempt at sending a reply, in a span of its own.
 async fn publish(client: &Client, reply: &mut Arc<Outgoing>) -> Result<()> {
-    let mut span = MessageSpan::send(Operation::Publish, client, Arc::make_mut(reply));
+    let mut span = MessageSpan::send(Operation::Publish, client.server(), Arc::make_mut(reply));
     let published = client.publish(Arc::clone(reply)).await;
     span.end_publish(published.as_ref().err());
     published

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{Requests, replies::Replies};
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{connection::Component as _, error::Result};
+use crate::{error::Result, runtime::Component as _};
 
 /// A request/reply (RPC) client, returned by [`Client::requester`](crate::Client::requester).
 /// Clones are cheap and share the same reply queue.

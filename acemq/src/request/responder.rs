@@ -8,9 +8,9 @@ use crate::{ErrorKind, RetryPolicy};
 use crate::{
     codec::{Decode, Encode, Json},
     consume::{Consumer, ConsumerBuilder, StartConsumer},
-    error::Result,
-    handler::{HandlerError, Message},
-    transport::BoxFuture,
+    error::{HandlerError, Result},
+    handler::Message,
+    util::BoxFuture,
 };
 
 /// A consumer that replies to requests. Created by [`ConsumerBuilder::respond`].

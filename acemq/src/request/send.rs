@@ -23,7 +23,8 @@ use crate::{
     handler::{Message, Received},
     publish::{Extras, SendMessage, property_options},
     telemetry::{Cause, RequestMeter, RequestOutcome},
-    transport::{BoxFuture, Delivery, Outgoing},
+    transport::{Delivery, Outgoing},
+    util::BoxFuture,
 };
 
 /// As good as no timeout, and unlike `Duration::MAX` it can be added to the clock.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::failure::{Part, StepFailure};
 use crate::{
-    handler::{HandlerError, panic_text},
+    error::{HandlerError, panic_text},
     retry::RetryPolicy,
 };
 

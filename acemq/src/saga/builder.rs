@@ -10,7 +10,10 @@ use super::{
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{error::Result, handler::HandlerError, retry::RetryPolicy};
+use crate::{
+    error::{HandlerError, Result},
+    retry::RetryPolicy,
+};
 
 /// A builder for a saga with input `In`, returned by [`Saga::named`].
 #[must_use = "add steps and call `build` to create the saga"]

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::handler::HandlerError;
+use crate::error::HandlerError;
 
 /// The failure of a step or compensation. Returned by [`SagaResult::failure`] and
 /// [`SagaResult::unresolved`].

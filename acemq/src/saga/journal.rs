@@ -10,7 +10,7 @@ use super::{
     result::SagaResult,
     step::{Action, Step, StepOptions},
 };
-use crate::{handler::HandlerError, transport::BoxFuture};
+use crate::{error::HandlerError, util::BoxFuture};
 
 pub(super) struct Journal {
     saga: Arc<str>,

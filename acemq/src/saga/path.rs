@@ -7,7 +7,7 @@ use super::{
     journal::Journal,
     step::{Step, StepOptions},
 };
-use crate::transport::BoxFuture;
+use crate::util::BoxFuture;
 
 /// The steps up to one that makes an `Out`.
 pub(super) trait Path<In, Out>: Send + Sync {

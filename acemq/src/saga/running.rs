@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{Instrument as _, field::Empty};
 
 use super::{journal::Journal, path::Path, result::SagaResult};
-use crate::transport::BoxFuture;
+use crate::util::BoxFuture;
 
 /// The future returned by [`Saga::run`](super::Saga::run).
 ///

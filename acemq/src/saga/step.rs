@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::attempts::Limits;
 use crate::{
-    error::{Error, ErrorKind, Result},
-    handler::HandlerError,
-    transport::BoxFuture,
+    error::{Error, ErrorKind, HandlerError, Result},
+    util::BoxFuture,
 };
 
 /// A function of the user's.

@@ -17,7 +17,7 @@ use super::{
 use crate::error::ErrorKind;
 use crate::{
     connection::Client, consume::StartConsumer, error::Result, topology::require_delay_queue,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// Four times the family's: each message waits here for a confirm that may take tens of milliseconds

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use crate::{
-    clock::{Clock, from_epoch_millis},
     connection::Client,
     error::Result,
     topology::{Exchange, Queue, Topology, declare_auxiliary_topology},
+    util::clock::{Clock, from_epoch_millis},
 };
 
 /// The exchange of all scheduled messages.

@@ -13,13 +13,13 @@ use super::{
     scheduled::{self, Scheduled},
 };
 use crate::{
-    backoff::Backoff,
-    clock::epoch_millis,
     connection::{Client, Patience},
     error::{Error, ErrorKind, Result},
     handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
+    runtime::Backoff,
     topology::{classic_fallback, declare_untyped_dead_letters},
-    transport::{BoxFuture, Outgoing},
+    transport::Outgoing,
+    util::{BoxFuture, clock::epoch_millis},
 };
 
 /// The pauses between attempts while the broker takes nothing.

@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use crate::{
     envelope::{self, HeaderValue, Headers, TYPE, Usual},
     handler::Received,
-    small_string::SmallString,
     transport::Outgoing,
+    util::SmallString,
 };
 
 use super::ladder::{EXCHANGE, Rung};

@@ -15,12 +15,13 @@ use super::{
     scheduled::{self, LATEST, PREFIX},
 };
 use crate::{
-    clock::epoch_millis,
     envelope,
     error::{Error, ErrorKind, Result},
-    publish::{Receipt, SendMessage, draft_options},
+    interceptor::Receipt,
+    publish::{SendMessage, draft_options},
     topology::classic_fallback,
-    transport::{BoxFuture, Outgoing, check_texts},
+    transport::{Outgoing, check_texts},
+    util::{BoxFuture, clock::epoch_millis},
 };
 
 /// What a frame has to hold beside the headers that a message is scheduled with: the properties,

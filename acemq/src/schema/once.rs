@@ -10,7 +10,7 @@ use futures_util::future::{FutureExt, Shared, WeakShared};
 
 use crate::{
     error::{Error, Result},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// What was answered is kept for good; "not there" and failures are not kept. Whoever asks while

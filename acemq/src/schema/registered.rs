@@ -3,8 +3,8 @@
 use std::{fmt, num::NonZeroU32};
 
 use crate::{
-    digest::sha256_hex,
     error::{Error, ErrorKind, Result},
+    util::sha256_hex,
 };
 
 /// The longest subject and format in characters: the columns of the family's table.

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, once::Once};
-use crate::{error::Result, transport::BoxFuture};
+use crate::{error::Result, util::BoxFuture};
 
 /// [`SchemaRegistry`] with boxed futures, method for method.
 trait ErasedSchemaRegistry: Send + Sync {

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::{
     error::{BoxError, Error, ErrorKind, Result},
-    text_file,
+    util::text_file,
 };
 
 /// A password and an optional user name, which defaults to the URL's user.

@@ -9,10 +9,8 @@ use tracing::{Span, field::Empty, level_filters::LevelFilter};
 
 use super::{Outcome, PublishOutcome, otel};
 use crate::{
-    connection::Client,
     envelope::{Envelope, Headers, Usual},
     error::Error,
-    handler::Received,
     transport::Outgoing,
 };
 
@@ -66,12 +64,12 @@ impl MessageSpan {
     /// Begins the span of a message that is still an envelope.
     pub(crate) fn begin(
         operation: Operation<'_>,
-        client: Option<&Client>,
+        server: Option<(&str, u16)>,
         (exchange, routing_key): (&str, &str),
         envelope: &Envelope,
     ) -> Self {
         Self::of(operation, || Subject {
-            server: client.and_then(Client::server),
+            server,
             exchange,
             routing_key,
             id: envelope.id(),
@@ -82,11 +80,15 @@ impl MessageSpan {
     }
 
     /// Begins the span of a finished message, and writes its context on the message.
-    pub(crate) fn send(operation: Operation<'_>, client: &Client, message: &mut Outgoing) -> Self {
+    pub(crate) fn send(
+        operation: Operation<'_>,
+        server: Option<(&str, u16)>,
+        message: &mut Outgoing,
+    ) -> Self {
         let headers = &message.properties.headers;
         let text = |usual| headers.get_str(usual).unwrap_or_default();
         let span = Self::of(operation, || Subject {
-            server: client.server(),
+            server,
             exchange: &message.exchange,
             routing_key: &message.routing_key,
             id: message.properties.message_id.as_deref().unwrap_or_default(),
@@ -96,14 +98,6 @@ impl MessageSpan {
         });
         span.inject(operation, message.properties.headers.others_mut());
         span
-    }
-
-    /// Begins the span of a delivery; one from a stream has an offset.
-    pub(crate) fn process(client: &Client, received: &Received, offset: Option<u64>) -> Self {
-        let Received { envelope, queue, exchange, routing_key, tag, .. } = received;
-        let operation =
-            Operation::Process { queue, attempt: envelope.attempt(), delivery_tag: *tag, offset };
-        Self::begin(operation, Some(client), (exchange, routing_key), envelope)
     }
 
     /// Begins the span that a batch handler runs in.

@@ -5,6 +5,7 @@ use super::{
     existing::declare_primary,
     objects::{Objects, binding, with_dead_letters},
     stream::{is_stream, warn_about_retention},
+    stream_support::require_streams,
 };
 #[cfg(doc)]
 use crate::error::{Error, ErrorKind};
@@ -12,7 +13,6 @@ use crate::{
     connection::Client,
     error::Result,
     retry::RetryPolicy,
-    stream::require_streams,
     transport::{BindTarget, BindingSpec, Link, QueueInfo, QueueSpec, Streams},
 };
 

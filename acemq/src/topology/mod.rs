@@ -36,6 +36,7 @@ mod objects;
 mod on_demand;
 mod plan;
 mod stream;
+mod stream_support;
 
 use std::time::Duration;
 
@@ -48,6 +49,7 @@ pub(crate) use self::names::{
     holds_failures, parking_queue,
 };
 pub(crate) use self::on_demand::OnDemandDelayQueues;
+pub(crate) use self::stream_support::require_streams;
 pub use self::{
     headers::HeaderMatch,
     limits::Overflow,

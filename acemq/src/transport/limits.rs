@@ -9,9 +9,9 @@ pub(super) use self::questions::{check_binding, check_exchange, check_queue, che
 pub(crate) use self::questions::{check_exchange_name, check_queue_name};
 use super::{Limits, Outgoing, Properties};
 use crate::{
-    counted::counted,
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 /// Frame type, channel, length and end marker.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Properties;
-use crate::{envelope::HeaderTable, small_string::SmallString};
+use crate::{envelope::HeaderTable, util::SmallString};
 
 /// A message on its way to an exchange.
 #[derive(Clone, Debug, PartialEq)]

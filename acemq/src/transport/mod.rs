@@ -19,7 +19,6 @@ mod topology;
 
 use std::{
     fmt,
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -50,9 +49,8 @@ pub use self::{
 use crate::{
     envelope::Headers,
     error::{Error, Result},
+    util::BoxFuture,
 };
-
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// How a connection is made.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{
     envelope::{self, Envelope, HeaderTable, ReadContext},
-    small_string::SmallString,
+    util::SmallString,
 };
 
 /// A received message's AMQP basic properties, as its publisher set them. Returned by

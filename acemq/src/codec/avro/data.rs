@@ -7,7 +7,7 @@ use super::{
     super::not_utf8,
     layout::{Layout, Record, Shape, TypeId},
 };
-use crate::counted::counted;
+use crate::util::counted;
 
 /// How many types may be inside each other: 64 links of a chain of records and unions. A program
 /// that is not optimised takes much stack for each.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::super::{framed, has_suffix, is_type};
 use crate::{
-    counted::counted,
     error::{Error, ErrorKind, Result},
+    util::counted,
 };
 
 pub(super) const FIXED: &str = "avro/binary";

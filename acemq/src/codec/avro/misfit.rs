@@ -10,7 +10,7 @@ use super::{
     data::Fault,
     layout::{Field, Layout, Record, Shape, TypeId},
 };
-use crate::counted::counted;
+use crate::util::counted;
 
 /// The most characters of a path, of a list of names and of what somebody else says.
 const MOST_OF_A_PATH: usize = 120;

@@ -31,8 +31,8 @@ pub use self::{reader::AvroReader, values::AvroValues};
 use super::{Decode, Encode, USUAL_LENGTH};
 use crate::{
     error::{Error, ErrorKind, Result},
+    runtime::store_call::with_retries,
     schema::{SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
-    store_call::with_retries,
 };
 
 /// How long a registry may take for one question; it is asked up to three times.

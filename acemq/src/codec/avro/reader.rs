@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    runtime::store_call::with_retries,
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
-    store_call::with_retries,
 };
 
 /// Decodes Avro by looking up each body's schema ID in a registry. Cheap to clone; clones share the

@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use super::{RelayState, task::Core};
 use crate::{
-    connection::{Component, ComponentKind, Condition, Report},
     error::{Error, ErrorKind, Result},
-    transport::BoxFuture,
+    runtime::{Component, ComponentKind, Condition, Report},
+    util::BoxFuture,
 };
 
 /// A relay whose records wait longer than this is behind.

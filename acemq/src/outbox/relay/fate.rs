@@ -7,10 +7,10 @@ use std::{
 
 use super::super::{ClaimedRecord, FailedRecord, RecordClaim};
 use crate::{
-    clock::Clock,
     connection::{Client, InFlight, Patience},
     error::{Error, ErrorKind, Result},
     telemetry::{MessageSpan, Operation, OutboxMeter, OutboxOutcome, SpanEvent},
+    util::clock::Clock,
 };
 
 /// The waits before a record that failed is tried again: doubling between these.
@@ -54,7 +54,7 @@ pub(super) async fn hand_over(
         let record = content?;
         let created_at = record.created_at();
         let mut message = record.into_outgoing();
-        span = MessageSpan::send(Operation::Relay, client, &mut message);
+        span = MessageSpan::send(Operation::Relay, client.server(), &mut message);
         Ok((client.hand_over(Arc::new(message), patience).await?, created_at))
     }
     .await;

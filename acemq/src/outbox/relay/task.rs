@@ -23,7 +23,7 @@ use super::{
 use crate::{
     connection::{Client, ConnectionState},
     error::{Error, ErrorKind, Result},
-    lifecycle::Lifecycle,
+    runtime::Lifecycle,
 };
 
 /// The first look after a record was armed; each next one waits twice as long, up to the poll

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    backoff::Backoff,
     error::{Error, ErrorKind},
+    runtime::Backoff,
 };
 
 /// The pauses after a pass that the broker or the store failed: doubling between these (the

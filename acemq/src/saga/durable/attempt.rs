@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{
     envelope,
-    error::{Error, ErrorKind},
-    handler::{CommitError, HandlerError},
+    error::{Error, ErrorKind, HandlerError},
+    handler::CommitError,
     outbox::OutboxRecord,
+    runtime::store_call::bounded_as,
     saga::attempts::{Failed, once},
-    store_call::bounded_as,
 };
 
 /// On a message that a step sends: the step's name.

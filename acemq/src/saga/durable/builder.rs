@@ -10,7 +10,7 @@ use super::{
     step_builder::{DurableStepBuilder, Parts},
     work,
 };
-use crate::{handler::HandlerError, outbox::OutboxRecord};
+use crate::{error::HandlerError, outbox::OutboxRecord};
 
 const LEASE: Duration = Duration::from_secs(60);
 /// Shorter ones would be renewed all the time.

@@ -7,10 +7,9 @@ use super::{
     task::{Core, NAMED},
 };
 use crate::{
-    connection::{Component, ComponentKind, Condition, Report},
-    counted::counted,
     error::{Error, ErrorKind, Result},
-    transport::BoxFuture,
+    runtime::{Component, ComponentKind, Condition, Report},
+    util::{BoxFuture, counted},
 };
 
 impl Component for Core {

@@ -12,8 +12,7 @@ use super::{
 };
 use crate::{
     codec::from_json,
-    error::{Error, ErrorKind, Result},
-    handler::HandlerError,
+    error::{Error, ErrorKind, HandlerError, Result},
     saga::{
         SagaResult,
         failure::{Part, StepFailure},

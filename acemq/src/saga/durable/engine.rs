@@ -24,8 +24,8 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    runtime::store_call::bounded_as,
     saga::{attempts::Limits, step::StepOptions},
-    store_call::bounded_as,
 };
 
 /// How long an instance that cannot be gone on with is left alone before the next look.

@@ -9,7 +9,7 @@ use super::{
     key,
     signal::Signal,
 };
-use crate::{error::Result, store_call::bounded_as};
+use crate::{error::Result, runtime::store_call::bounded_as};
 
 const LIMIT: usize = 100;
 /// How often an instance that others change at the same time is read again.

@@ -10,9 +10,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{SagaClaim, SagaStore, SagaWrite, StoredSaga, engine::Engine, held::Held};
 use crate::{
-    backoff::Backoff,
     error::{Error, Result},
-    store_call::bounded_as,
+    runtime::{Backoff, store_call::bounded_as},
 };
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

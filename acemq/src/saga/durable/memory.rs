@@ -13,7 +13,7 @@ use super::{
     ClaimedSaga, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStatus, SagaStore, SagaWrite,
     StoredSaga,
 };
-use crate::{clock::Clock, error::Result, outbox::MemoryOutboxStore};
+use crate::{error::Result, outbox::MemoryOutboxStore, util::clock::Clock};
 
 /// Longer than any process lives.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    store_call::bounded_as,
+    runtime::store_call::bounded_as,
 };
 
 /// How often an instance that others change at the same time is read again.

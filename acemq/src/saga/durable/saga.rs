@@ -19,8 +19,8 @@ use crate::{
     codec::to_json,
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
+    runtime::store_call::bounded_as,
     saga::SagaResult,
-    store_call::bounded_as,
 };
 
 /// How often a run looks for what another process makes of its instance: pauses that double between

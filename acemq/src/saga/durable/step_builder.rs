@@ -16,8 +16,7 @@ use super::{
 use crate::error::ErrorKind;
 use crate::{
     codec::from_json,
-    error::Result,
-    handler::HandlerError,
+    error::{HandlerError, Result},
     outbox::OutboxRecord,
     retry::RetryPolicy,
     saga::step::{StepOptions, refused},

@@ -22,8 +22,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    lifecycle::{GRACE, Lifecycle},
-    store_call::bounded_as,
+    runtime::{GRACE, Lifecycle, store_call::bounded_as},
 };
 
 /// More than any database has connections.

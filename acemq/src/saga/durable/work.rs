@@ -7,10 +7,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{SagaClaim, SagaWrite, StepContext, TransactionalSagaStore};
 use crate::{
     codec::{from_json, to_json},
-    error::{Error, Result},
-    handler::{CommitError, HandlerError},
+    error::{Error, HandlerError, Result},
+    handler::CommitError,
     outbox::OutboxRecord,
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// What came of calling a function of the user's.

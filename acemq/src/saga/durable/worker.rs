@@ -11,9 +11,10 @@ use super::{
     worker_state::{SagaWorkerCounters, SagaWorkerState},
 };
 use crate::{
-    clock::CENTURY,
-    connection::{Client, Component as _, Phase},
+    connection::Client,
     error::Result,
+    runtime::{Component as _, Phase},
+    util::clock::CENTURY,
 };
 
 const CONCURRENCY: usize = 10;

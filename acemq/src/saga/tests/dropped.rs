@@ -10,7 +10,7 @@ use testkit::eventually;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::{connection::connect, handler::Message, topology::Queue, transport::BoxFuture};
+use crate::{connection::connect, handler::Message, topology::Queue, util::BoxFuture};
 
 type Made = Result<u32, HandlerError>;
 

@@ -7,7 +7,10 @@ use std::{
 use tokio::time::Instant;
 
 use super::*;
-use crate::{error::ErrorKind, handler::HandlerError, retry::RetryPolicy};
+use crate::{
+    error::{ErrorKind, HandlerError},
+    retry::RetryPolicy,
+};
 
 mod dropped;
 mod failures;

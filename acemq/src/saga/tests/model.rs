@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proptest::{collection::vec, prelude::*};
 
 use super::{dropped::polled, *};
-use crate::transport::BoxFuture;
+use crate::util::BoxFuture;
 
 /// How one attempt goes.
 #[derive(Clone, Copy, Debug)]

@@ -11,12 +11,12 @@ use tokio::time::timeout;
 
 use crate::{
     Client, Queue, Scheduler,
-    clock::epoch_millis,
     envelope::{HeaderValue, Headers},
     on_every_broker,
     scheduler::scheduled::{LATEST, Scheduled},
     support::Broker,
     transport::{ConsumeEvent, Delivery, Outgoing, Properties, Subscription},
+    util::clock::epoch_millis,
 };
 
 const SOON: Duration = Duration::from_secs(30);

@@ -16,7 +16,7 @@ use rustls::{
 use super::{ClientCertificate, DevelopmentCertificate, Pem, Policy, Tls, development, verifier};
 use crate::{
     error::{BoxError, Error, ErrorKind, Result},
-    text_file::{self, Lines},
+    util::text_file::{self, Lines},
 };
 
 const FROM_1_2: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];

@@ -18,9 +18,10 @@ use super::{
 use crate::{
     error::Result,
     transport::{
-        BindingSpec, BoxFuture, ConsumeChannel, ExchangeSpec, Limits, Link, LinkState, Publish,
+        BindingSpec, ConsumeChannel, ExchangeSpec, Limits, Link, LinkState, Publish,
         PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream, Subscription,
     },
+    util::BoxFuture,
 };
 
 /// A link's position in the node list. Advancing it makes the next dial start at another node.

@@ -29,8 +29,8 @@ pub(crate) use self::address::{
     parts::{decode, virtual_host},
 };
 use self::{address::Address, dial::Target};
-use super::{BoxFuture, DialOptions, Link, Transport};
-use crate::{error::Result, security::Access};
+use super::{DialOptions, Link, Transport};
+use crate::{error::Result, security::Access, util::BoxFuture};
 
 /// A broker behind one or several `amqp://` or `amqps://` addresses.
 #[derive(Debug)]

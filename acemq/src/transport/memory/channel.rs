@@ -16,7 +16,8 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::Result,
-    transport::{BoxFuture, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler},
+    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler},
+    util::BoxFuture,
 };
 
 /// One consumer, as the transport's users hold it. It does not keep the broker alive.

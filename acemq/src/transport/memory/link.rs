@@ -13,10 +13,11 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     transport::{
-        BindingSpec, BoxFuture, ConsumeChannel, DialOptions, ExchangeSpec, Limits, Link, LinkState,
-        Publish, PublishAnswer, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream,
-        Streams, Subscription, limits,
+        BindingSpec, ConsumeChannel, DialOptions, ExchangeSpec, Limits, Link, LinkState, Publish,
+        PublishAnswer, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream, Streams,
+        Subscription, limits,
     },
+    util::BoxFuture,
 };
 
 /// What RabbitMQ 4 allows by default.

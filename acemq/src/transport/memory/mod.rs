@@ -34,8 +34,11 @@ use std::{
 
 use self::{broker::Broker, link::MemoryLink};
 pub use self::{message::MemoryMessage, testing::MemoryBroker};
-use super::{BoxFuture, DialOptions, Link, Transport};
-use crate::error::{Error, ErrorKind, Result};
+use super::{DialOptions, Link, Transport};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    util::BoxFuture,
+};
 
 /// The brokers of this process by name, for as long as somebody uses them.
 static BROKERS: OnceLock<Mutex<HashMap<String, Weak<Broker>>>> = OnceLock::new();

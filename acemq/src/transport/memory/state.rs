@@ -12,8 +12,8 @@ use super::{
     message::MemoryMessage, overflow::Overflow, queue::Queue, ready::Stored,
 };
 use crate::{
-    clock::Clock,
     transport::{ExchangeKind, Outgoing},
+    util::clock::Clock,
 };
 
 /// How many of the last publishes [`MemoryBroker::published`](super::MemoryBroker::published)

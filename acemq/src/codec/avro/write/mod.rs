@@ -21,7 +21,7 @@ use super::{
     layout::{Layout, Meaning, ROOT, Record, Shape},
     misfit::{self, Path},
 };
-use crate::counted::counted;
+use crate::util::counted;
 
 /// Appends an encoded payload to `out`.
 pub(super) fn payload<T: Serialize + ?Sized>(

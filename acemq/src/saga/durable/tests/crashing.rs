@@ -1,5 +1,5 @@
 use super::{store::Down, *};
-use crate::transport::BoxFuture;
+use crate::util::BoxFuture;
 
 /// A run that is dropped where it is, as a crash leaves it: at the so-manieth step or compensation
 /// that it begins.

@@ -9,8 +9,7 @@ use std::{
 use super::*;
 use crate::{
     Saga,
-    error::{Error, ErrorKind, Result},
-    handler::HandlerError,
+    error::{Error, ErrorKind, HandlerError, Result},
     retry::RetryPolicy,
     saga::SagaResult,
 };

@@ -17,13 +17,14 @@ use super::close_reason::CloseReason;
 use crate::{
     error::Result,
     transport::{
-        BoxFuture, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler, Subscription,
+        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler, Subscription,
         amqp::{
             connection::{handle::Connection, ids::Lifetime},
             error, limits,
         },
         stall::timeout,
     },
+    util::BoxFuture,
 };
 
 pub(crate) async fn subscribe(

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use crate::{
-    digest::sha256_hex,
     envelope::{HeaderTable, HeaderValue, Headers, Scalar, Usual, escaped},
     transport::Properties,
+    util::sha256_hex,
 };
 
 /// Deeper tables and lists stay raw bytes. A frame can nest 26,000, which would overflow the stack.

@@ -11,7 +11,7 @@ use std::{
 use crate::{
     error::Result,
     handler::{CommitError, TransactionClaim},
-    transport::BoxFuture,
+    util::BoxFuture,
 };
 
 /// Stores consumer checkpoints by stream and reader name.

@@ -5,8 +5,8 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 use futures_util::FutureExt as _;
 
 use crate::{
-    backoff::Backoff,
     error::{Error, ErrorKind, Result},
+    runtime::Backoff,
 };
 
 /// Bounds a call, because a silent database connection would otherwise hold a message forever.

@@ -19,7 +19,7 @@ use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
     handler::{HandlerContext, OnFailure, Processor},
-    sync::Mutex,
+    util::sync::Mutex,
 };
 
 pub(super) struct Reader {

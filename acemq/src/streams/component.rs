@@ -4,10 +4,10 @@ use tokio::time::Instant;
 
 use super::{reader::Reader, saving::Checkpoints};
 use crate::{
-    connection::{Component, ComponentKind, Condition, Report},
     error::Result,
     handler::{ConsumerState, HandlerContext},
-    transport::BoxFuture,
+    runtime::{Component, ComponentKind, Condition, Report},
+    util::BoxFuture,
 };
 
 impl Component for Reader {

@@ -22,5 +22,32 @@
 //! }
 //! ```
 
-// Not public as `stream`, which would be ambiguous under `use acemq::*; use futures::*;`.
-pub use crate::stream::*;
+// Not named `stream`, which would be ambiguous under `use acemq::*; use futures::*;`.
+
+mod builder;
+mod checkpoint;
+mod component;
+mod consumer;
+mod counters;
+mod fence;
+mod filter;
+mod offset;
+mod probe;
+mod progress;
+mod reader;
+mod recreation;
+mod saving;
+mod settle;
+mod status;
+mod subscribe;
+mod supervisor;
+
+pub use self::{
+    builder::{StartStreamConsumer, StreamConsumerBuilder},
+    checkpoint::{MemoryStreamCheckpoints, StreamCheckpointStore, TransactionalCheckpointStore},
+    consumer::StreamConsumer,
+    counters::StreamCounters,
+    filter::STREAM_FILTER_VALUE,
+    offset::StreamOffset,
+    status::{StreamGap, StreamStop},
+};

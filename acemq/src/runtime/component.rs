@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use crate::{error::Result, transport::BoxFuture};
+use crate::{error::Result, util::BoxFuture};
 
 /// A background component that its client shuts down before closing the connections.
 pub(crate) trait Component: Send + Sync {

@@ -20,18 +20,19 @@ use super::{
     status::StreamStop,
     subscribe::Subscribed,
     supervisor::Supervisor,
-    support::require_streams,
 };
 use crate::{
     codec::{AnyFormat, Decode},
-    connection::{Client, Phase},
-    error::{Error, ErrorKind, Result},
+    connection::Client,
+    error::{Error, ErrorKind, HandlerError, Result},
     handler::{
-        ConsumerState, HandlerContext, HandlerError, KeyScope, Message, MessageKey, OnFailure,
-        Pipeline, Plain, Processor, Transactional, UserHandler,
+        ConsumerState, HandlerContext, KeyScope, Message, MessageKey, OnFailure, Pipeline, Plain,
+        Processor, Transactional, UserHandler,
     },
-    sync::Mutex,
-    transport::{BoxFuture, Streams},
+    runtime::Phase,
+    topology::require_streams,
+    transport::Streams,
+    util::{BoxFuture, sync::Mutex},
 };
 
 const DEFAULT_PREFETCH: u16 = 100;

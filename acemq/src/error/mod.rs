@@ -5,7 +5,13 @@
 //! the object, the cause and the fix. A cause that the message quotes is not repeated as the
 //! [`source`](std::error::Error::source).
 
+mod handler;
+mod text;
+
 use std::{fmt, iter::successors, sync::Arc};
+
+pub use self::handler::HandlerError;
+pub(crate) use self::text::{chain, panic_text};
 
 /// A boxed error, as returned by application handlers, stores and codecs.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -1,7 +1,10 @@
 //! Messages that a handler sends in response to another.
 
-use super::{MakeRecord, Publisher, SendMessage};
-use crate::{codec::Encode, handler::Message};
+use super::message::Message;
+use crate::{
+    codec::Encode,
+    publish::{MakeRecord, Publisher, SendMessage},
+};
 
 impl<T> Message<T> {
     /// Like [`Publisher::send`], for a follow-up to this message. It inherits the correlation id,

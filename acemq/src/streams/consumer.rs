@@ -9,7 +9,7 @@ use super::{
     reader::Reader,
     status::{StreamGap, StreamStop},
 };
-use crate::{connection::Component as _, error::Result, handler::ConsumerState};
+use crate::{error::Result, handler::ConsumerState, runtime::Component as _};
 
 /// A running stream consumer, returned by
 /// [`StreamConsumerBuilder::start`](super::StreamConsumerBuilder::start).

@@ -6,7 +6,8 @@ use futures_util::FutureExt as _;
 
 use super::{reader::Reader, status::StreamStop};
 use crate::{
-    handler::{self, Job, Received, Settle, Settlement, Source, Then, Verdict, count},
+    handler::{self, Job, Received, Settle, Source, Then, Verdict, count},
+    interceptor::Settlement,
     transport::Delivery,
 };
 

@@ -18,7 +18,7 @@ mod gauged;
 mod generated;
 mod meters;
 mod names;
-#[cfg_attr(not(feature = "opentelemetry"), path = "telemetry/no_otel.rs")]
+#[cfg_attr(not(feature = "opentelemetry"), path = "no_otel.rs")]
 mod otel;
 mod outcome;
 mod recorder;

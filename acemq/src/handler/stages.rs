@@ -11,7 +11,6 @@ use futures_util::FutureExt as _;
 use tracing::Instrument as _;
 
 use super::{
-    ack::panic_text,
     attempt::Attempt,
     context::HandlerContext,
     counters::count,
@@ -22,7 +21,12 @@ use super::{
     message::{Message, Received},
     verdict::Verdict,
 };
-use crate::{backoff::Backoff, codec::Decode, error::Result, transport::BoxFuture};
+use crate::{
+    codec::Decode,
+    error::{Result, panic_text},
+    runtime::Backoff,
+    util::BoxFuture,
+};
 
 /// How often a handler runs before a conflict defers the message or fails the attempt.
 const RUNS: u32 = 5;

@@ -17,7 +17,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::checkpoint::ErasedCheckpoints;
 use crate::{
     error::{Error, ErrorKind, Result},
-    store_call::bounded,
+    runtime::store_call::bounded,
 };
 
 pub(super) struct Checkpoints {

@@ -1,0 +1,84 @@
+//! The error type of handlers, consume interceptors and saga steps.
+
+use std::{fmt, time::Duration};
+
+use super::{BoxError, chain};
+
+/// The error that a handler returns.
+///
+/// `?` converts a standard error, `anyhow::Error`, `Box<dyn Error + Send + Sync>` or a string into a
+/// transient error, to which the retry policy applies. [`HandlerError::fatal`] dead-letters without
+/// retrying.
+///
+/// ```
+/// use acemq::HandlerError;
+///
+/// fn charge(cents: &str) -> Result<u64, HandlerError> {
+///     let cents: u64 = cents.parse().map_err(HandlerError::fatal)?;
+///     std::fs::metadata("/")?; // transient
+///     Ok(cents)
+/// }
+/// # assert!(charge("12").is_ok());
+/// ```
+pub struct HandlerError {
+    fatal: bool,
+    pub(crate) retry_after: Option<Duration>,
+    cause: BoxError,
+}
+
+impl HandlerError {
+    /// Creates an error to which the retry policy applies.
+    pub fn transient(cause: impl Into<BoxError>) -> Self {
+        Self { fatal: false, retry_after: None, cause: cause.into() }
+    }
+
+    /// Creates an error that dead-letters the message without retrying.
+    pub fn fatal(cause: impl Into<BoxError>) -> Self {
+        Self { fatal: true, retry_after: None, cause: cause.into() }
+    }
+
+    /// Replaces the delay before this message's next attempt, for example with an HTTP
+    /// `Retry-After`. The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits
+    /// the attempts, so without one the message is not retried. Sagas ignore the delay.
+    ///
+    /// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
+    /// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4,
+    /// 8, 12 or 24 hours. The maximum is 24 hours. A consumer that may not declare uses its policy's
+    /// next longer delay queue, or else waits up to 15 minutes in the consumer.
+    #[must_use]
+    pub fn retry_after(mut self, delay: Duration) -> Self {
+        self.retry_after = Some(delay.min(Duration::from_secs(24 * 3_600)));
+        self
+    }
+
+    /// Whether the error skips retries.
+    #[must_use]
+    pub fn is_fatal(&self) -> bool {
+        self.fatal
+    }
+
+    pub(crate) fn cause(&self) -> &(dyn std::error::Error + 'static) {
+        &*self.cause
+    }
+}
+
+impl<E: Into<BoxError>> From<E> for HandlerError {
+    fn from(cause: E) -> Self {
+        Self::transient(cause)
+    }
+}
+
+impl fmt::Debug for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HandlerError")
+            .field("fatal", &self.fatal)
+            .field("cause", &self.cause)
+            .finish()
+    }
+}
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&chain(&*self.cause))
+    }
+}

@@ -1,0 +1,13 @@
+//! What the background components share: lifecycle, health reports, backoff and bounded store calls.
+
+mod backoff;
+mod component;
+mod lifecycle;
+pub(crate) mod store_call;
+
+pub use self::component::ComponentKind;
+pub(crate) use self::{
+    backoff::Backoff,
+    component::{Component, Condition, Phase, Report},
+    lifecycle::{GRACE, Lifecycle},
+};

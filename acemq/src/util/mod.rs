@@ -1,0 +1,15 @@
+//! Small helpers that know nothing about messaging.
+
+pub(crate) mod clock;
+mod counted;
+mod digest;
+mod small_string;
+pub(crate) mod sync;
+#[doc(hidden)]
+pub mod text_file;
+
+use std::pin::Pin;
+
+pub(crate) use self::{counted::counted, digest::sha256_hex, small_string::SmallString};
+
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
