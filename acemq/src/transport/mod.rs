@@ -318,12 +318,9 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     /// channel. After an error, acknowledged messages may be redelivered.
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>>;
 
-    /// As [`close`](Self::close), where order matters: what is not settled goes back in its order, and
-    /// nobody is given what comes behind it before. It is never cancelled. A quorum queue that is told
-    /// to cancel a consumer hands what comes next to another one at once, and takes back what this one
-    /// had when its channel closes; as the channel closes both happen in one step (measured on
-    /// RabbitMQ 3.10 and 4.0 while messages kept coming). `alone` says that the queue has a single
-    /// active consumer.
+    /// Like [`close`](Self::close), but requeues the unsettled deliveries before a standby consumer
+    /// receives later ones. After a cancel, a quorum queue would activate it first. `alone` says
+    /// that the queue is known to have a single active consumer.
     fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
 }
 

@@ -125,16 +125,7 @@ impl ConsumeChannel for AmqpConsume {
     }
 
     fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>> {
-        Box::pin(async move {
-            let flush = async {
-                if alone {
-                    self.inner.flush_by_second_consumer().await
-                } else {
-                    self.inner.flush_by_waiting().await
-                }
-            };
-            self.close_after(flush).await
-        })
+        Box::pin(async move { self.close_after(self.inner.flush_in_order(alone)).await })
     }
 }
 

@@ -58,6 +58,50 @@ async fn nothing_acknowledged_comes_back_after_close() {
     }
 }
 
+/// Each ack has its own frame, because the oldest delivery stays unsettled.
+#[tokio::test(flavor = "multi_thread")]
+async fn close_ordered_loses_no_ack_and_keeps_order() {
+    const COUNT: usize = 1_200;
+    for (_, url) in testkit::brokers() {
+        let link = dial(&url).await;
+        for (prefetch, has_standby) in [(24, false), (24, true), (500, false), (500, true)] {
+            let mut arguments = quorum();
+            arguments.insert("x-single-active-consumer".to_owned(), has_standby.into());
+            let queue = declare(&link, arguments).await;
+            let sent: Vec<_> = (0..COUNT)
+                .map(|number| send(&link, message("", &queue, &number.to_string())))
+                .collect();
+            for pending in sent {
+                verdict(pending).await.unwrap();
+            }
+            let mut channel = subscribe(&link, &queue, prefetch).await;
+            let standby =
+                if has_standby { Some(subscribe(&link, &queue, 0xffff).await) } else { None };
+            let settler = channel.settler();
+            for number in 0..COUNT / 2 {
+                let ConsumeEvent::Delivery(delivery) = next(&mut channel).await else {
+                    panic!("ended")
+                };
+                assert!(number == 0 || settler.ack(delivery.tag));
+            }
+            channel.close_ordered(false).await.unwrap();
+
+            let mut successor = match standby {
+                Some(standby) => standby,
+                None => subscribe(&link, &queue, 0xffff).await,
+            };
+            for number in [0].into_iter().chain(COUNT / 2..COUNT) {
+                let ConsumeEvent::Delivery(delivery) = next(&mut successor).await else {
+                    panic!("ended")
+                };
+                assert_eq!(delivery.body, number.to_string(), "{prefetch}, standby: {has_standby}");
+            }
+            link.delete_queue(&queue).await.unwrap();
+        }
+        link.close().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn single_acks_reach_the_broker_without_further_traffic() {
     const PREFETCH: u16 = 64;

@@ -61,6 +61,8 @@ pub(super) struct State {
     pub(super) consumers: Vec<String>,
     /// The last consumer's prefetch.
     pub(super) prefetch: u16,
+    /// The sum of all consumers' prefetches, which bounds the broker's unacknowledged deliveries.
+    pub(super) credit: u64,
     /// Set once a cancel has completed.
     pub(super) drain: Option<Drain>,
 }

@@ -10,12 +10,15 @@ use std::time::{Duration, Instant};
 use super::channel::{Drain, State, SubscriptionChannel};
 use crate::transport::{
     Settler,
-    amqp::{channel::close_reason::CloseReason, frame::encode},
+    amqp::{
+        channel::{close_reason::CloseReason, declare},
+        frame::encode,
+    },
 };
 
 impl SubscriptionChannel {
     /// Ack and nack frames that the channel process forwards without buffering, with a margin.
-    const PASSED_ON: u64 = 16;
+    const PASSED_ON: u64 = 24;
     /// The minimum time allowed for a commit.
     const PAUSE: Duration = Duration::from_millis(20);
 
@@ -37,18 +40,30 @@ impl SubscriptionChannel {
         self.round_trip().await
     }
 
-    /// Flushes by adding a consumer, which also waits for a commit. Only for queues with a single
-    /// active consumer; on others the new consumer would receive messages.
-    pub(super) async fn flush_by_second_consumer(&self) -> Result<(), CloseReason> {
-        let prefetch = self.lock().prefetch;
-        self.begin(prefetch).await?;
+    /// Flushes all settlements without letting another consumer overtake the unsettled deliveries.
+    pub(super) async fn flush_in_order(&self, is_single_active: bool) -> Result<(), CloseReason> {
+        let (is_cancelled, credit) = {
+            let state = self.lock();
+            (state.drain.is_some(), state.credit)
+        };
+        // An uncommitted settlement still occupies the prefetch, so a small one buffers nothing.
+        if credit <= Self::PASSED_ON {
+            return self.round_trip().await;
+        }
+        if is_cancelled || !is_single_active && self.is_only_consumer().await {
+            return self.flush().await;
+        }
+        // A cancel would activate a standby. Adding a consumer waits for a commit too. It receives
+        // a message only where consumers compete, and those keep no order.
+        self.begin(1).await?;
         self.round_trip().await
     }
 
-    /// Flushes without affecting how the broker distributes messages.
-    pub(super) async fn flush_by_waiting(&self) -> Result<(), CloseReason> {
-        self.wait_for_commit(Self::PAUSE).await?;
-        self.round_trip().await
+    async fn is_only_consumer(&self) -> bool {
+        let queue = declare::inspect(&self.connection, &self.subscription.queue);
+        // A missing queue or an exclusive consumer would refuse a second consumer.
+        self.subscription.exclusive
+            || queue.await.is_ok_and(|queue| queue.is_none_or(|queue| queue.consumers <= 1))
     }
 
     /// Waits several commit times. This is best effort: a lost ack causes a redelivery.

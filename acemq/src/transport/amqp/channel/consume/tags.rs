@@ -34,6 +34,7 @@ impl SubscriptionChannel {
             encode::basic_consume(&mut state.out, number, &tag, &self.subscription);
             state.consumers.push(tag);
             state.prefetch = prefetch;
+            state.credit += u64::from(prefetch);
             state.cancelled = None;
             state.drain = None;
         })?;
