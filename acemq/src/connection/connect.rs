@@ -289,6 +289,7 @@ impl Connect {
             owned: Mutex::default(),
             paused: tokio::sync::watch::Sender::new(false),
             suspect_lock: TryLock::default(),
+            last_suspect: crate::util::sync::Mutex::default(),
             moving_suspects: tokio_util::task::TaskTracker::new(),
             transport,
             publish_interceptors,

@@ -88,6 +88,7 @@ pub(crate) struct Inner {
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
     moving_suspects: TaskTracker,
+    last_suspect: crate::util::sync::Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -185,6 +186,11 @@ impl Client {
     /// Has a token for each consumer that is moving suspects back to its queue.
     pub(crate) fn moving_suspects(&self) -> &TaskTracker {
         &self.0.moving_suspects
+    }
+
+    /// When a consumer of this client last received a suspect.
+    pub(crate) fn last_suspect(&self) -> &crate::util::sync::Mutex<Option<Instant>> {
+        &self.0.last_suspect
     }
 
     pub(crate) fn meters(&self) -> &Meters {

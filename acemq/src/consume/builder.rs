@@ -240,13 +240,13 @@ impl<T, C> ConsumerBuilder<T, C> {
         self
     }
 
-    /// Sets after how many process crashes a message is dead-lettered. Default 15, minimum 3.
+    /// Sets after how many process crashes a message is dead-lettered. Minimum 3.
     ///
     /// By default a message is left alone until it has been redelivered ten times, because deploys
     /// redeliver messages too. It then moves to the tail of the queue and runs by itself, so that
-    /// only the one at fault reaches the limit. With this option that happens after two
-    /// redeliveries. From then on, graceful shutdowns and reconnects do not count. Set it if the
-    /// queue's delivery limit is 10 or less.
+    /// only the one at fault is dead-lettered, after five more crashes. With this option it runs by
+    /// itself after two redeliveries. From then on, graceful shutdowns and reconnects do not count.
+    /// Set it if the queue's delivery limit is 10 or less.
     ///
     /// On a classic queue, crashes are counted only if you call this, and every restart then moves
     /// the redelivered messages to the tail. Ordered consumers do not count crashes, and

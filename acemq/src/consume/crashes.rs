@@ -4,6 +4,8 @@
 //! therefore cannot tell which message was at fault, if any. One that nears the delivery limit
 //! becomes a *suspect*: it is replaced by a copy that records the count in a header. A client holds
 //! one suspect at a time, so a suspect that is redelivered was running when its process died.
+//! While it has suspects, every redelivered message becomes one: a second poison message would
+//! otherwise crash the process ten times beside them.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -16,7 +18,8 @@ use crate::{
     util::clock::{Clock, from_epoch_millis},
 };
 
-const DEFAULT_LIMIT: u32 = 15;
+/// By default, a suspect is dead-lettered after this many crashes.
+const DEFAULT_LIMIT: u32 = 5;
 
 /// Half of RabbitMQ's default delivery limit. By default, a message is a suspect from this count.
 const NEAR_DELIVERY_LIMIT: u32 = 10;
@@ -70,6 +73,16 @@ impl Crashes {
         crashes.is_some_and(|crashes| crashes >= self.suspect_from().into())
     }
 
+    /// Makes a suspect of a redelivered message, and returns whether it did. With an explicit limit
+    /// it becomes one by its next redelivery anyway.
+    pub(super) fn promote(&self, delivery: &mut Delivery) -> bool {
+        if self.limit.is_none() {
+            let count = HeaderValue::from(i64::from(NEAR_DELIVERY_LIMIT));
+            delivery.properties.headers.insert(CRASHES.to_owned(), count);
+        }
+        self.limit.is_none()
+    }
+
     /// Classifies a delivery, and updates the count in its headers.
     pub(super) fn screen(&self, delivery: &mut Delivery, clock: Clock) -> Screening {
         let headers = &mut delivery.properties.headers;
@@ -102,9 +115,11 @@ impl Crashes {
             true => recorded.saturating_add(returns).min(suspect_from),
             false => recorded.saturating_add(is_crash.into()),
         };
-        if is_crash && crashes >= self.limit.unwrap_or(DEFAULT_LIMIT) {
+        // By default, the redeliveries before it became a suspect are put down to deploys.
+        let blamed = crashes.saturating_sub(self.limit.map_or(suspect_from, |_| 0));
+        if is_crash && blamed >= self.limit.unwrap_or(DEFAULT_LIMIT) {
             return Screening::DeadLetter(format!(
-                "the process crashed {crashes} times while this message was in flight"
+                "the process crashed {blamed} times while this message was in flight"
             ));
         }
         headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(crashes)));

@@ -16,7 +16,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A cancelled subscription does not report the loss of its channel, so that is polled.
 const CHANNEL_POLL: Duration = Duration::from_millis(100);
 
-/// How long the first prefetched deliveries after a crash are collected before any of them runs.
+/// How long the deliveries behind a redelivered one are collected before any of them runs.
 const COLLECT: Duration = Duration::from_millis(50);
 
 /// No suspect runs this soon after its consumer has started, when others are probably still starting.
@@ -56,15 +56,20 @@ pub(super) async fn isolate(
     first: (Screening, Box<Delivery>),
     started: Instant,
 ) -> Result<bool, ConsumeEnd> {
-    let Shared { cx, dispatcher, .. } = &**shared;
+    let Shared { cx, dispatcher, crashes, .. } = &**shared;
     let (bound, moving) = (cx.client.options().connect_timeout, cx.client.moving_suspects());
     let token = moving.token();
     let arrived = collect(shared, subscribed, first, bound).await?;
 
     let settler = subscribed.channel.settler();
+    let has_suspects =
+        cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < LONGEST_PAUSE);
     let mut permit = cx.client.suspect_lock().try_lock();
     let (mut ready, mut moved) = (Vec::new(), Vec::new());
-    for (screening, delivery) in arrived {
+    for (mut screening, mut delivery) in arrived {
+        if screening == Screening::Redelivered && has_suspects && crashes.promote(&mut delivery) {
+            screening = Screening::Record;
+        }
         let mut task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
         match screening {
             Screening::Clear | Screening::Redelivered => {}
@@ -111,8 +116,18 @@ async fn collect(
     first: (Screening, Box<Delivery>),
     bound: Duration,
 ) -> Result<Vec<(Screening, Box<Delivery>)>, ConsumeEnd> {
-    let screen =
-        |mut it: Box<Delivery>| (shared.crashes.screen(&mut it, shared.cx.client.clock()), it);
+    let Shared { cx, crashes, .. } = shared;
+    let note = |delivery: &Delivery| {
+        if crashes.is_suspect(delivery) {
+            *cx.client.last_suspect().lock() = Some(Instant::now());
+        }
+    };
+    let screen = |mut delivery: Box<Delivery>| {
+        let screening = crashes.screen(&mut delivery, cx.client.clock());
+        note(&delivery);
+        (screening, delivery)
+    };
+    note(&first.1);
     let (mut arrived, deadline) = (vec![first], Instant::now() + COLLECT);
     while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
         match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {

@@ -40,12 +40,11 @@ pub(super) struct Supervisor {
     shared: Arc<Shared>,
     /// Set while more suspects are expected.
     probation: Option<Probation>,
-    has_received: bool,
 }
 
 impl Supervisor {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, probation: None, has_received: false }
+        Self { shared, probation: None }
     }
 
     pub(super) async fn run(mut self, mut open: Option<Subscribed>) {
@@ -280,12 +279,9 @@ impl Supervisor {
                 ConsumeEvent::Delivery(delivery) => delivery,
                 ConsumeEvent::Ended(end) => return Stop::Ended(end),
             };
-            let is_first = !std::mem::replace(&mut self.has_received, true);
             let key = match settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
                     Screening::Clear => OrderKey::Unordered,
-                    // After a restart it may crash the process again, with suspects behind it.
-                    Screening::Redelivered if !is_first => OrderKey::Unordered,
                     flagged => return Stop::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,

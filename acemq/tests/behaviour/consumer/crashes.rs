@@ -163,22 +163,35 @@ impl Service {
         // One client, because each has its own wall clock, which a paused runtime does not advance.
         let mq = acemq::connect(self.broker.url()).await.unwrap();
         for crashes in 0..20 {
-            let (crashed, mut consumers) = (self.crash.notified(), Vec::new());
-            for queue in queues {
-                let builder = configure(mq.consumer(*queue).concurrency(4));
-                consumers.push(builder.with_state(self.clone()).start(Self::handle).await.unwrap());
+            if !self.run_until_crash(&mq, queues, &configure).await {
+                return crashes;
             }
-            tokio::select! {
-                () = crashed => {}
-                idle = self.broker.wait_until_idle(HOUR) => return idle.map(|()| crashes).unwrap(),
-            }
-            // First, so that the dropped consumers can neither settle nor publish.
-            self.broker.drop_connections();
-            drop(consumers);
-            sleep(Duration::from_secs(1)).await;
             eventually("it has reconnected", HOUR, async || mq.is_ready()).await;
         }
         panic!("the crashes do not end");
+    }
+
+    /// Returns `false` if the broker is idle first.
+    async fn run_until_crash(
+        &self,
+        mq: &Client,
+        queues: &[&str],
+        configure: impl Fn(ConsumerBuilder<String>) -> ConsumerBuilder<String>,
+    ) -> bool {
+        let (crashed, mut consumers) = (self.crash.notified(), Vec::new());
+        for queue in queues {
+            let builder = configure(mq.consumer(*queue).concurrency(4));
+            consumers.push(builder.with_state(self.clone()).start(Self::handle).await.unwrap());
+        }
+        tokio::select! {
+            () = crashed => {}
+            idle = self.broker.wait_until_idle(HOUR) => return idle.map(|()| false).unwrap(),
+        }
+        // First, so that the dropped consumers can neither settle nor publish.
+        self.broker.drop_connections();
+        drop(consumers);
+        sleep(Duration::from_secs(1)).await;
+        true
     }
 
     /// Kills a service that has prefetched from `queue`, `times` over.
@@ -228,6 +241,36 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
         assert_eq!(service.dead_letters("orders").await, ["poison"]);
         assert_eq!(service.dead_letters("mails").await, [""; 0]);
         assert_eq!(service.handled.lock().unwrap().len(), 60);
+    }
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn later_poison_messages_are_not_blamed_on_suspects() {
+    for seed in 0..40 {
+        let (mut random, service) = (fastrand::Rng::with_seed(seed), Service::default());
+        let (queues, mut healthy, mut poisons) = (["orders", "mails"], 0, 0);
+        for queue in queues {
+            let count = random.usize(1..8);
+            service.fill(Queue::new(queue), queue, orders(queue).take(count)).await;
+            healthy += count;
+        }
+        // The next poison arrives while the messages that the last one redelivered are suspects.
+        for crashes in 0.. {
+            assert!(crashes < 100, "seed {seed}: the crashes do not end");
+            if poisons == 0 || poisons < 4 && crashes > 8 && random.bool() {
+                let queue = queues[random.usize(..2)];
+                service.fill(Queue::new(queue), queue, ["poison".to_owned()]).await;
+                poisons += 1;
+            }
+            let mq = acemq::connect(service.broker.url()).await.unwrap();
+            if !service.run_until_crash(&mq, &queues, |builder| builder).await {
+                break;
+            }
+        }
+        let dead = [service.dead_letters("orders").await, service.dead_letters("mails").await];
+        assert_eq!(dead.concat(), vec!["poison"; poisons], "seed {seed}");
+        assert_eq!(service.handled.lock().unwrap().len(), healthy, "seed {seed}");
     }
 }
 

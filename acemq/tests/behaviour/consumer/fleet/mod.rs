@@ -142,7 +142,7 @@ async fn poison_is_dead_lettered_alone_by_every_kind_of_consumer() {
 
         let dead = fleet.mq.peek(fleet.dead_letters()).messages().await.unwrap();
         let dead: Vec<_> = dead.iter().map(|it| (&it.body()[..], it.reason().unwrap())).collect();
-        let reason = "the process crashed 15 times while this message was in flight";
+        let reason = "the process crashed 5 times while this message was in flight";
         assert_eq!(dead, [(POISON.to_string().as_bytes(), reason)], "{kind:?}");
         assert!(fleet.crashes < 20, "{kind:?}: {} crashes", fleet.crashes);
     }
