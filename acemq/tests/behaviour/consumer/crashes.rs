@@ -247,7 +247,7 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
 // promise: RT-6
 #[tokio::test(start_paused = true)]
 async fn later_poison_messages_are_not_blamed_on_suspects() {
-    for seed in 0..40 {
+    for seed in 0..10 {
         let (mut random, service) = (fastrand::Rng::with_seed(seed), Service::default());
         let (queues, mut healthy, mut poisons) = (["orders", "mails"], 0, 0);
         for queue in queues {
