@@ -9,6 +9,7 @@ use crate::{
     handler::{BatchProcessor, HandlerContext, Middleware, OnFailure},
     retry::RetryPolicy,
     topology::check_names_of,
+    transport::Order,
 };
 
 const DEFAULT_PREFETCH: u16 = 20;
@@ -80,8 +81,12 @@ impl Settings {
         matches!(self.ordered_by, Some(OrderedBy::Queue { .. }))
     }
 
-    pub(super) fn is_single_active(&self) -> bool {
-        self.ordered_by == Some(OrderedBy::Queue { single_active: true })
+    pub(super) fn order(&self) -> Order {
+        match self.ordered_by {
+            None => Order::Preferred,
+            Some(OrderedBy::Queue { single_active: true }) => Order::SingleActive,
+            Some(_) => Order::Required,
+        }
     }
 
     /// The prefetch, lowered to what the rate limit can use.

@@ -183,7 +183,7 @@ impl Supervisor {
         if finished.is_none() {
             return Some(subscribed);
         }
-        if let Err(error) = subscribed.channel.close_ordered(settings.is_single_active()).await {
+        if let Err(error) = subscribed.channel.close_ordered(settings.order()).await {
             tracing::warn!(queue = %cx.queue, %error, "handled messages may be redelivered");
         }
         // A key may have halted meanwhile.
@@ -333,7 +333,7 @@ impl Supervisor {
             if !settings.is_ordered() {
                 self.release_suspects(&mut subscribed, had_suspect).await;
             }
-            let close = subscribed.channel.close_ordered(settings.is_single_active());
+            let close = subscribed.channel.close_ordered(settings.order());
             match timeout_at(cx.lifecycle.cleanup_deadline(), close).await {
                 Ok(Ok(())) => {}
                 // Redelivery after a lost connection is ordinary, and no failure of the close.

@@ -319,9 +319,18 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>>;
 
     /// Like [`close`](Self::close), but requeues the unsettled deliveries before a standby consumer
-    /// receives later ones. After a cancel, a quorum queue would activate it first. `alone` says
-    /// that the queue is known to have a single active consumer.
-    fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
+    /// receives later ones.
+    fn close_ordered(self: Box<Self>, order: Order) -> BoxFuture<'static, Result<()>>;
+}
+
+/// What a closing consumer knows and needs of its queue's order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// Messages that reach an empty queue during the close may swap places.
+    Preferred,
+    Required,
+    /// Required, on a queue with a single active consumer.
+    SingleActive,
 }
 
 /// Where replies to a request go that are to come on the channel it was published on. A reply's own

@@ -3,7 +3,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use super::{bench::*, conformance};
 use crate::{
     error::ErrorKind,
-    transport::{ConsumeEvent, Subscription},
+    transport::{ConsumeEvent, Order, Subscription},
 };
 
 conformance!(
@@ -52,7 +52,7 @@ async fn of_the_consumers_of_a_queue_with_a_single_active_one_the_next_takes_ove
         assert!(!gives_within(&mut third, MOMENT).await, "two are active on a {kind} queue");
 
         // So it is where one leaves.
-        second.close_ordered(true).await.unwrap();
+        second.close_ordered(Order::SingleActive).await.unwrap();
         let taken_over = [delivery(&mut third).await, delivery(&mut third).await];
         assert_eq!(bodies(&taken_over), ["1", "2"]);
     }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::Result,
-    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler},
+    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Order, Settler},
     util::BoxFuture,
 };
 
@@ -95,7 +95,7 @@ impl ConsumeChannel for MemoryChannel {
         })
     }
 
-    fn close_ordered(self: Box<Self>, _alone: bool) -> BoxFuture<'static, Result<()>> {
+    fn close_ordered(self: Box<Self>, _: Order) -> BoxFuture<'static, Result<()>> {
         self.close()
     }
 }

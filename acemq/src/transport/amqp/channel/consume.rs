@@ -17,7 +17,7 @@ use super::close_reason::CloseReason;
 use crate::{
     error::Result,
     transport::{
-        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler, Subscription,
+        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Order, Settler, Subscription,
         amqp::{
             connection::{handle::Connection, ids::Lifetime},
             error, limits,
@@ -124,8 +124,8 @@ impl ConsumeChannel for AmqpConsume {
         Box::pin(async move { self.close_after(self.inner.flush()).await })
     }
 
-    fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>> {
-        Box::pin(async move { self.close_after(self.inner.flush_in_order(alone)).await })
+    fn close_ordered(self: Box<Self>, order: Order) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move { self.close_after(self.inner.flush_in_order(order)).await })
     }
 }
 

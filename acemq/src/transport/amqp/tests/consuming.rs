@@ -1,5 +1,5 @@
 use super::*;
-use crate::transport::ConsumeEnd;
+use crate::transport::{ConsumeEnd, Order};
 
 /// Acknowledges all but the `kept` oldest messages at full speed and closes. Returns how many are
 /// requeued. Behind a kept message, each ack has its own frame.
@@ -64,7 +64,12 @@ async fn close_ordered_loses_no_ack_and_keeps_order() {
     const COUNT: usize = 1_200;
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
-        for (prefetch, has_standby) in [(24, false), (24, true), (500, false), (500, true)] {
+        for (prefetch, has_standby, order) in [
+            (24, false, Order::Required),
+            (24, true, Order::Preferred),
+            (500, false, Order::Preferred),
+            (500, true, Order::SingleActive),
+        ] {
             let mut arguments = quorum();
             arguments.insert("x-single-active-consumer".to_owned(), has_standby.into());
             let queue = declare(&link, arguments).await;
@@ -84,7 +89,7 @@ async fn close_ordered_loses_no_ack_and_keeps_order() {
                 };
                 assert!(number == 0 || settler.ack(delivery.tag));
             }
-            channel.close_ordered(false).await.unwrap();
+            channel.close_ordered(order).await.unwrap();
 
             let mut successor = match standby {
                 Some(standby) => standby,
@@ -94,7 +99,8 @@ async fn close_ordered_loses_no_ack_and_keeps_order() {
                 let ConsumeEvent::Delivery(delivery) = next(&mut successor).await else {
                     panic!("ended")
                 };
-                assert_eq!(delivery.body, number.to_string(), "{prefetch}, standby: {has_standby}");
+                let id = delivery.properties.message_id.as_deref();
+                assert_eq!(id, Some(&*number.to_string()), "{prefetch}, standby: {has_standby}");
             }
             link.delete_queue(&queue).await.unwrap();
         }

@@ -43,6 +43,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn is_settled(&self) -> bool {
+        self.unsettled.is_empty()
+    }
+
     pub(super) fn has_acks(&self) -> bool {
         !self.acks.is_empty()
     }

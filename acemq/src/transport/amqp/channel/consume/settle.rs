@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::channel::{Drain, State, SubscriptionChannel};
 use crate::transport::{
-    Settler,
+    Order, Settler,
     amqp::{
         channel::{close_reason::CloseReason, declare},
         frame::encode,
@@ -40,30 +40,27 @@ impl SubscriptionChannel {
         self.round_trip().await
     }
 
-    /// Flushes all settlements without letting another consumer overtake the unsettled deliveries.
-    pub(super) async fn flush_in_order(&self, is_single_active: bool) -> Result<(), CloseReason> {
-        let (is_cancelled, credit) = {
-            let state = self.lock();
-            (state.drain.is_some(), state.credit)
-        };
+    /// Flushes all settlements without reordering the unsettled deliveries. A cancel would activate
+    /// a standby consumer, and requeue the deliveries in transit apart from the others.
+    pub(super) async fn flush_in_order(&self, order: Order) -> Result<(), CloseReason> {
         // An uncommitted settlement still occupies the prefetch, so a small one buffers nothing.
-        if credit <= Self::PASSED_ON {
-            return self.round_trip().await;
+        if self.lock().credit > Self::PASSED_ON {
+            match order {
+                // A second consumer waits for a commit too, and receives nothing here.
+                Order::SingleActive => self.begin(1).await?,
+                Order::Preferred if self.is_drained().await => return self.flush().await,
+                // No other request waits for a commit without moving a message.
+                Order::Preferred | Order::Required => self.wait_for_commit(Self::PAUSE).await?,
+            }
         }
-        if is_cancelled || !is_single_active && self.is_only_consumer().await {
-            return self.flush().await;
-        }
-        // A cancel would activate a standby. Adding a consumer waits for a commit too. It receives
-        // a message only where consumers compete, and those keep no order.
-        self.begin(1).await?;
         self.round_trip().await
     }
 
-    async fn is_only_consumer(&self) -> bool {
-        let queue = declare::inspect(&self.connection, &self.subscription.queue);
-        // A missing queue or an exclusive consumer would refuse a second consumer.
-        self.subscription.exclusive
-            || queue.await.is_ok_and(|queue| queue.is_none_or(|queue| queue.consumers <= 1))
+    /// Whether neither the queue nor this channel holds a message.
+    async fn is_drained(&self) -> bool {
+        let queue = declare::inspect(&self.connection, &self.subscription.queue).await;
+        queue.is_ok_and(|queue| queue.is_none_or(|queue| queue.messages == 0))
+            && self.lock().ledger.is_settled()
     }
 
     /// Waits several commit times. This is best effort: a lost ack causes a redelivery.
