@@ -1,8 +1,8 @@
-//! The ways to the private parsers for the targets in `tools/fuzz/`; no part of the API.
+//! Entry points to private parsers for the targets in `tools/fuzz/`. Not part of the API.
 //!
-//! Each function takes any bytes and panics if something that must hold does not. The tests run
-//! them on the kept corpus, so they are compiled whenever the parsers are.
-#![expect(clippy::expect_used, reason = "a panic is how a fuzzer is told")]
+//! Each function accepts arbitrary bytes and panics if an invariant is violated. The tests run them
+//! on the saved corpus, so they are compiled whenever the parsers are.
+#![expect(clippy::expect_used, reason = "a fuzz target reports failures by panicking")]
 
 use std::time::UNIX_EPOCH;
 
@@ -15,54 +15,54 @@ use crate::{
     util::clock::Clock,
 };
 
-/// What a broker sends: frames, and the deliveries that they are parts of.
+/// Parses a stream of frames from the broker and assembles deliveries.
 pub fn amqp_stream(input: &[u8]) {
     amqp::stream(input);
 }
 
-/// The broker's side of the opening handshake.
+/// Parses the broker's side of the connection handshake.
 pub fn amqp_handshake(input: &[u8]) {
     amqp::handshake(input);
 }
 
-/// The type and the payload of one frame.
+/// Parses one frame from its type and payload.
 pub fn amqp_frame(input: &[u8]) {
     amqp::frame(input);
 }
 
-/// The broker's address, and a password within one.
+/// Parses a broker URL, and a password within one.
 pub fn amqp_address(input: &[u8]) {
     amqp::address(&String::from_utf8_lossy(input));
 }
 
-/// A header table: its envelope is the same on a copy, and the copy can be sent.
+/// Parses a header table. Its envelope must round-trip, and a copy must be publishable.
 pub fn envelope(input: &[u8]) {
     let Some(received) = received(input) else { return };
     let _ = (received.envelope.age(UNIX_EPOCH), received.envelope.next_attempt());
     let mut properties = received.properties.clone();
     properties.headers = envelope::write(&received.envelope);
     let again = envelope::write(&envelope::read(&properties.headers, ReadContext::default()));
-    // As text, in which a NaN is equal to itself.
+    // Compared as text, because NaN is not equal to itself.
     assert_eq!(format!("{again:?}"), format!("{:?}", properties.headers));
     let id = || received.envelope.id.clone();
     check_texts(&for_queue("queue", properties, id, received.body.clone())).expect("it fits");
 }
 
-/// A header table that arrives at a step of a pipeline.
+/// Follows the routing slip in a header table.
 pub fn routing_slip(client: &Client, input: &[u8]) {
     if let Some(received) = received(input) {
         pipeline::fuzzing::follow(client, received.envelope);
     }
 }
 
-/// A header table that arrives at a scheduler.
+/// Delivers a header table to the scheduler.
 pub fn scheduled(input: &[u8]) {
     if let Some(received) = received(input) {
         scheduler::fuzzing::deliver(&received);
     }
 }
 
-/// The state of a durable saga, as its row has it.
+/// Resumes a durable saga from its stored journal.
 pub fn saga_journal(input: &[u8]) {
     saga::fuzzing::resume(&String::from_utf8_lossy(input));
 }

@@ -60,7 +60,7 @@
 //! # Guarantees
 //!
 //! - By default, [`send`](Publisher::send) returns `Ok` only after the broker has routed and
-//!   confirmed the message. An error says whether the message may have arrived anyway.
+//!   confirmed the message. An error reports whether the message may have arrived anyway.
 //! - Delivery is at least once. A message is acknowledged only after its handler succeeds or its
 //!   retry or dead-letter copy is confirmed. Use [`idempotency`] to skip duplicates.
 //! - Retries and concurrent handlers can reorder messages unless you enable ordering.

@@ -127,7 +127,7 @@ struct Details {
     queue_is_down: bool,
     conflict: Option<Conflict>,
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
-    /// Whether the message says what the cause says.
+    /// Whether the message quotes the cause.
     quotes_cause: bool,
 }
 
@@ -180,7 +180,7 @@ impl Error {
         self.with_source(source)
     }
 
-    /// The same error for one more who waited for it.
+    /// Clones the error for another waiter.
     pub(crate) fn again(&self) -> Self {
         Self(self.0.clone())
     }
@@ -211,7 +211,7 @@ impl Error {
         self
     }
 
-    /// Whether the queue exists and does not run, most often because its node is down.
+    /// Whether the queue exists but is unavailable, usually because its node is down.
     pub(crate) fn queue_is_down(&self) -> bool {
         self.0.queue_is_down
     }
@@ -333,10 +333,10 @@ impl std::error::Error for Error {
         if !self.0.quotes_cause {
             return Some(cause);
         }
-        // A cause often says its own causes as well.
+        // Many errors quote their own sources too.
         let mut causes = successors(cause.source(), |&cause| cause.source());
-        let said = format!("{}\n{cause}", self.0.message);
-        causes.find(|cause| !said.contains(&cause.to_string()))
+        let quoted = format!("{}\n{cause}", self.0.message);
+        causes.find(|cause| !quoted.contains(&cause.to_string()))
     }
 }
 

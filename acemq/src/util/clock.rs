@@ -1,9 +1,8 @@
 //! The library's one clock.
 //!
-//! Wall time is the wall time at the clock's start plus what tokio's clock has counted since, so
-//! that a paused tokio clock moves ages, due times and in-memory leases together with every wait
-//! (promise BX-10). A step of the system's clock after the start is not followed, except by what is
-//! due at a time of day.
+//! Wall time is the system time at the clock's start plus tokio's elapsed time. A paused tokio
+//! clock therefore moves ages, due times and in-memory leases together with every wait (promise
+//! BX-10). Only `time_of_day` follows later changes to the system clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,8 +16,8 @@ pub(crate) const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 6
 pub(crate) struct Clock {
     wall: SystemTime,
     started: Instant,
-    /// The same moment on the machine's own clock, which nobody pauses.
-    started_machine: std::time::Instant,
+    /// The same instant on the OS monotonic clock, which tests cannot pause.
+    started_monotonic: std::time::Instant,
 }
 
 impl Clock {
@@ -26,33 +25,33 @@ impl Clock {
         Self {
             wall: SystemTime::now(),
             started: Instant::now(),
-            started_machine: std::time::Instant::now(),
+            started_monotonic: std::time::Instant::now(),
         }
     }
 
-    /// The wall time now.
+    /// Returns the current wall time.
     pub(crate) fn now(&self) -> SystemTime {
         self.wall + self.started.elapsed()
     }
 
-    /// The time of day now: the system's, also where it was set since the start or has gone on
-    /// while the machine slept, and with as much as tokio's clock is ahead or behind.
+    /// Returns the system time, offset by how far tokio's clock is from real time. Unlike
+    /// [`now`](Self::now), it follows clock adjustments and time spent suspended.
     pub(crate) fn time_of_day(&self) -> SystemTime {
-        moved(SystemTime::now(), self.started.elapsed(), self.started_machine.elapsed())
+        shifted(SystemTime::now(), self.started.elapsed(), self.started_monotonic.elapsed())
     }
 }
 
-/// A time of the system's, moved by how far one clock is ahead of the other.
-fn moved(time: SystemTime, ahead: Duration, behind: Duration) -> SystemTime {
-    let moved = if ahead >= behind {
+/// Returns `time + ahead - behind`, or `time` on overflow.
+fn shifted(time: SystemTime, ahead: Duration, behind: Duration) -> SystemTime {
+    let shifted = if ahead >= behind {
         time.checked_add(ahead - behind)
     } else {
         time.checked_sub(behind - ahead)
     };
-    moved.unwrap_or(time)
+    shifted.unwrap_or(time)
 }
 
-/// Milliseconds since the epoch, the form in which times travel in headers.
+/// Converts a time to epoch milliseconds, as used in headers.
 pub(crate) fn epoch_millis(time: SystemTime) -> i64 {
     match time.duration_since(UNIX_EPOCH) {
         Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
@@ -60,8 +59,7 @@ pub(crate) fn epoch_millis(time: SystemTime) -> i64 {
     }
 }
 
-/// The time that many milliseconds after (or, negative, before) the epoch; `None` where the
-/// system's time type cannot say it.
+/// Converts epoch milliseconds, which may be negative. Returns `None` if out of range.
 pub(crate) fn from_epoch_millis(millis: i64) -> Option<SystemTime> {
     let distance = Duration::from_millis(millis.unsigned_abs());
     if millis < 0 { UNIX_EPOCH.checked_sub(distance) } else { UNIX_EPOCH.checked_add(distance) }
@@ -84,7 +82,7 @@ mod tests {
         const MOMENT: Duration = Duration::from_secs(5);
         let hour = Duration::from_secs(3_600);
         let mut clock = Clock::start();
-        // As if the system's clock had been put forward since the start.
+        // Simulates a forward step of the system clock.
         clock.wall -= 100 * hour;
         let off = |expected: SystemTime| {
             let now = clock.time_of_day();
@@ -99,8 +97,8 @@ mod tests {
     #[test]
     fn a_clock_that_stands_still_holds_the_time_of_day_back() {
         let second = Duration::from_secs(1);
-        assert_eq!(moved(UNIX_EPOCH, 3 * second, second), UNIX_EPOCH + 2 * second);
-        assert_eq!(moved(UNIX_EPOCH + second, second, 2 * second), UNIX_EPOCH);
+        assert_eq!(shifted(UNIX_EPOCH, 3 * second, second), UNIX_EPOCH + 2 * second);
+        assert_eq!(shifted(UNIX_EPOCH + second, second, 2 * second), UNIX_EPOCH);
     }
 
     #[test]

@@ -1,12 +1,12 @@
-//! Numbers of things in words.
+//! Pluralization for messages.
 
 use std::fmt::Display;
 
-/// So many of something whose plural takes an `s`: `1 byte`, `2 bytes`.
-pub(crate) fn counted(count: impl Display, one: &str) -> String {
+/// Formats a count with a noun whose plural ends in `s`: `1 byte`, `2 bytes`.
+pub(crate) fn counted(count: impl Display, noun: &str) -> String {
     let count = count.to_string();
     let ending = if count == "1" { "" } else { "s" };
-    format!("{count} {one}{ending}")
+    format!("{count} {noun}{ending}")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A short name for bytes of any length.
+//! Hex digests.
 
 use sha2::{Digest as _, Sha256};
 

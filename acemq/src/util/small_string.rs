@@ -1,15 +1,15 @@
-//! Text that every message carries: ids, types, routing keys.
+//! A small string for ids, message types and routing keys.
 
 use std::{fmt, ops::Deref, sync::Arc};
 
 use arrayvec::ArrayString;
 use uuid::Uuid;
 
-/// The longest text in bytes that takes no allocation. A UUID has 36, and the small strings of
-/// `smol_str` and `compact_str` end at 23 and 24.
+/// The inline capacity in bytes. A UUID needs 36; `smol_str` and `compact_str` inline only 23 and
+/// 24.
 const INLINE: usize = 40;
 
-/// Immutable text that is cloned without allocating, and made without where it is short.
+/// An immutable string. Cloning never allocates, and neither does creating a short one.
 #[derive(Clone)]
 pub(crate) enum SmallString {
     Inline(ArrayString<INLINE>),
@@ -17,7 +17,7 @@ pub(crate) enum SmallString {
 }
 
 impl SmallString {
-    /// A random UUID, with its hyphens.
+    /// Returns a random hyphenated UUID.
     pub(crate) fn random_id() -> Self {
         Self::from(&*Uuid::new_v4().hyphenated().encode_lower(&mut Uuid::encode_buffer()))
     }

@@ -4,7 +4,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-/// A `std` mutex that stays usable after a panic. No critical section here runs user code.
+/// A `std` mutex that ignores poisoning. Critical sections must not run user code.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(std::sync::Mutex<T>);
 
