@@ -189,7 +189,8 @@ where
 }
 
 impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
-    /// Every one: which a codec reads depends on the message's type.
+    /// Accepts everything. The content type is checked once the message type has selected a
+    /// decoder.
     fn accepts(&self, _content_type: Option<&str>) -> bool {
         true
     }
@@ -203,8 +204,8 @@ impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
     }
 
     async fn decode(&self, _body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        let text = "read the body by message type: the envelope is unavailable; the codec around `ByType` \
-         must forward `decode_message`";
+        let text = "cannot read the body by message type: the envelope is unavailable; the codec \
+                    around `ByType` must forward `decode_message`";
         Err(Error::new(ErrorKind::Decode, text))
     }
 

@@ -65,10 +65,9 @@ impl Compression {
                 encoder.write_all(&body).and_then(|()| encoder.finish())
             }
         });
-        compressed
-            .await?
-            .map(Bytes::from)
-            .map_err(|cause| Error::new(ErrorKind::Encode, format!("compress the body: {cause}")))
+        compressed.await?.map(Bytes::from).map_err(|cause| {
+            Error::new(ErrorKind::Encode, format!("cannot compress the body: {cause}"))
+        })
     }
 }
 
@@ -89,7 +88,7 @@ pub(super) async fn decompress(
         Ok(plain) => return Ok(plain.map(Bytes::from)),
         Err(cause) => cause.to_string(),
     };
-    Err(Error::new(ErrorKind::Decode, format!("decompress the body: {why}")))
+    Err(Error::new(ErrorKind::Decode, format!("cannot decompress the body: {why}")))
 }
 
 /// Stops one byte past the limit.
@@ -130,6 +129,8 @@ async fn offload<T: Send + 'static>(
     }
     tokio::task::spawn_blocking(work).await.map_err(|cause| match cause.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),
-        Err(_) => Error::new(ErrorKind::Lost, "process the body: the runtime is shutting down"),
+        Err(_) => {
+            Error::new(ErrorKind::Lost, "cannot process the body: the runtime is shutting down")
+        }
     })
 }

@@ -75,7 +75,7 @@ pub(crate) async fn decode_encoded<T>(
     })
 }
 
-/// Removes kombu's label from headers that go on with another body.
+/// Removes kombu's label from headers that are reused for another body.
 pub(crate) fn remove_compression_header(headers: &mut Headers) {
     if kombu_label(headers).is_some() {
         headers.remove(KOMBU_HEADER);

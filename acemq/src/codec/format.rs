@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    DECOMPRESSION_LIMIT, Decode, Encode, Json, RawBytes, Text, charset, json, leaf, not_utf8, raw,
-    unreadable, unwritable,
+    DECOMPRESSION_LIMIT, Decode, Encode, Json, RawBytes, Text, charset, json, not_utf8, raw,
+    scalar, unreadable, unwritable,
 };
 #[cfg(feature = "toml")]
 use super::{Toml, toml};
@@ -100,7 +100,7 @@ impl Format {
                     .map_err(|why| unreadable("text", body, why))?;
                 let text = std::str::from_utf8(&text)
                     .map_err(|cause| unreadable("text", body, not_utf8(cause)))?;
-                leaf::value(text).map_err(|cause| unreadable("text", body, cause))
+                scalar::value(text).map_err(|cause| unreadable("text", body, cause))
             }
             #[cfg(feature = "toml")]
             Self::Toml => toml::from_slice(body, content_type),
@@ -152,7 +152,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Format {
                 raw::bytes(payload).map(Bytes::from).map_err(|cause| unwritable("bytes", cause))
             }
             Self::Json => Json.encode(payload).await,
-            Self::Text => leaf::text(payload)
+            Self::Text => scalar::text(payload)
                 .map(Bytes::from)
                 .ok_or_else(|| unwritable("text", "expected a string or a number")),
             #[cfg(feature = "toml")]
@@ -210,8 +210,8 @@ impl FromStr for Format {
             Error::new(
                 ErrorKind::Config,
                 format!(
-                    "choose the format '{name}': expected one of {}; toml, xml and yaml require \
-                     their acemq features",
+                    "cannot choose the format '{name}': expected one of {}; toml, xml and yaml \
+                     require their acemq features",
                     names.join(", ")
                 ),
             )

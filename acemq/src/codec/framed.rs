@@ -3,12 +3,12 @@
 #[cfg(feature = "encryption")]
 use crate::error::Error;
 
-/// What a body with a claim check begins with, before the byte that says where its payload is.
+/// The prefix of a claim-check frame. The inline or stored flag follows.
 pub(crate) const CLAIM_CHECK: [u8; 2] = [0xAC, 0x01];
-/// What an encrypted body begins with, before the length of its key's id.
+/// The prefix of an encrypted frame. The key ID length follows.
 pub(crate) const ENCRYPTED: [u8; 2] = [0xAE, 0x01];
 
-/// The nonce and the tag of an encrypted body.
+/// The combined length of an encrypted frame's nonce and tag.
 const SEALED: usize = 12 + 16;
 
 const CLAIM_CHECK_HINT: &str =
@@ -16,8 +16,8 @@ const CLAIM_CHECK_HINT: &str =
 const ENCRYPTED_HINT: &str =
     "the body is encrypted: wrap this codec in `Encrypted` with the publisher's keys";
 
-/// What is around a body that could not be read, and what takes it off. Asked once reading has
-/// failed: a body of another kind may begin so by chance, and then it is read.
+/// Names the wrapper codec that a framed body needs. Call it only after decoding has failed,
+/// because a valid body can start with the same bytes.
 pub(crate) fn hint(body: &[u8]) -> Option<&'static str> {
     match body {
         [first, second, 0 | 1, ..] if [*first, *second] == CLAIM_CHECK => Some(CLAIM_CHECK_HINT),
@@ -32,7 +32,7 @@ pub(crate) fn hint(body: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// The hint in an error, for those who conceal the rest of it.
+/// Extracts the hint from an error whose other text must be withheld.
 #[cfg(feature = "encryption")]
 pub(crate) fn hint_of(error: &Error) -> Option<&'static str> {
     let text = error.to_string();

@@ -10,16 +10,15 @@ use serde::ser::{
     SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-/// What a format has a form for. Constants, so that what needs no check costs nothing.
+/// The values that a format can represent. As constants, unneeded checks compile away.
 pub(super) trait Limits: Copy {
-    /// How many lists, maps and structs may be in each other: no more than can be read back.
+    /// The nesting limit for lists, maps and structs. It must not exceed the decoder's.
     const DEPTH: u8;
-    /// Whether there are NaN and the infinities.
+    /// Whether NaN and the infinities are supported.
     const NON_FINITE: bool;
-    /// Whether there are integers beyond 64 bits with a sign.
+    /// Whether integers outside `i64` are supported.
     const WIDE_INTEGERS: bool;
-    /// Whether there is `None` elsewhere than as a field's value, where leaving the field out says
-    /// the same.
+    /// Whether `None` is supported outside struct fields, which can simply be omitted.
     const NONE: bool;
 }
 
@@ -29,13 +28,13 @@ pub(super) struct Guarded<'a, T: ?Sized, L> {
     place: Place<L>,
 }
 
-/// Where in the payload a value is.
+/// A value's position in the payload.
 #[derive(Clone, Copy)]
 struct Place<L> {
-    /// How many levels may still begin.
+    /// The remaining nesting levels.
     depth: u8,
     field: bool,
-    /// Right inside of `Some`.
+    /// Whether the value is directly inside `Some`.
     some: bool,
     limits: PhantomData<L>,
 }
@@ -63,7 +62,7 @@ impl<L: Limits> Place<L> {
         if finite || L::NON_FINITE {
             Ok(())
         } else {
-            Err(no_form("the format cannot represent NaN or infinite numbers"))
+            Err(unsupported_value("the format cannot represent NaN or infinite numbers"))
         }
     }
 
@@ -72,7 +71,9 @@ impl<L: Limits> Place<L> {
         if L::WIDE_INTEGERS || value.try_into().is_ok() {
             Ok(())
         } else {
-            Err(no_form("the format cannot represent an integer outside i64; use a string"))
+            Err(unsupported_value(
+                "the format cannot represent an integer outside i64; use a string",
+            ))
         }
     }
 
@@ -81,7 +82,7 @@ impl<L: Limits> Place<L> {
         if self.field || L::NONE {
             Ok(())
         } else {
-            Err(no_form(
+            Err(unsupported_value(
                 "the format cannot represent `None` or unit outside a struct field; omit the \
                  value",
             ))
@@ -95,7 +96,7 @@ fn too_deep<E: Error>(limit: u8) -> E {
 }
 
 #[cold]
-fn no_form<E: Error>(text: &str) -> E {
+fn unsupported_value<E: Error>(text: &str) -> E {
     E::custom(text)
 }
 
@@ -106,20 +107,19 @@ impl<T: Serialize + ?Sized, L: Limits> Serialize for Guarded<'_, T, L> {
     }
 }
 
-/// A serializer, or a part of one, and the place that it writes.
+/// Wraps a serializer or compound serializer, and tracks its position.
 struct Guard<S, L> {
     inner: S,
     place: Place<L>,
 }
 
-/// Whether an entry of a map with keys of this type is a field of a struct. A struct with flattened
-/// fields serializes as a map, and its fields' names are `str` itself, which has no size; the keys
-/// of other maps come by reference.
+/// Whether a map entry with this key type is a struct field. A struct with flattened fields
+/// serializes as a map with unsized `str` keys, whereas real maps pass their keys by reference.
 pub(super) const fn is_field<K: ?Sized>() -> bool {
     size_of::<&K>() > size_of::<usize>()
 }
 
-/// Methods that hand a plain value on.
+/// Generates methods that forward a scalar.
 macro_rules! forward {
     ($($method:ident($type:ty))*) => {$(
         #[inline]
@@ -129,7 +129,7 @@ macro_rules! forward {
     )*};
 }
 
-/// Methods that hand a plain value on if the format can say it.
+/// Generates methods that check a scalar and then forward it.
 macro_rules! check {
     ($($method:ident($value:ident: $type:ty): $check:ident($what:expr))*) => {$(
         #[inline]
@@ -169,7 +169,7 @@ impl<S: Serializer, L: Limits> Serializer for Guard<S, L> {
     #[inline]
     fn serialize_none(self) -> Result<S::Ok, S::Error> {
         if self.place.some {
-            return Err(no_form("`Some(None)` would be decoded as `None`"));
+            return Err(unsupported_value("`Some(None)` would be decoded as `None`"));
         }
         self.place.nothing()?;
         self.inner.serialize_none()
@@ -294,7 +294,7 @@ impl<S: Serializer, L: Limits> Serializer for Guard<S, L> {
     }
 }
 
-/// The parts of a list or struct, each of them guarded.
+/// Generates compound serializers that guard each element.
 macro_rules! parts {
     ($($trait:ident::$method:ident $(($key:ident))?)*) => {$(
         impl<S: $trait, L: Limits> $trait for Guard<S, L> {

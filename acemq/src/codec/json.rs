@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    DECOMPRESSION_LIMIT, Decode, Encode, USUAL_LENGTH, charset,
+    DECOMPRESSION_LIMIT, Decode, Encode, INITIAL_CAPACITY, charset,
     guard::{Guarded, Limits},
     has_suffix, is_type, unreadable, unwritable,
 };
@@ -12,9 +12,9 @@ use crate::error::Result;
 
 /// serde_json reads 127 levels; it writes NaN as `null`.
 #[derive(Clone, Copy)]
-struct Form;
+struct JsonLimits;
 
-impl Limits for Form {
+impl Limits for JsonLimits {
     const DEPTH: u8 = 127;
     const NON_FINITE: bool = false;
     const WIDE_INTEGERS: bool = true;
@@ -45,8 +45,8 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Json {
 }
 
 fn write<T: Serialize + ?Sized>(mut buffer: Vec<u8>, payload: &T) -> Result<Vec<u8>> {
-    buffer.reserve(USUAL_LENGTH);
-    match serde_json::to_writer(&mut buffer, &Guarded::<_, Form>::new(payload)) {
+    buffer.reserve(INITIAL_CAPACITY);
+    match serde_json::to_writer(&mut buffer, &Guarded::<_, JsonLimits>::new(payload)) {
         Ok(()) => Ok(buffer),
         Err(cause) => Err(unwritable("JSON", cause)),
     }
@@ -110,13 +110,13 @@ pub(super) fn is_loose_label(content_type: &str) -> bool {
     is_type(content_type, "text/plain") || is_type(content_type, "application/octet-stream")
 }
 
-/// The text of a value, with what has no form in JSON refused as the codec does.
+/// Serializes a value to a string, with the same checks as [`Json`].
 pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T) -> Result<String> {
     let written = write(Vec::new(), value)?;
     String::from_utf8(written).map_err(|cause| unwritable("JSON", cause))
 }
 
-/// A value from its text.
+/// Deserializes a value from a string.
 pub(crate) fn from_json<T: DeserializeOwned>(text: &str) -> Result<T> {
     from_slice(text.as_bytes(), None)
 }

@@ -35,12 +35,13 @@ mod format;
 pub(crate) mod framed;
 mod guard;
 mod json;
-mod leaf;
 #[cfg(any(feature = "avro", feature = "xml"))]
 mod probe;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 mod raw;
+mod redact;
+mod scalar;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -48,7 +49,6 @@ mod text;
 mod toml;
 mod tuple;
 mod unaccepted;
-mod unread;
 #[cfg(feature = "xml")]
 mod xml;
 #[cfg(feature = "yaml")]
@@ -87,8 +87,8 @@ use crate::{
     util::counted,
 };
 
-/// Room for many a body, in bytes: one that grows into its length is copied each time it doubles.
-pub(crate) const USUAL_LENGTH: usize = 512;
+/// The initial capacity of an encode buffer, in bytes. It spares small bodies the reallocations.
+pub(crate) const INITIAL_CAPACITY: usize = 512;
 
 /// The default limit of a decompressed body in bytes.
 pub(crate) const DECOMPRESSION_LIMIT: usize = 64 << 20;
@@ -215,7 +215,7 @@ pub(crate) fn has_suffix(content_type: &str, suffix: &str) -> bool {
         .is_some_and(|at| essence[at..].eq_ignore_ascii_case(suffix.as_bytes()))
 }
 
-/// Whether bodies of `content_type` are text of some kind, whoever reads them.
+/// Whether `content_type` is `text/*`, XML, YAML or TOML.
 pub(crate) fn is_textual(content_type: &str) -> bool {
     let essence = essence(content_type);
     let is_text = essence.get(..5).is_some_and(|family| family.eq_ignore_ascii_case("text/"));
@@ -230,25 +230,25 @@ fn essence(content_type: &str) -> &str {
     content_type.split(';').next().unwrap_or_default().trim()
 }
 
-/// The error of a payload for which a format has no form.
+/// The error for a payload that the format cannot represent.
 ///
-/// What its writer says is the text, and so it is not the source as well, which would say it again.
+/// The message quotes `cause`, so it is not also the source.
 fn unwritable(format: &str, cause: impl Display) -> Error {
-    Error::new(ErrorKind::Encode, format!("write the payload as {format}: {cause}"))
+    Error::new(ErrorKind::Encode, format!("cannot write the payload as {format}: {cause}"))
 }
 
-/// The error of a body that is not what its content type says, or not what its reader wants.
+/// The error for a body that is malformed or does not match the target type.
 ///
-/// Without the cause as its source, which shows what is in the body.
+/// `cause` is not kept as the source, because it may quote the payload.
 fn unreadable(format: &str, body: &[u8], cause: impl Display) -> Error {
     let cause = match framed::hint(body) {
         Some(hint) => hint.to_owned(),
-        None => unread::without_values(&cause.to_string()),
+        None => redact::without_values(&cause.to_string()),
     };
-    Error::new(ErrorKind::Decode, format!("read the body as {format}: {cause}"))
+    Error::new(ErrorKind::Decode, format!("cannot read the body as {format}: {cause}"))
 }
 
-/// What is wrong with bytes that should be text.
+/// Describes invalid UTF-8 without quoting the bytes.
 fn not_utf8(cause: Utf8Error) -> String {
     format!("not valid UTF-8 after {}", counted(cause.valid_up_to(), "byte"))
 }

@@ -1,4 +1,4 @@
-//! Discovers what a `Deserialize` implementation asks for, without giving it a value.
+//! Discovers the type that a `Deserialize` implementation expects, without giving it a value.
 //!
 //! Avro unions and XML lists can only be interpreted once the target type is known, and serde
 //! reveals a type only by consuming its seed. A decoder therefore probes the seed, remembers the
@@ -8,7 +8,7 @@ use std::any::type_name;
 
 use serde::de::{DeserializeSeed, Deserializer, Error as _, Expected, Visitor, value::Error};
 
-/// The type that a seed asked for.
+/// The type that a seed expects.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Target {
     pub(super) kind: Kind,
@@ -121,7 +121,7 @@ impl<'de> Deserializer<'de> for &mut Target {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        // A struct with flattened fields asks for a map; only its description tells them apart.
+        // A struct with flattened fields requests a map. Only its description identifies it.
         let expected: &dyn Expected = &visitor;
         if !expected.to_string().starts_with("struct ") {
             return self.found(Kind::Map);

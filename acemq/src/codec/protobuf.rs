@@ -40,16 +40,15 @@ use crate::error::{Error, ErrorKind, Result};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Protobuf;
 
-/// The content type of what is written.
-const WRITTEN: &str = "application/x-protobuf";
+const CONTENT_TYPE: &str = "application/x-protobuf";
 
-/// From this length on, fields of `Bytes` share the body instead of having a copy of their part of
-/// it. prost reads a shorter one faster as a slice.
+/// The body length from which `Bytes` fields share the body's memory. prost decodes shorter bodies
+/// faster from a slice.
 const SHARED_FROM: usize = 16 * 1024;
 
 impl<T: Message> Encode<T> for Protobuf {
     fn content_type(&self) -> &str {
-        WRITTEN
+        CONTENT_TYPE
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
@@ -66,7 +65,7 @@ impl<T: Message> Encode<T> for Protobuf {
 impl<T: Message + Default> Decode<T> for Protobuf {
     fn accepts(&self, content_type: Option<&str>) -> bool {
         content_type.is_some_and(|content_type| {
-            is_type(content_type, WRITTEN)
+            is_type(content_type, CONTENT_TYPE)
                 || is_type(content_type, "application/protobuf")
                 || is_type(content_type, "application/vnd.google.protobuf")
                 || has_suffix(content_type, "+protobuf")
@@ -74,7 +73,7 @@ impl<T: Message + Default> Decode<T> for Protobuf {
     }
 
     fn native_type(&self) -> Option<&str> {
-        Some(WRITTEN)
+        Some(CONTENT_TYPE)
     }
 
     fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
@@ -82,12 +81,12 @@ impl<T: Message + Default> Decode<T> for Protobuf {
     }
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        // prost takes a long body, and with it the bytes that may say why it is none.
+        // Computed first, because decoding a long body consumes it.
         let hint = framed::hint(&body);
         let read = if body.len() < SHARED_FROM { T::decode(&*body) } else { T::decode(body) };
         read.map_err(|cause| {
             let cause = hint.map_or_else(|| cause.to_string(), str::to_owned);
-            Error::new(ErrorKind::Decode, format!("read the body as Protobuf: {cause}"))
+            Error::new(ErrorKind::Decode, format!("cannot read the body as Protobuf: {cause}"))
         })
     }
 }

@@ -9,14 +9,14 @@ use serde::{
     ser::{Error as _, Impossible, SerializeSeq, SerializeTuple, Serializer},
 };
 
-/// The bytes of a value, if it is a byte string or a list of bytes.
+/// Serializes a byte string or a sequence of bytes.
 pub(super) fn bytes<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     value.serialize(Sink { bytes: &mut bytes, in_list: false })?;
     Ok(bytes)
 }
 
-/// Takes bytes, and refuses what is none.
+/// A serializer that accepts only bytes.
 struct Sink<'a> {
     bytes: &'a mut Vec<u8>,
     in_list: bool,
@@ -26,7 +26,7 @@ fn no_bytes<T>() -> Result<T, Error> {
     Err(Error::custom("expected a byte string or a list of bytes"))
 }
 
-/// Methods for values that are no bytes.
+/// Generates methods that reject other types.
 macro_rules! refuse {
     ($($method:ident($($type:ty),*) $(-> $part:ident)?;)*) => {$(
         fn $method(self $(, _: $type)*) -> Result<refuse!(@ $($part)?), Error> {
@@ -138,12 +138,12 @@ macro_rules! collect {
 
 collect! { SerializeSeq SerializeTuple }
 
-/// Reads a value that is a byte string or a list of bytes.
+/// Deserializes a byte string or a sequence of bytes.
 pub(super) fn value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(Source(bytes))
 }
 
-/// Hands out bytes, as a byte string unless a list is asked for.
+/// Deserializes as a byte string, unless the target expects a sequence.
 struct Source<'a>(&'a [u8]);
 
 impl<'de> Deserializer<'de> for Source<'_> {

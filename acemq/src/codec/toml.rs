@@ -10,11 +10,11 @@ use super::{
 };
 use crate::error::Result;
 
-/// What is read has at most 80 levels; some values take two for one of serde's.
+/// The parser allows 80 levels, and some values take two TOML levels per serde level.
 #[derive(Clone, Copy)]
-struct Form;
+struct TomlLimits;
 
-impl Limits for Form {
+impl Limits for TomlLimits {
     const DEPTH: u8 = 40;
     const NON_FINITE: bool = true;
     const WIDE_INTEGERS: bool = false;
@@ -36,7 +36,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Toml {
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
-        toml::to_string(&Guarded::<_, Form>::new(payload))
+        toml::to_string(&Guarded::<_, TomlLimits>::new(payload))
             .map(Bytes::from)
             .map_err(|cause| unwritable("TOML", cause))
     }
@@ -71,7 +71,7 @@ pub(super) fn from_slice<T: DeserializeOwned>(
     let body =
         &*charset::document(body, content_type).map_err(|why| unreadable("TOML", body, why))?;
     toml::from_slice(body).map_err(|mut cause| {
-        // It would show the line that it means, which is the payload.
+        // The error would quote a line of the payload.
         cause.set_input(None);
         unreadable("TOML", body, cause.to_string().trim_end())
     })

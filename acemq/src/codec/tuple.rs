@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Decode, Encode, no_codec_reads};
 use crate::{envelope::Envelope, error::Result};
 
-// What these do is said at the traits.
+// `Encode` and `Decode` document how tuples behave.
 macro_rules! tuple {
     ($first:ident $($other:ident)+) => {
         #[diagnostic::do_not_recommend]
@@ -89,7 +89,8 @@ macro_rules! tuple {
             if $codec.accepts($content_type) {
                 match $decoding.await {
                     Ok(payload) => return Ok(payload),
-                    // Once its store is back, say, this codec reads it: the next would misread it.
+                    // This codec may succeed once its store recovers, and the next could misread
+                    // the body.
                     Err(error) if error.is_transient() => return Err(error),
                     Err(error) => {
                         failed.get_or_insert(error);

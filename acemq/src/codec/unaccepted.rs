@@ -5,7 +5,7 @@ use std::any::type_name;
 use super::{has_suffix, is_type};
 use crate::error::{Error, ErrorKind};
 
-/// The name of a type without the modules it is in.
+/// Returns a type's name without module paths.
 pub(super) fn short_name<C: ?Sized>() -> String {
     type_name::<C>()
         .split_inclusive(|letter: char| !(letter.is_alphanumeric() || "_:".contains(letter)))
@@ -13,8 +13,8 @@ pub(super) fn short_name<C: ?Sized>() -> String {
         .collect()
 }
 
-/// The error of a message whose content type is none that `codec` reads, `codec` being what
-/// [`Decode::codec_name`](super::Decode::name) says.
+/// The error for a content type that the codec does not accept. `codec` is its
+/// [`Decode::codec_name`](super::Decode::codec_name).
 pub(crate) fn no_codec_reads(content_type: Option<&str>, codec: &str) -> Error {
     let text = match content_type {
         Some(content_type) => format!(
@@ -32,8 +32,7 @@ pub(crate) fn no_codec_reads(content_type: Option<&str>, codec: &str) -> Error {
     Error::new(ErrorKind::Decode, text)
 }
 
-/// What reads which content types, and what they end in: every codec here, whether its feature is
-/// enabled or not.
+/// Every built-in codec with its content types and suffix, including those of disabled features.
 const READERS: &[(&str, &[&str], Option<&str>)] = &[
     ("`Json`", &["application/json", "text/json"], Some("+json")),
     ("`Text` (or `LenientJson` for JSON)", &["text/plain"], None),

@@ -14,28 +14,28 @@ use super::{
 };
 use crate::error::Result;
 
-/// How many levels are read. Without optimization the reader takes 25 KiB of stack for each, and a
-/// thread of tokio's has 2 MiB.
+/// The nesting limit. A debug build of the parser uses 25 KiB of stack per level, and a tokio
+/// thread has 2 MiB.
 const DEPTH: u8 = 48;
-/// How many lists, maps and values aliases may stand for, counted with the ends of lists and maps.
+/// The number of parser events that aliases may expand to.
 const ALIASED: usize = 100_000;
-/// How many aliases may be within one another.
+/// The nesting limit for aliases.
 const ALIAS_DEPTH: usize = 64;
-/// How many anchors there may be, and how many aliases.
+/// The limit on anchors, and separately on aliases.
 const ANCHORS: usize = 50_000;
-/// How much of what is anchored is kept for its aliases: as many lists, maps and values, as much text.
+/// The parser events and the text that may be recorded for anchors.
 const ANCHORED: usize = 1_000_000;
 const ANCHORED_MEBIBYTES: usize = 64;
-/// How many maps may be merged into others.
+/// The limit on merge keys.
 const MERGES: usize = 10_000;
-/// How much text there may be, that of aliases included.
+/// The limit on scalar text after alias expansion, in MiB.
 const MEBIBYTES: usize = 256;
 
-/// Everything has a form in YAML.
+/// YAML can represent every value.
 #[derive(Clone, Copy)]
-struct Form;
+struct YamlLimits;
 
-impl Limits for Form {
+impl Limits for YamlLimits {
     const DEPTH: u8 = DEPTH;
     const NON_FINITE: bool = true;
     const WIDE_INTEGERS: bool = true;
@@ -56,7 +56,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Yaml {
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
-        serde_saphyr::to_string(&Guarded::<_, Form>::new(payload))
+        serde_saphyr::to_string(&Guarded::<_, YamlLimits>::new(payload))
             .map(Bytes::from)
             .map_err(|cause| unwritable("YAML", cause))
     }
@@ -95,7 +95,7 @@ pub(super) fn from_slice<T: DeserializeOwned>(
         .map_err(|cause| unreadable("YAML", body, fault(&cause)))
 }
 
-/// What is wrong with a body. What is over a limit is said in words of ours, since the limit is.
+/// Describes a parse error. Exceeded limits get acemq's own wording, because acemq sets them.
 fn fault(cause: &Cause) -> String {
     let limit = match innermost(cause) {
         Cause::Budget { breach, .. } => match breach {
@@ -145,7 +145,7 @@ fn too_deep() -> String {
     format!("nested more than {DEPTH} levels deep")
 }
 
-/// An error without those around it that say in which alias it was met.
+/// Unwraps the alias and snippet context around an error.
 fn innermost(mut cause: &Cause) -> &Cause {
     while let Cause::AliasError { error, .. } | Cause::WithSnippet { error, .. } = cause {
         cause = error;
@@ -153,14 +153,13 @@ fn innermost(mut cause: &Cause) -> &Cause {
     cause
 }
 
-/// How it is read.
 fn options() -> Options {
     serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_depth: DEPTH.into(),
             flow_nesting_limit: DEPTH.into(),
             max_documents: 1,
-            // The body has a length that bounds these; what aliases add is bounded below.
+            // The body length bounds these. `alias_limits` bounds alias expansion.
             max_events: usize::MAX,
             max_nodes: usize::MAX,
             max_total_scalar_bytes: MEBIBYTES << 20,
@@ -177,7 +176,7 @@ fn options() -> Options {
         },
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
         reject_unsupported_tags: true,
-        // An error would show the lines around it, which are the payload.
+        // A snippet would quote the payload.
         with_snippet: false,
     }
 }

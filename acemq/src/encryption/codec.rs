@@ -25,7 +25,7 @@ const CONTENT_TYPE: &str = "application/vnd.acemq.encrypted";
 /// use acemq::{Encrypted, Json, Keyring, Queue};
 ///
 /// # async fn handle(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
-/// let keys = Keyring::new("2026-01", Keyring::generate_key()?)?; // from your secrets, rather
+/// let keys = Keyring::new("2026-01", Keyring::generate_key()?)?; // load it from a secret store
 /// let mq = acemq::connect("memory://encrypted-example").await?;
 /// mq.declare_queue(&Queue::new("orders")).await?;
 ///
@@ -55,7 +55,7 @@ impl<C> Encrypted<C> {
 
     fn open(&self, body: &[u8]) -> Result<Bytes> {
         let frame = frame::read(body)?;
-        let key = self.keys.reading(frame.key_id)?;
+        let key = self.keys.decryption_key(frame.key_id)?;
         key.open(frame.nonce, frame.head, &body[frame.sealed_from..]).ok_or_else(|| {
             frame::refused(
                 "the body was modified, or encrypted with a different key that has the same ID",
@@ -86,8 +86,8 @@ impl Encrypted<()> {
     }
 }
 
-/// The error of the codec inside, which may show what it found there. A frame is nothing of it.
-fn concealed(error: Error) -> Error {
+/// Withholds the inner codec's decode error, which may quote the plaintext. Frame hints are kept.
+fn redact_error(error: Error) -> Error {
     match error.kind() {
         ErrorKind::Decode => frame::refused(&match framed::hint_of(&error) {
             Some(hint) => format!("decrypted, but cannot be decoded: {hint}"),
@@ -105,7 +105,7 @@ impl<T: Sync + ?Sized, C: Encode<T>> Encode<T> for Encrypted<C> {
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
-        let key = self.keys.writing();
+        let key = self.keys.encryption_key();
         let (frame, nonce) = key.begin()?;
         key.seal(self.inner.encode_onto(frame, payload).await?, nonce)
     }
@@ -129,7 +129,7 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
         let plain = self.open(&body)?;
-        self.inner.decode(plain, self.inner.native_type()).await.map_err(concealed)
+        self.inner.decode(plain, self.inner.native_type()).await.map_err(redact_error)
     }
 
     async fn decode_message(
@@ -142,6 +142,6 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
         self.inner
             .decode_message(plain, self.inner.native_type(), envelope)
             .await
-            .map_err(concealed)
+            .map_err(redact_error)
     }
 }

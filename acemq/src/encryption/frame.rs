@@ -16,21 +16,21 @@ use crate::{
 
 const MAGIC: u8 = ENCRYPTED[0];
 const VERSION: u8 = ENCRYPTED[1];
-/// Before the key id.
+/// The length of the magic byte, the version and the key ID length.
 const PREFIX: usize = 3;
 
-/// A frame taken apart.
+/// A parsed frame.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) key_id: &'a str,
-    /// What is authenticated beside the body.
+    /// The associated data.
     pub(super) head: &'a [u8],
     pub(super) nonce: [u8; NONCE_LEN],
-    /// How far in the ciphertext begins; the tag is at its end.
+    /// The offset of the ciphertext, which ends with the tag.
     pub(super) sealed_from: usize,
 }
 
-/// The bytes before the nonce, for an id that a keyring has checked.
+/// Returns the bytes before the nonce. The keyring has validated `key_id`.
 pub(super) fn head(key_id: &str) -> Vec<u8> {
     let mut head = Vec::with_capacity(PREFIX + key_id.len());
     // An id is at most 255 bytes long.
@@ -51,7 +51,7 @@ pub(super) fn read(body: &[u8]) -> Result<Frame<'_>> {
     }
 }
 
-/// The key id, and where it ends.
+/// Returns the key ID and the offset after it.
 pub(super) fn read_key_id(body: &[u8]) -> Result<(&str, usize)> {
     let [magic, version, length, ..] = *body else {
         return Err(refused("too short for an encrypted frame"));
@@ -78,5 +78,5 @@ pub(super) fn read_key_id(body: &[u8]) -> Result<(&str, usize)> {
 }
 
 pub(super) fn refused(what: &str) -> Error {
-    Error::new(ErrorKind::Decode, format!("decrypt the body: {what}"))
+    Error::new(ErrorKind::Decode, format!("cannot decrypt the body: {what}"))
 }

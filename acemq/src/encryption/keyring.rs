@@ -14,12 +14,12 @@ use zeroize::Zeroizing;
 
 use super::frame;
 use crate::{
-    codec::USUAL_LENGTH,
+    codec::INITIAL_CAPACITY,
     error::{Error, ErrorKind, Result},
     util::counted,
 };
 
-/// Of every algorithm that a key can have.
+/// The tag length of all three AES-GCM key sizes.
 pub(super) const TAG_LEN: usize = 16;
 
 /// A set of AES-GCM keys, each with an ID that is sent in the message. The current key encrypts,
@@ -32,8 +32,8 @@ pub(super) const TAG_LEN: usize = 16;
 /// use acemq::Keyring;
 ///
 /// let keys = Keyring::new("2026-01", Keyring::generate_key()?)?;
-/// keys.add("2026-02", Keyring::generate_key()?)?; // first to every reader
-/// keys.use_key("2026-02")?; // then it writes
+/// keys.add("2026-02", Keyring::generate_key()?)?; // first, on every consumer
+/// keys.use_key("2026-02")?; // then, on the publishers
 /// assert_eq!((keys.current(), keys.ids()), ("2026-02".to_owned(), vec!["2026-01".into(), "2026-02".into()]));
 /// # Ok(())
 /// # }
@@ -50,14 +50,14 @@ pub(super) const TAG_LEN: usize = 16;
 pub struct Keyring(Arc<RwLock<Keys>>);
 
 struct Keys {
-    /// In the order in which they were added; few.
+    /// In insertion order. A keyring is small enough for a linear search.
     all: Vec<Arc<Key>>,
     current: Arc<Key>,
 }
 
 pub(super) struct Key {
     id: String,
-    /// What a frame begins with.
+    /// The frame's bytes before the nonce.
     head: Vec<u8>,
     cipher: LessSafeKey,
 }
@@ -82,7 +82,7 @@ impl Keyring {
         let key = Key::new(id.into(), key.as_ref())?;
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if keys.find(&key.id).is_some() {
-            let text = format!("add the key '{}': the keyring already has this ID", key.id);
+            let text = format!("cannot add the key '{}': the keyring already has this ID", key.id);
             return Err(Error::new(ErrorKind::Config, text));
         }
         keys.all.push(Arc::new(key));
@@ -96,7 +96,7 @@ impl Keyring {
     pub fn use_key(&self, id: &str) -> Result<()> {
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let Some(key) = keys.find(id) else {
-            let text = format!("encrypt with the key '{id}': {}", keys.holds());
+            let text = format!("cannot encrypt with the key '{id}': {}", keys.describe_ids());
             return Err(Error::new(ErrorKind::Config, text));
         };
         keys.current = key;
@@ -106,7 +106,7 @@ impl Keyring {
     /// Returns the ID of the encryption key.
     #[must_use]
     pub fn current(&self) -> String {
-        self.writing().id.clone()
+        self.encryption_key().id.clone()
     }
 
     /// Returns all key IDs in insertion order.
@@ -126,15 +126,15 @@ impl Keyring {
         Ok(key)
     }
 
-    pub(super) fn writing(&self) -> Arc<Key> {
+    pub(super) fn encryption_key(&self) -> Arc<Key> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).current)
     }
 
-    pub(super) fn reading(&self, id: &str) -> Result<Arc<Key>> {
+    pub(super) fn decryption_key(&self, id: &str) -> Result<Arc<Key>> {
         let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
         keys.find(id).ok_or_else(|| {
             let id = id.escape_debug();
-            frame::refused(&format!("unknown key '{id}'; {}", keys.holds()))
+            frame::refused(&format!("unknown key '{id}'; {}", keys.describe_ids()))
         })
     }
 }
@@ -144,7 +144,7 @@ impl Keys {
         self.all.iter().find(|key| key.id == id).map(Arc::clone)
     }
 
-    fn holds(&self) -> String {
+    fn describe_ids(&self) -> String {
         let ids: Vec<_> = self.all.iter().map(|key| format!("'{}'", key.id)).collect();
         format!("the keyring holds {}", ids.join(", "))
     }
@@ -159,7 +159,7 @@ impl Key {
             _ => Some("is longer than 255 bytes"),
         };
         if let Some(fault) = fault {
-            let text = format!("create an encryption key: the ID {fault}");
+            let text = format!("cannot create an encryption key: the ID {fault}");
             return Err(Error::new(ErrorKind::Config, text));
         }
         let algorithm = match key.len() {
@@ -168,8 +168,8 @@ impl Key {
             32 => &AES_256_GCM,
             length => {
                 let text = format!(
-                    "create the encryption key '{id}': found {}, expected 16, 24 or 32; to use a \
-                     passphrase, derive a key from it",
+                    "cannot create the encryption key '{id}': found {}, expected 16, 24 or 32; to \
+                     use a passphrase, derive a key from it",
                     counted(length, "byte")
                 );
                 return Err(Error::new(ErrorKind::Config, text));
@@ -178,13 +178,13 @@ impl Key {
         let cipher = UnboundKey::new(algorithm, key).map_err(|_| {
             Error::new(
                 ErrorKind::Config,
-                format!("create the encryption key '{id}': the cipher rejected it"),
+                format!("cannot create the encryption key '{id}': the cipher rejected it"),
             )
         })?;
         Ok(Self { head: frame::head(&id), id, cipher: LessSafeKey::new(cipher) })
     }
 
-    /// A frame up to where its body begins, with a nonce that this key has never sealed with.
+    /// Starts a frame with a fresh random nonce. The caller appends the plaintext.
     pub(super) fn begin(&self) -> Result<(Vec<u8>, [u8; NONCE_LEN])> {
         let mut nonce = [0; NONCE_LEN];
         fill(&mut nonce)?;
@@ -192,15 +192,17 @@ impl Key {
     }
 
     pub(super) fn begin_with(&self, nonce: [u8; NONCE_LEN]) -> Vec<u8> {
-        let mut frame = Vec::with_capacity(self.head.len() + NONCE_LEN + TAG_LEN + USUAL_LENGTH);
+        let mut frame =
+            Vec::with_capacity(self.head.len() + NONCE_LEN + TAG_LEN + INITIAL_CAPACITY);
         frame.extend_from_slice(&self.head);
         frame.extend_from_slice(&nonce);
         frame
     }
 
-    /// Encrypts what was written into a frame that was begun with this nonce.
+    /// Encrypts the plaintext in place and appends the tag. `frame` and `nonce` come from
+    /// [`begin`](Self::begin).
     pub(super) fn seal(&self, mut frame: Vec<u8>, nonce: [u8; NONCE_LEN]) -> Result<Bytes> {
-        let failed = |why| Error::new(ErrorKind::Encode, format!("encrypt the body: {why}"));
+        let failed = |why| Error::new(ErrorKind::Encode, format!("cannot encrypt the body: {why}"));
         let is_kept = frame.starts_with(&self.head);
         let body = frame
             .get_mut(self.head.len() + NONCE_LEN..)
@@ -215,7 +217,7 @@ impl Key {
         Ok(frame.into())
     }
 
-    /// The plain text, or nothing: what was wrong would tell an attacker something.
+    /// Decrypts a body. A failure has no detail, so that it cannot serve as an oracle.
     pub(super) fn open(&self, nonce: [u8; NONCE_LEN], head: &[u8], sealed: &[u8]) -> Option<Bytes> {
         let (text, tag) = sealed.split_at_checked(sealed.len().checked_sub(TAG_LEN)?)?;
         let mut plain = vec![0; text.len()];
@@ -229,7 +231,7 @@ fn fill(bytes: &mut [u8]) -> Result<()> {
     rand::fill(bytes).map_err(|_| {
         Error::new(
             ErrorKind::Config,
-            "generate an encryption key or nonce: the random number generator failed",
+            "cannot generate an encryption key or nonce: the random number generator failed",
         )
     })
 }

@@ -57,7 +57,7 @@ fn keys() -> Keyring {
 }
 
 fn sealed(keys: &Keyring, nonce: [u8; 12], plain: &str) -> Bytes {
-    let key = keys.writing();
+    let key = keys.encryption_key();
     let mut frame = key.begin_with(nonce);
     frame.extend_from_slice(plain.as_bytes());
     key.seal(frame, nonce).unwrap()
@@ -191,7 +191,7 @@ async fn a_wrong_key_and_a_changed_body_are_told_apart_by_nobody() {
         changed[at] ^= 1;
         assert_eq!(refusal(&codec, changed).await.to_string(), wrong_key);
     }
-    // The key's id is authenticated as well: under another id the same key opens nothing.
+    // The key ID is authenticated, so the same key fails under another ID.
     let keys = keys();
     keys.add("2026-02", vector_key()).unwrap();
     let mut renamed = frame;
@@ -243,7 +243,7 @@ async fn an_error_of_the_codec_inside_does_not_show_what_was_sealed() {
 #[cfg(all(feature = "avro", feature = "yaml"))]
 #[tokio::test]
 async fn the_codec_inside_is_told_its_own_type() {
-    // Its first byte is zero, as that of a body with the id of a schema is.
+    // The first byte is zero, like that of a body with a schema ID.
     let schema = r#"{"type": "record", "name": "R", "fields": [
         {"name": "a", "type": "boolean"}, {"name": "b", "type": "string"}]}"#;
     #[derive(serde::Serialize, serde::Deserialize, PartialEq, Debug)]
@@ -261,7 +261,7 @@ async fn the_codec_inside_is_told_its_own_type() {
     assert_eq!(Decode::<Vec<u8>>::decode(&several, body, None).await.unwrap(), [1, 2]);
 }
 
-/// A format that reads no message without its content type, and is found all the same.
+/// These codecs need a content type, which encryption hides.
 #[cfg(all(feature = "avro", feature = "protobuf"))]
 #[tokio::test]
 async fn what_chooses_between_formats_inside_is_told_a_type_as_well() {

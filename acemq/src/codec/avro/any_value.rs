@@ -9,22 +9,22 @@ use apache_avro::{
 
 use super::{
     data::{Data, Fault},
-    layout::{Layout, Meaning, Record, Shape, Type, TypeId},
+    layout::{Layout, LogicalType, Record, Shape, Type, TypeId},
 };
 
-/// Reads a value.
+/// Decodes one value of type `id`.
 pub(super) fn read(data: &mut Data<'_>, layout: &Layout, id: TypeId) -> Result<Value, Fault> {
-    let Type { shape, meaning } = layout.get(id);
+    let Type { shape, logical_type } = layout.get(id);
     match shape {
         Shape::Null => Ok(Value::Null),
         Shape::Boolean => Ok(Value::Boolean(data.boolean()? == 1)),
-        Shape::Int => Ok(int(data.int()?, *meaning)),
-        Shape::Long => Ok(long(data.long()?, *meaning)),
+        Shape::Int => Ok(int(data.int()?, *logical_type)),
+        Shape::Long => Ok(long(data.long()?, *logical_type)),
         Shape::Float => data.float().map(Value::Float),
         Shape::Double => data.double().map(Value::Double),
-        Shape::Bytes => bytes(data.bytes()?, *meaning),
-        Shape::String => text(data.text()?, *meaning),
-        Shape::Fixed { size, .. } => fixed(data.take(*size)?, *meaning),
+        Shape::Bytes => bytes(data.bytes()?, *logical_type),
+        Shape::String => text(data.text()?, *logical_type),
+        Shape::Fixed { size, .. } => fixed(data.take(*size)?, *logical_type),
         Shape::Enum { symbols, .. } => {
             let choice = data.choice(symbols.len())?;
             Ok(Value::Enum(number(choice), symbols[choice].clone()))
@@ -68,41 +68,41 @@ pub(super) fn read(data: &mut Data<'_>, layout: &Layout, id: TypeId) -> Result<V
     }
 }
 
-fn int(int: i32, meaning: Option<Meaning>) -> Value {
-    match meaning {
-        Some(Meaning::Date) => Value::Date(int),
-        Some(Meaning::TimeMillis) => Value::TimeMillis(int),
+fn int(int: i32, logical_type: Option<LogicalType>) -> Value {
+    match logical_type {
+        Some(LogicalType::Date) => Value::Date(int),
+        Some(LogicalType::TimeMillis) => Value::TimeMillis(int),
         _ => Value::Int(int),
     }
 }
 
-fn long(long: i64, meaning: Option<Meaning>) -> Value {
-    match meaning {
-        Some(Meaning::TimeMicros) => Value::TimeMicros(long),
-        Some(Meaning::TimestampMillis) => Value::TimestampMillis(long),
-        Some(Meaning::TimestampMicros) => Value::TimestampMicros(long),
-        Some(Meaning::TimestampNanos) => Value::TimestampNanos(long),
-        Some(Meaning::LocalTimestampMillis) => Value::LocalTimestampMillis(long),
-        Some(Meaning::LocalTimestampMicros) => Value::LocalTimestampMicros(long),
-        Some(Meaning::LocalTimestampNanos) => Value::LocalTimestampNanos(long),
+fn long(long: i64, logical_type: Option<LogicalType>) -> Value {
+    match logical_type {
+        Some(LogicalType::TimeMicros) => Value::TimeMicros(long),
+        Some(LogicalType::TimestampMillis) => Value::TimestampMillis(long),
+        Some(LogicalType::TimestampMicros) => Value::TimestampMicros(long),
+        Some(LogicalType::TimestampNanos) => Value::TimestampNanos(long),
+        Some(LogicalType::LocalTimestampMillis) => Value::LocalTimestampMillis(long),
+        Some(LogicalType::LocalTimestampMicros) => Value::LocalTimestampMicros(long),
+        Some(LogicalType::LocalTimestampNanos) => Value::LocalTimestampNanos(long),
         _ => Value::Long(long),
     }
 }
 
-fn bytes(bytes: &[u8], meaning: Option<Meaning>) -> Result<Value, Fault> {
-    match meaning {
-        Some(Meaning::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
-        Some(Meaning::Uuid) => uuid(bytes),
-        Some(Meaning::BigDecimal) => big_decimal(bytes),
+fn bytes(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault> {
+    match logical_type {
+        Some(LogicalType::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
+        Some(LogicalType::Uuid) => uuid(bytes),
+        Some(LogicalType::BigDecimal) => big_decimal(bytes),
         _ => Ok(Value::Bytes(bytes.to_vec())),
     }
 }
 
-fn fixed(bytes: &[u8], meaning: Option<Meaning>) -> Result<Value, Fault> {
-    match meaning {
-        Some(Meaning::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
-        Some(Meaning::Uuid) => uuid(bytes),
-        Some(Meaning::Duration) => {
+fn fixed(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault> {
+    match logical_type {
+        Some(LogicalType::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
+        Some(LogicalType::Uuid) => uuid(bytes),
+        Some(LogicalType::Duration) => {
             let twelve: [u8; 12] = bytes
                 .try_into()
                 .map_err(|_| format!("expected 12 bytes for a duration, found {}", bytes.len()))?;
@@ -112,9 +112,9 @@ fn fixed(bytes: &[u8], meaning: Option<Meaning>) -> Result<Value, Fault> {
     }
 }
 
-fn text(text: &str, meaning: Option<Meaning>) -> Result<Value, Fault> {
-    match meaning {
-        Some(Meaning::Uuid) => {
+fn text(text: &str, logical_type: Option<LogicalType>) -> Result<Value, Fault> {
+    match logical_type {
+        Some(LogicalType::Uuid) => {
             Uuid::parse_str(text).map(Value::Uuid).map_err(|fault| format!("invalid UUID: {fault}"))
         }
         _ => Ok(Value::String(text.to_owned())),
@@ -125,7 +125,7 @@ fn uuid(bytes: &[u8]) -> Result<Value, Fault> {
     Uuid::from_slice(bytes).map(Value::Uuid).map_err(|fault| format!("invalid UUID: {fault}"))
 }
 
-/// Its layout is apache-avro's own.
+/// Delegates to apache-avro, which has the `BigDecimal` decoder.
 fn big_decimal(bytes: &[u8]) -> Result<Value, Fault> {
     let mut body = Vec::with_capacity(bytes.len() + 9);
     super::data::put_bytes(&mut body, bytes);

@@ -9,27 +9,27 @@ use super::{
 };
 use crate::util::counted;
 
-/// How many types may be inside each other: 64 links of a chain of records and unions. A program
-/// that is not optimised takes much stack for each.
+/// The nesting limit, which allows 64 records that are each inside a union. Debug builds use much
+/// stack per level.
 pub(super) const MAX_DEPTH: usize = 128;
 
-/// How many items of arrays there may be beyond the bytes of the body: those that take no bytes,
-/// such as nulls, could otherwise be as many as an eight-byte number says.
+/// How far the total item count may exceed the body length. Items such as null take no bytes, so a
+/// tiny body could otherwise declare billions.
 const SPARE_ITEMS: u64 = 4_096;
 
-/// How many bytes a reader's defaults may add to a body beyond four times its own: each of the many
-/// records of a small body could otherwise have all of them.
+/// The bytes that reader defaults may add beyond four times the body length. Every record can
+/// expand by all its defaults, so a small body could otherwise exhaust memory.
 const SPARE_DEFAULTS: usize = 64 << 20;
 
-/// What is wrong with a body.
+/// An error message without the operation that failed.
 pub(super) type Fault = String;
 
-/// What has not been read yet. It never reads past its end.
+/// A bounds-checked cursor over a body.
 pub(super) struct Data<'a> {
     rest: &'a [u8],
-    /// How many more items arrays may have.
+    /// The remaining budget of array and map items.
     items: u64,
-    /// How many more bytes of defaults there may be beside it.
+    /// The remaining budget of bytes for reader defaults.
     defaults: usize,
     depth: usize,
 }
@@ -44,7 +44,7 @@ impl<'a> Data<'a> {
         }
     }
 
-    /// A default of the reader's is put beside what the body has.
+    /// Charges a reader default against the budget.
     pub(super) fn default(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         match self.defaults.checked_sub(bytes.len()) {
             Some(defaults) => self.defaults = defaults,
@@ -53,7 +53,7 @@ impl<'a> Data<'a> {
         Ok(())
     }
 
-    /// Whether everything was read.
+    /// Fails if there are trailing bytes.
     pub(super) fn end(&self) -> Result<(), Fault> {
         match self.rest.len() {
             0 => Ok(()),
@@ -73,7 +73,7 @@ impl<'a> Data<'a> {
     pub(super) fn long(&mut self) -> Result<i64, Fault> {
         let mut bits = 0;
         for (place, byte) in self.rest.iter().enumerate() {
-            // The tenth byte has room for the last bit alone.
+            // The tenth byte can hold only the 64th bit.
             if place == 9 && *byte > 1 {
                 return Err("a number has more than 64 bits".to_owned());
             }
@@ -98,7 +98,7 @@ impl<'a> Data<'a> {
         }
     }
 
-    /// A length, and as many bytes.
+    /// Reads length-prefixed bytes.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], Fault> {
         let length = self.long()?;
         let length = usize::try_from(length).map_err(|_| format!("invalid length {length}"))?;
@@ -118,7 +118,7 @@ impl<'a> Data<'a> {
         self.take(8).map(|bytes| f64::from_le_bytes(bytes.try_into().unwrap_or_default()))
     }
 
-    /// The number of an alternative, of so many.
+    /// Reads a union branch or enum symbol index, which must be below `of`.
     pub(super) fn choice(&mut self, of: usize) -> Result<usize, Fault> {
         let choice = self.long()?;
         let chosen = usize::try_from(choice).ok().filter(|chosen| *chosen < of);
@@ -130,11 +130,11 @@ impl<'a> Data<'a> {
         Self { ..*self }.choice(of).ok()
     }
 
-    /// How many items the next block of an array or map has; 0 at its end.
+    /// Reads the item count of the next array or map block. Zero marks the end.
     pub(super) fn block(&mut self) -> Result<u64, Fault> {
         let count = self.long()?;
         if count < 0 {
-            // The block's size in bytes, for those who skip it.
+            // A negative count is followed by the block's size in bytes, which is not needed.
             self.long()?;
         }
         let count = count.unsigned_abs();
@@ -145,7 +145,7 @@ impl<'a> Data<'a> {
         Ok(count)
     }
 
-    /// Reads something that is inside of something.
+    /// Runs `read` one level deeper, enforcing [`MAX_DEPTH`].
     pub(super) fn nested<T, E: From<Fault>>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, E>,
@@ -159,7 +159,7 @@ impl<'a> Data<'a> {
         Ok(value)
     }
 
-    /// Reads over a value.
+    /// Skips a value.
     pub(super) fn skip(&mut self, layout: &Layout, id: TypeId) -> Result<(), Fault> {
         match layout.shape(id) {
             Shape::Null => Ok(()),
@@ -205,7 +205,7 @@ impl<'a> Data<'a> {
     }
 }
 
-/// Writes a number as Avro does.
+/// Writes a zigzag varint.
 pub(super) fn put_long(out: &mut Vec<u8>, long: i64) {
     let mut bits = ((long << 1) ^ (long >> 63)).cast_unsigned();
     while bits > 0x7f {
@@ -220,7 +220,7 @@ pub(super) fn put_count(out: &mut Vec<u8>, count: usize) {
     put_long(out, i64::try_from(count).unwrap_or(i64::MAX));
 }
 
-/// Writes a length and the bytes.
+/// Writes length-prefixed bytes.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_count(out, bytes.len());
     out.extend_from_slice(bytes);

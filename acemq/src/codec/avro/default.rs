@@ -7,10 +7,10 @@ use super::{
     layout::{Layout, Record, Shape, TypeId},
 };
 
-/// How deep defaults may contain others: a record's own defaults may contain the record.
+/// The nesting limit. A recursive record's defaults can contain the record itself.
 const MAX_DEPTH: usize = 64;
 
-/// The bytes of a default.
+/// Encodes a default as type `id`.
 pub(super) fn bytes(layout: &Layout, id: TypeId, default: &Json) -> Result<Vec<u8>, Fault> {
     let mut out = Vec::new();
     put(layout, id, default, MAX_DEPTH, &mut out)?;
@@ -69,7 +69,7 @@ fn put(
                 put(layout, field.of_type, value.ok_or_else(unfit)?, depth, out)?;
             }
         }
-        // The first branch, said older versions of the specification; the first that fits, newer.
+        // Older specifications require the first branch. Newer ones take the first that matches.
         (Shape::Union(branches), _) => {
             let start = out.len();
             for (number, branch) in branches.iter().enumerate() {
@@ -96,14 +96,14 @@ fn float(default: &Json) -> Option<f64> {
     }
 }
 
-/// An empty block ends all; where there was no item, the count has said so.
+/// Writes the terminating empty block. For an empty collection, the zero count is that block.
 fn end_of_blocks(out: &mut Vec<u8>, items: usize) {
     if items > 0 {
         put_long(out, 0);
     }
 }
 
-/// JSON has no bytes: each character stands for one.
+/// In a bytes default, each code point from 0 to 255 stands for one byte.
 fn characters_as_bytes(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|character| u8::try_from(u32::from(character)).ok()).collect()
 }

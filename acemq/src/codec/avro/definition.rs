@@ -2,12 +2,12 @@
 
 use apache_avro::Schema;
 
-use super::{default, layout::Layout, lenient, misfit, variants::MatchCache};
+use super::{default, layout::Layout, lenient, mismatch, variants::MatchCache};
 use crate::error::{Error, ErrorKind, Result};
 
 #[derive(Debug)]
 pub(super) struct Definition {
-    /// As it was given, which is how it is registered.
+    /// The original text, which is registered unchanged.
     pub(super) text: String,
     pub(super) schema: Schema,
     pub(super) layout: Layout,
@@ -16,7 +16,7 @@ pub(super) struct Definition {
 
 impl Definition {
     /// # Errors
-    /// [`ErrorKind::Config`] for text that is no Avro schema.
+    /// [`ErrorKind::Config`] if the schema is invalid.
     pub(super) fn parse(text: &str) -> Result<Self> {
         if let Ok(schema) = Schema::parse_str(text) {
             return Self::new(text, schema);
@@ -50,24 +50,25 @@ impl Definition {
     /// The schema of a Rust type.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] where the type says what is no Avro schema.
+    /// [`ErrorKind::Config`] if the derived schema is invalid.
     pub(super) fn of<T: apache_avro::AvroSchema>() -> Result<Self> {
         let text = serde_json::to_string(&T::get_schema()).map_err(|cause| {
-            Error::new(ErrorKind::Config, "write the Avro schema of a type").with_source(cause)
+            Error::new(ErrorKind::Config, "cannot write the Avro schema of a type")
+                .with_source(cause)
         })?;
         Self::parse(&text)
     }
 
-    /// What people call it: the full name of its record.
+    /// Returns the root type's name, such as a record's full name.
     pub(super) fn name(&self) -> &str {
         self.layout.name(super::layout::ROOT)
     }
 }
 
 fn invalid(fault: &str) -> Error {
-    Error::new(ErrorKind::Config, format!("read an Avro schema: {fault}"))
+    Error::new(ErrorKind::Config, format!("cannot read an Avro schema: {fault}"))
 }
 
 fn not_a_schema(cause: &str) -> Error {
-    invalid(&format!("invalid schema: {}; see the Avro specification", misfit::shortened(cause)))
+    invalid(&format!("invalid schema: {}; see the Avro specification", mismatch::truncate(cause)))
 }

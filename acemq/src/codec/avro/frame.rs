@@ -11,11 +11,11 @@ use crate::{
 pub(super) const FIXED: &str = "avro/binary";
 pub(super) const REGISTERED: &str = "application/vnd.acemq.avro";
 
-/// The first byte of a body that names its schema; the id follows in four bytes, big end first.
+/// The first byte of a registered body. A 4-byte big-endian schema ID follows.
 const MAGIC: u8 = 0;
 pub(super) const FRAME: usize = 5;
 
-/// Whether bodies of that content type are data alone.
+/// Whether this content type denotes a bare datum.
 pub(super) fn is_fixed(content_type: &str) -> bool {
     let avro = content_type.trim_start().get(..5);
     avro.is_some_and(|start| start.eq_ignore_ascii_case("avro/"))
@@ -23,7 +23,7 @@ pub(super) fn is_fixed(content_type: &str) -> bool {
         || has_suffix(content_type, "+avro")
 }
 
-/// Whether bodies of that content type name their schema.
+/// Whether this content type denotes a datum with a schema ID prefix.
 pub(super) fn is_registered(content_type: &str) -> bool {
     is_type(content_type, REGISTERED)
 }
@@ -33,7 +33,7 @@ pub(super) fn of_schema(id: u32) -> [u8; FRAME] {
     [MAGIC, a, b, c, d]
 }
 
-/// The number that a body names its schema by.
+/// Reads the schema ID prefix.
 pub(super) fn schema_id(body: &[u8]) -> Option<u32> {
     match body.first_chunk()? {
         [MAGIC, a, b, c, d] => Some(u32::from_be_bytes([*a, *b, *c, *d])),
@@ -41,10 +41,10 @@ pub(super) fn schema_id(body: &[u8]) -> Option<u32> {
     }
 }
 
-/// The schema's id and the data.
+/// Splits a body into its schema ID and datum.
 ///
 /// # Errors
-/// [`ErrorKind::Decode`] for a body that names no schema.
+/// [`ErrorKind::Decode`] if the body has no schema ID prefix.
 pub(super) fn split(body: &Bytes) -> Result<(u32, Bytes)> {
     match schema_id(body) {
         Some(id) => Ok((id, body.slice(FRAME..))),
@@ -57,17 +57,17 @@ pub(super) fn split(body: &Bytes) -> Result<(u32, Bytes)> {
                     first.map(|first| format!(" starting with {first}")).unwrap_or_default()
                 ),
             };
-            let text = format!("read a registered Avro body: {fault}");
+            let text = format!("cannot read a registered Avro body: {fault}");
             Err(Error::new(ErrorKind::Decode, text))
         }
     }
 }
 
-/// Refuses a body that names its schema where there is no registry to ask.
+/// Rejects a registered body, which a fixed-schema codec would misread.
 ///
 /// # Errors
-/// [`ErrorKind::Decode`] where the content type says that it does, or where it says nothing and
-/// the body begins like one that does.
+/// [`ErrorKind::Decode`] if the content type is the registered one, or is not an Avro type and the
+/// body seems to have a schema ID prefix.
 pub(super) fn check_fixed(body: &Bytes, content_type: Option<&str>) -> Result<()> {
     let fault = match content_type {
         Some(content_type) if is_fixed(content_type) => return Ok(()),
@@ -78,8 +78,8 @@ pub(super) fn check_fixed(body: &Bytes, content_type: Option<&str>) -> Result<()
     Err(Error::new(
         ErrorKind::Decode,
         format!(
-            "read an Avro body with a fixed schema: its {fault} indicates a registry schema; use \
-             `Avro::registered` or `AvroReader`"
+            "cannot read an Avro body with a fixed schema: its {fault} indicates a registry \
+             schema; use `Avro::registered` or `AvroReader`"
         ),
     ))
 }

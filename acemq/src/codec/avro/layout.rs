@@ -9,22 +9,21 @@ use serde_json::Value as Json;
 
 use super::lenient;
 
-/// A schema's types, each once, so that one that contains itself is no endless tree. The first is
-/// the schema itself.
+/// A schema's types, with the root first. Named types appear once, so recursive schemas are finite.
 #[derive(Debug)]
 pub(super) struct Layout(Vec<Type>);
 
-/// Where a type is in its layout.
+/// An index into a [`Layout`].
 pub(super) type TypeId = usize;
 
-/// The whole of a schema.
+/// The schema's top-level type.
 pub(super) const ROOT: TypeId = 0;
 
 #[derive(Debug)]
 pub(super) struct Type {
     pub(super) shape: Shape,
-    /// What the bytes mean beyond their shape. Data of one meaning is never read as another's.
-    pub(super) meaning: Option<Meaning>,
+    /// Data of one logical type is never read as another.
+    pub(super) logical_type: Option<LogicalType>,
 }
 
 #[derive(Debug)]
@@ -73,7 +72,7 @@ impl Shape {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum LogicalType {
     Decimal { precision: usize, scale: usize },
     BigDecimal,
     Uuid,
@@ -95,19 +94,19 @@ pub(super) struct Record {
     pub(super) fields: Vec<Field>,
     /// apache-avro derived it from a Rust tuple.
     pub(super) is_tuple: bool,
-    /// apache-avro put it around one of several that a Rust enum holds, for a union has no two of
-    /// one type.
+    /// Whether apache-avro derived it to wrap an enum variant's payload, because a union cannot
+    /// repeat a type.
     is_wrapper: bool,
 }
 
 impl Record {
-    /// The field of a name, and its place.
+    /// Looks up a field and its index by name.
     pub(super) fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }
 }
 
-/// A type's full name, and the full names it had before.
+/// A type's full name and aliases.
 #[derive(Debug)]
 pub(super) struct Names {
     pub(super) name: String,
@@ -134,7 +133,7 @@ pub(super) struct Field {
 }
 
 impl Layout {
-    /// The layout of a schema; none where it names a type that it does not define.
+    /// Flattens a schema. Returns `None` if it refers to an undefined type.
     pub(super) fn of(schema: &Schema) -> Option<Self> {
         let mut builder = Builder { types: Vec::new(), named: HashMap::new() };
         builder.add(schema, None)?;
@@ -144,7 +143,7 @@ impl Layout {
     /// The layout of a map key.
     pub(super) fn string() -> &'static Self {
         static STRING: LazyLock<Layout> =
-            LazyLock::new(|| Layout(vec![Type { shape: Shape::String, meaning: None }]));
+            LazyLock::new(|| Layout(vec![Type { shape: Shape::String, logical_type: None }]));
         &STRING
     }
 
@@ -164,7 +163,7 @@ impl Layout {
         &self.0[id].shape
     }
 
-    /// A type, or the one inside of it where it is a wrapper of apache-avro's.
+    /// Returns the inner type if `id` is a wrapper record, and otherwise `id`.
     pub(super) fn within_wrapper(&self, id: TypeId) -> TypeId {
         match self.shape(id) {
             Shape::Record(Record { is_wrapper: true, fields, .. }) if fields.len() == 1 => {
@@ -174,7 +173,7 @@ impl Layout {
         }
     }
 
-    /// What people call a type.
+    /// Returns a type's name for error messages.
     pub(super) fn name(&self, id: TypeId) -> &str {
         match self.shape(id) {
             Shape::Null => "null",
@@ -201,14 +200,14 @@ struct Builder {
 }
 
 impl Builder {
-    /// Adds a type and all that is in it.
+    /// Adds a type and its nested types.
     fn add(&mut self, schema: &Schema, namespace: NamespaceRef<'_>) -> Option<TypeId> {
         if let Schema::Ref { name } = schema {
             return self.named.get(&name.fullname(namespace)).copied();
         }
-        // Its place comes before those of its parts, which may be of this very type.
+        // Reserve the slot first, because nested types may refer back to this one.
         let id = self.types.len();
-        self.types.push(Type { shape: Shape::Null, meaning: meaning(schema) });
+        self.types.push(Type { shape: Shape::Null, logical_type: logical_type(schema) });
         let shape = self.shape(id, schema, namespace)?;
         self.types[id].shape = shape;
         Some(id)
@@ -270,15 +269,15 @@ impl Builder {
                         of_type: self.add(&field.schema, inner.namespace())?,
                     });
                 }
-                let says = |what| record.attributes.get(what) == Some(&Json::Bool(true));
+                let has_flag = |what| record.attributes.get(what) == Some(&Json::Bool(true));
                 Shape::Record(Record {
                     names,
                     fields,
-                    is_tuple: says("org.apache.avro.rust.tuple"),
-                    is_wrapper: says("org.apache.avro.rust.union_of_records"),
+                    is_tuple: has_flag("org.apache.avro.rust.tuple"),
+                    is_wrapper: has_flag("org.apache.avro.rust.union_of_records"),
                 })
             }
-            // Looked up before it comes here.
+            // `add` resolves references.
             Schema::Ref { .. } => return None,
         })
     }
@@ -300,23 +299,23 @@ impl Builder {
     }
 }
 
-fn meaning(schema: &Schema) -> Option<Meaning> {
+fn logical_type(schema: &Schema) -> Option<LogicalType> {
     Some(match schema {
         Schema::Decimal(DecimalSchema { precision, scale, .. }) => {
-            Meaning::Decimal { precision: *precision, scale: *scale }
+            LogicalType::Decimal { precision: *precision, scale: *scale }
         }
-        Schema::BigDecimal => Meaning::BigDecimal,
-        Schema::Uuid(_) => Meaning::Uuid,
-        Schema::Date => Meaning::Date,
-        Schema::TimeMillis => Meaning::TimeMillis,
-        Schema::TimeMicros => Meaning::TimeMicros,
-        Schema::TimestampMillis => Meaning::TimestampMillis,
-        Schema::TimestampMicros => Meaning::TimestampMicros,
-        Schema::TimestampNanos => Meaning::TimestampNanos,
-        Schema::LocalTimestampMillis => Meaning::LocalTimestampMillis,
-        Schema::LocalTimestampMicros => Meaning::LocalTimestampMicros,
-        Schema::LocalTimestampNanos => Meaning::LocalTimestampNanos,
-        Schema::Duration(_) => Meaning::Duration,
+        Schema::BigDecimal => LogicalType::BigDecimal,
+        Schema::Uuid(_) => LogicalType::Uuid,
+        Schema::Date => LogicalType::Date,
+        Schema::TimeMillis => LogicalType::TimeMillis,
+        Schema::TimeMicros => LogicalType::TimeMicros,
+        Schema::TimestampMillis => LogicalType::TimestampMillis,
+        Schema::TimestampMicros => LogicalType::TimestampMicros,
+        Schema::TimestampNanos => LogicalType::TimestampNanos,
+        Schema::LocalTimestampMillis => LogicalType::LocalTimestampMillis,
+        Schema::LocalTimestampMicros => LogicalType::LocalTimestampMicros,
+        Schema::LocalTimestampNanos => LogicalType::LocalTimestampNanos,
+        Schema::Duration(_) => LogicalType::Duration,
         _ => return None,
     })
 }

@@ -7,7 +7,7 @@ mod definition;
 mod frame;
 mod layout;
 mod lenient;
-mod misfit;
+mod mismatch;
 mod reader;
 mod resolve;
 mod source;
@@ -28,14 +28,14 @@ use tokio::sync::OnceCell;
 
 use self::{data::Fault, definition::Definition, source::Source};
 pub use self::{reader::AvroReader, values::AvroValues};
-use super::{Decode, Encode, USUAL_LENGTH};
+use super::{Decode, Encode, INITIAL_CAPACITY};
 use crate::{
     error::{Error, ErrorKind, Result},
     runtime::store_call::with_retries,
     schema::{SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
 };
 
-/// How long a registry may take for one question; it is asked up to three times.
+/// The timeout of one registry call. There are up to three attempts.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An Avro codec for serde types. Cheap to clone.
@@ -112,15 +112,15 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Avro {
     definition: Arc<Definition>,
-    form: Form,
+    mode: Mode,
 }
 
 #[derive(Clone)]
-enum Form {
+enum Mode {
     Fixed(Arc<Source>),
     Registered {
         registry: SharedSchemaRegistry,
-        /// The schema's own id, once it is registered.
+        /// The writer schema's ID, set by the first successful registration.
         id: Arc<OnceCell<SchemaId>>,
         reader: AvroReader,
     },
@@ -221,7 +221,7 @@ impl Avro {
     fn with_fixed(definition: Definition) -> Result<Self> {
         let definition = Arc::new(definition);
         let source = Source::new(Arc::clone(&definition), None, None)?;
-        Ok(Self { definition, form: Form::Fixed(Arc::new(source)) })
+        Ok(Self { definition, mode: Mode::Fixed(Arc::new(source)) })
     }
 
     fn with_registered(definition: Definition, registry: impl SchemaRegistry) -> Result<Self> {
@@ -229,64 +229,64 @@ impl Avro {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
-                    "use a registered Avro schema: {} has no name to use as the subject; wrap it \
-                     in a record",
+                    "cannot use a registered Avro schema: {} has no name to use as the subject; \
+                     wrap it in a record",
                     definition.name()
                 ),
             ));
         }
         let registry = SharedSchemaRegistry::new(registry);
         let reader = AvroReader::sharing(registry.clone());
-        let form = Form::Registered { registry, id: Arc::default(), reader };
-        Ok(Self { definition: Arc::new(definition), form })
+        let mode = Mode::Registered { registry, id: Arc::default(), reader };
+        Ok(Self { definition: Arc::new(definition), mode })
     }
 
     fn read_onto(self, reader: Definition) -> Result<Self> {
         let onto = Arc::new(reader);
-        let Self { definition, form } = self;
-        let form = match form {
-            Form::Fixed(_) => {
+        let Self { definition, mode } = self;
+        let mode = match mode {
+            Mode::Fixed(_) => {
                 let source = Source::new(Arc::clone(&definition), Some(onto), None)?;
-                Form::Fixed(Arc::new(source))
+                Mode::Fixed(Arc::new(source))
             }
-            Form::Registered { registry, id, reader } => {
-                Form::Registered { registry, id, reader: reader.onto(onto) }
+            Mode::Registered { registry, id, reader } => {
+                Mode::Registered { registry, id, reader: reader.onto(onto) }
             }
         };
-        Ok(Self { definition, form })
+        Ok(Self { definition, mode })
     }
 
     fn written_type(&self) -> &'static str {
-        match &self.form {
-            Form::Fixed(_) => frame::FIXED,
-            Form::Registered { .. } => frame::REGISTERED,
+        match &self.mode {
+            Mode::Fixed(_) => frame::FIXED,
+            Mode::Registered { .. } => frame::REGISTERED,
         }
     }
 
     fn reads(&self, content_type: Option<&str>) -> bool {
-        content_type.is_some_and(match &self.form {
-            Form::Fixed(_) => frame::is_fixed,
-            Form::Registered { .. } => frame::is_registered,
+        content_type.is_some_and(match &self.mode {
+            Mode::Fixed(_) => frame::is_fixed,
+            Mode::Registered { .. } => frame::is_registered,
         })
     }
 
-    /// A body with what goes before the data.
+    /// Starts a body. For a registered schema, registers it once and writes the ID prefix.
     async fn frame(&self) -> Result<Vec<u8>> {
-        let mut body = Vec::with_capacity(USUAL_LENGTH);
-        let Form::Registered { registry, id, .. } = &self.form else { return Ok(body) };
+        let mut body = Vec::with_capacity(INITIAL_CAPACITY);
+        let Mode::Registered { registry, id, .. } = &self.mode else { return Ok(body) };
         let register = || async {
             let Definition { text, .. } = &*self.definition;
             let name = self.definition.name();
             let action = format!("register Avro schema {name}");
-            let ask = || registry.register(name, &SchemaFormat::Avro, text);
-            with_retries(&action, REGISTRY_TIMEOUT, ask).await
+            let call = || registry.register(name, &SchemaFormat::Avro, text);
+            with_retries(&action, REGISTRY_TIMEOUT, call).await
         };
         let id = id.get_or_try_init(register).await?;
         body.extend(frame::of_schema(id.get()));
         Ok(body)
     }
 
-    /// Writes a body.
+    /// Encodes a body, calling `write` for the datum.
     async fn write(
         &self,
         write: impl FnOnce(&mut Vec<u8>, &Definition) -> Result<(), Fault>,
@@ -294,24 +294,24 @@ impl Avro {
         let mut body = self.frame().await?;
         let definition = &*self.definition;
         write(&mut body, definition).map_err(|fault| {
-            let doing = format!("write the payload with schema {}", definition.name());
-            Error::new(ErrorKind::Encode, format!("{doing}: {fault}"))
+            let action = format!("cannot write the payload with schema {}", definition.name());
+            Error::new(ErrorKind::Encode, format!("{action}: {fault}"))
         })?;
         Ok(body.into())
     }
 
-    /// How a body is read, and its data.
+    /// Returns a body's decoder and its datum.
     async fn source(
         &self,
         body: Bytes,
         content_type: Option<&str>,
     ) -> Result<(Arc<Source>, Bytes)> {
-        match &self.form {
-            Form::Fixed(source) => {
+        match &self.mode {
+            Mode::Fixed(source) => {
                 frame::check_fixed(&body, content_type)?;
                 Ok((Arc::clone(source), body))
             }
-            Form::Registered { reader, .. } => reader.source(&body).await,
+            Mode::Registered { reader, .. } => reader.source(&body).await,
         }
     }
 }

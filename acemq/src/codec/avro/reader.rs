@@ -1,10 +1,6 @@
 //! Decoding with schemas from a registry.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, fmt, sync::Arc};
 
 use apache_avro::AvroSchema;
 use bytes::Bytes;
@@ -17,6 +13,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     runtime::store_call::with_retries,
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
+    util::sync::Mutex,
 };
 
 /// Decodes Avro by looking up each body's schema ID in a registry. Cheap to clone; clones share the
@@ -47,7 +44,7 @@ use crate::{
 #[derive(Clone)]
 pub struct AvroReader {
     registry: SharedSchemaRegistry,
-    /// The schema that bodies are resolved onto.
+    /// The reader schema.
     onto: Option<Arc<Definition>>,
     sources: Arc<Mutex<HashMap<SchemaId, Arc<Source>>>>,
 }
@@ -102,32 +99,33 @@ impl AvroReader {
         Self { registry: self.registry, onto: Some(reader), sources: Arc::default() }
     }
 
-    /// How a body is read, and its data.
+    /// Returns a body's decoder and its datum.
     pub(super) async fn source(&self, body: &Bytes) -> Result<(Arc<Source>, Bytes)> {
         let (id, data) = frame::split(body)?;
         let Some(id) = SchemaId::new(id) else { return Err(unknown(id)) };
-        if let Some(source) = self.lock().get(&id) {
+        if let Some(source) = self.sources.lock().get(&id) {
             return Ok((Arc::clone(source), data));
         }
         let action = format!("look up schema {id} of an Avro body");
         let registered = with_retries(&action, REGISTRY_TIMEOUT, || self.registry.by_id(id)).await;
         let registered = registered.map_err(|cause| {
-            // Whatever is the matter with the registry, the message is not to blame.
-            let text =
-                format!("read a registered Avro body: registry lookup of schema {id} failed");
+            // No registry failure is the message's fault, so all are transient.
+            let text = format!(
+                "cannot read a registered Avro body: registry lookup of schema {id} failed"
+            );
             Error::new(ErrorKind::Store, text).with_source(cause)
         })?;
         let source = self.source_of(&registered.ok_or_else(|| unknown(id.get()))?)?;
-        self.lock().insert(id, Arc::clone(&source));
+        self.sources.lock().insert(id, Arc::clone(&source));
         Ok((source, data))
     }
 
     fn source_of(&self, schema: &RegisteredSchema) -> Result<Arc<Source>> {
         let RegisteredSchema { id, format, subject, version, definition } = schema;
         let refused = |fault: String| {
-            let doing = "read a registered Avro body: its schema";
+            let action = "cannot read a registered Avro body: its schema";
             let which = format!("{id} (subject {subject:?}, version {version})");
-            Error::new(ErrorKind::Decode, format!("{doing}, {which}, {fault}"))
+            Error::new(ErrorKind::Decode, format!("{action}, {which}, {fault}"))
         };
         if *format != SchemaFormat::Avro {
             let fault = format!("has format {format}; use a codec for that format");
@@ -140,17 +138,13 @@ impl AvroReader {
         })?;
         Ok(Arc::new(Source::new(Arc::new(definition), self.onto.clone(), Some(*id))?))
     }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<SchemaId, Arc<Source>>> {
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 fn unknown(id: u32) -> Error {
     Error::new(
         ErrorKind::Decode,
         format!(
-            "read a registered Avro body: this registry has no schema {id}; check that the \
+            "cannot read a registered Avro body: this registry has no schema {id}; check that the \
              publisher does not use another registry"
         ),
     )

@@ -11,7 +11,7 @@ use super::{
     layout::{Field, Layout, Names, ROOT, Record, Shape, TypeId},
 };
 
-/// How bodies of one schema become bodies of another, worked out once.
+/// A precomputed plan that transcodes from a writer schema to a reader schema.
 #[derive(Debug)]
 pub(super) struct Resolution(Vec<Step>);
 
@@ -25,7 +25,7 @@ enum Step {
     Long,
     Float,
     Double,
-    /// Bytes or text.
+    /// Bytes or a string.
     Bytes,
     Fixed(usize),
     /// An int or a long as a float.
@@ -37,44 +37,44 @@ enum Step {
     Enum(Vec<Result<usize, Fault>>),
     Array(StepId),
     Map(StepId),
-    /// What becomes of each branch of the writer's union.
+    /// One step for each branch of the writer's union.
     Branches(Vec<Result<StepId, Fault>>),
-    /// Into a branch of the reader's union.
+    /// Writes the value as this branch of the reader's union.
     Into(usize, StepId),
-    /// What becomes of the writer's fields, and what the reader's are made of.
-    Record(Vec<Read>, Vec<Filled>),
-    /// Not worked out: nothing that is run leads here.
+    /// One entry for each writer field, and one for each reader field.
+    Record(Vec<Read>, Vec<FieldSource>),
+    /// A placeholder for a step that is being planned or could not be resolved.
     Unknown,
 }
 
 #[derive(Debug)]
 enum Read {
-    /// The reader has a field for it.
+    /// The writer field maps to a reader field.
     Field {
         of_reader: usize,
         step: StepId,
     },
-    Over(TypeId),
+    Skip(TypeId),
 }
 
-/// What a field of the reader's is made of.
+/// The source of a reader field's value.
 #[derive(Debug)]
-enum Filled {
-    ByWriter,
-    /// The bytes of its default.
-    ByDefault(Vec<u8>),
+enum FieldSource {
+    Writer,
+    /// The encoded default.
+    Default(Vec<u8>),
 }
 
 impl Resolution {
     /// # Errors
-    /// Why no body of the writer's could be read.
+    /// Fails if no value of the writer schema can be resolved.
     pub(super) fn new(writer: &Layout, reader: &Layout) -> Result<Self, Fault> {
         let mut plan = Plan { writer, reader, steps: Vec::new(), known: HashMap::new(), depth: 0 };
         plan.step(ROOT, ROOT)?;
         Ok(Self(plan.steps))
     }
 
-    /// A body of the reader's schema.
+    /// Transcodes a datum to the reader schema.
     pub(super) fn run(&self, writer: &Layout, data: &mut Data<'_>) -> Result<Vec<u8>, Fault> {
         let mut out = Vec::new();
         self.convert(0, writer, data, &mut out)?;
@@ -132,11 +132,11 @@ impl Resolution {
         Ok(())
     }
 
-    /// The fields come in the writer's order and go in the reader's.
+    /// Reads fields in the writer's order and writes them in the reader's.
     fn record(
         &self,
         reads: &[Read],
-        fields: &[Filled],
+        fields: &[FieldSource],
         writer: &Layout,
         data: &mut Data<'_>,
         out: &mut Vec<u8>,
@@ -149,13 +149,13 @@ impl Resolution {
                     self.convert(*step, writer, data, &mut converted)?;
                     places[*of_reader] = start..converted.len();
                 }
-                Read::Over(id) => data.skip(writer, *id)?,
+                Read::Skip(id) => data.skip(writer, *id)?,
             }
         }
         for (field, place) in fields.iter().zip(places) {
             out.extend_from_slice(match field {
-                Filled::ByWriter => &converted[place],
-                Filled::ByDefault(bytes) => {
+                FieldSource::Writer => &converted[place],
+                FieldSource::Default(bytes) => {
                     data.default(bytes)?;
                     bytes
                 }
@@ -187,9 +187,9 @@ struct Plan<'a> {
     writer: &'a Layout,
     reader: &'a Layout,
     steps: Vec<Step>,
-    /// Pairs that are worked out, or are being: a type may contain itself.
+    /// Includes pairs that are still being planned, so that recursive types terminate.
     known: HashMap<(TypeId, TypeId), StepId>,
-    /// How many pairs are being worked out.
+    /// The current recursion depth.
     depth: usize,
 }
 
@@ -246,11 +246,11 @@ impl Plan<'_> {
                 }
                 mismatch()
             }
-            _ if !self.means_the_same(writer, reader) => Err(format!(
+            _ if !self.logical_types_match(writer, reader) => Err(format!(
                 "{} with logical type {:?} cannot be read as {:?}",
                 of_writer.name(writer),
-                of_writer.get(writer).meaning,
-                of_reader.get(reader).meaning
+                of_writer.get(writer).logical_type,
+                of_reader.get(reader).logical_type
             )),
             (Shape::Null, Shape::Null) => Ok(Step::Null),
             (Shape::Boolean, Shape::Boolean) => Ok(Step::Boolean),
@@ -265,11 +265,13 @@ impl Plan<'_> {
             (
                 Shape::Fixed { names, size },
                 Shape::Fixed { names: of_reader, size: of_readers_size },
-            ) if size == of_readers_size && of_reader.mean(names) => Ok(Step::Fixed(*size)),
+            ) if size == of_readers_size && of_reader.matches_writer(names) => {
+                Ok(Step::Fixed(*size))
+            }
             (
                 Shape::Enum { names, symbols, .. },
                 Shape::Enum { names: of_reader, symbols: known, default },
-            ) if of_reader.mean(names) => Ok(Step::Enum(
+            ) if of_reader.matches_writer(names) => Ok(Step::Enum(
                 symbols.iter().map(|symbol| find_symbol(symbol, known, *default)).collect(),
             )),
             (Shape::Array(items), Shape::Array(of_reader)) => {
@@ -281,13 +283,13 @@ impl Plan<'_> {
             (
                 Shape::Record(Record { names, fields, .. }),
                 Shape::Record(Record { names: of_reader, fields: wanted, .. }),
-            ) if of_reader.mean(names) => self.record(fields, wanted),
+            ) if of_reader.matches_writer(names) => self.record(fields, wanted),
             _ => mismatch(),
         }
     }
 
     fn record(&mut self, written: &[Field], wanted: &[Field]) -> Result<Step, Fault> {
-        let mut reads: Vec<_> = written.iter().map(|field| Read::Over(field.of_type)).collect();
+        let mut reads: Vec<_> = written.iter().map(|field| Read::Skip(field.of_type)).collect();
         let mut filled = Vec::with_capacity(wanted.len());
         for (number, field) in wanted.iter().enumerate() {
             let in_field = |fault| format!("field {}: {fault}", field.name);
@@ -298,11 +300,11 @@ impl Plan<'_> {
                     let step = self.step(written[source].of_type, field.of_type);
                     let step = step.map_err(in_field)?;
                     reads[source] = Read::Field { of_reader: number, step };
-                    Filled::ByWriter
+                    FieldSource::Writer
                 }
                 (None, Some(default)) => {
                     let bytes = default::bytes(self.reader, field.of_type, default);
-                    Filled::ByDefault(bytes.map_err(in_field)?)
+                    FieldSource::Default(bytes.map_err(in_field)?)
                 }
                 (None, None) => {
                     let fault =
@@ -314,17 +316,17 @@ impl Plan<'_> {
         Ok(Step::Record(reads, filled))
     }
 
-    /// Whether a branch of the reader's is of the writer's very type, which goes before one that it
-    /// could be read as.
+    /// Whether a reader branch has exactly the writer's type. Such a branch is preferred to a
+    /// promotion.
     fn is_same(&self, writer: TypeId, branch: TypeId) -> bool {
         let (written, wanted) = (self.writer.get(writer), self.reader.get(branch));
         std::mem::discriminant(&written.shape) == std::mem::discriminant(&wanted.shape)
-            && written.meaning == wanted.meaning
+            && written.logical_type == wanted.logical_type
             && self.writer.name(writer) == self.reader.name(branch)
     }
 
-    fn means_the_same(&self, writer: TypeId, reader: TypeId) -> bool {
-        match (self.writer.get(writer).meaning, self.reader.get(reader).meaning) {
+    fn logical_types_match(&self, writer: TypeId, reader: TypeId) -> bool {
+        match (self.writer.get(writer).logical_type, self.reader.get(reader).logical_type) {
             (Some(written), Some(wanted)) => written == wanted,
             _ => true,
         }
@@ -332,9 +334,8 @@ impl Plan<'_> {
 }
 
 impl Names {
-    /// Whether a reader's type of these names means a writer's: by its name without the namespace,
-    /// or by a name that it had before.
-    fn mean(&self, writers: &Self) -> bool {
+    /// Whether this reader type matches the writer's, by unqualified name or by alias.
+    fn matches_writer(&self, writers: &Self) -> bool {
         let simple = |name: &str| name.rsplit('.').next().map(str::to_owned);
         simple(&self.name) == simple(&writers.name) || self.aliases.contains(&writers.name)
     }

@@ -22,15 +22,15 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Source {
     writer: Arc<Definition>,
-    /// Onto which schema they are read, where that is not the writer's.
+    /// The reader schema and its resolution, if it differs from the writer schema.
     reader: Option<(Arc<Definition>, Resolution)>,
-    /// The writer's in the registry, where it is in one.
+    /// The writer schema's registry ID, if any.
     id: Option<SchemaId>,
 }
 
 impl Source {
     /// # Errors
-    /// [`ErrorKind::Decode`] where no body of the writer's could be read with the reader's schema.
+    /// [`ErrorKind::Decode`] if the schemas are incompatible.
     pub(super) fn new(
         writer: Arc<Definition>,
         reader: Option<Arc<Definition>>,
@@ -58,33 +58,33 @@ impl Source {
         value.and_then(|value| data.end().map(|()| value)).map_err(|fault| self.broken(body, fault))
     }
 
-    /// A body, and the schema that it is of: the reader's, where there is one.
+    /// Transcodes a datum to the reader schema, if any. Returns it with the schema that it now has.
     fn resolved<'a>(&'a self, body: &'a [u8]) -> Result<(&'a Definition, Cow<'a, [u8]>)> {
         let Some((reader, resolution)) = &self.reader else {
             return Ok((&self.writer, Cow::Borrowed(body)));
         };
         let mut data = Data::new(body);
         let resolved = resolution.run(&self.writer.layout, &mut data);
-        let resolved =
-            resolved.map_err(|fault| self.unresolved(reader, &self.doubted(body, fault)))?;
+        let resolved = resolved
+            .map_err(|fault| self.unresolved(reader, &self.with_frame_hint(body, fault)))?;
         data.end().map_err(|fault| self.broken(body, fault))?;
         Ok((reader, Cow::Owned(resolved)))
     }
 
     fn broken(&self, body: &[u8], fault: Fault) -> Error {
-        let fault = self.doubted(body, fault);
-        Error::new(ErrorKind::Decode, format!("read the body {}: {fault}", self.with()))
+        let fault = self.with_frame_hint(body, fault);
+        Error::new(ErrorKind::Decode, format!("cannot read the body {}: {fault}", self.with()))
     }
 
     fn unresolved(&self, reader: &Definition, fault: &str) -> Error {
         let onto = reader.name();
-        let doing = format!("read the body {} onto schema {onto}", self.with());
-        Error::new(ErrorKind::Decode, format!("{doing}: {fault}"))
+        let action = format!("cannot read the body {} onto schema {onto}", self.with());
+        Error::new(ErrorKind::Decode, format!("{action}: {fault}"))
     }
 
-    /// With a hint at what may be around the body. Data may begin by chance as such a frame does,
-    /// so the fault stays; data behind a schema's id is in no frame.
-    fn doubted(&self, body: &[u8], fault: Fault) -> Fault {
+    /// Appends a hint if the body looks like a claim-check or encryption frame. The error is kept,
+    /// because a datum can match by chance. A datum after a schema ID is never a frame.
+    fn with_frame_hint(&self, body: &[u8], fault: Fault) -> Fault {
         match framed::hint(body).filter(|_| self.id.is_none()) {
             Some(hint) => format!("{fault}; {hint}"),
             None => fault,

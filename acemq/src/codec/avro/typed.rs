@@ -23,9 +23,9 @@ use super::{
     union::Union,
     variants::Variants,
 };
-use crate::codec::{leaf::Leaf, unread::without_values};
+use crate::codec::{redact::without_values, scalar::Scalar};
 
-/// Reads a body, all of it.
+/// Decodes a datum and rejects trailing bytes.
 pub(super) fn read<T: DeserializeOwned>(body: &[u8], definition: &Definition) -> Result<T, Fault> {
     let context =
         Context { layout: &definition.layout, variants: Variants::new(&definition.matches) };
@@ -45,7 +45,7 @@ struct Context<'a> {
     variants: Variants<'a>,
 }
 
-/// What is wrong with a body, or with a type for it.
+/// The deserializer's error, with payload values redacted.
 #[derive(Debug)]
 struct Failure(Fault);
 
@@ -56,8 +56,8 @@ impl From<Fault> for Failure {
 }
 
 impl de::Error for Failure {
-    fn custom<T: fmt::Display>(said: T) -> Self {
-        Self(without_values(&said.to_string()))
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Self(without_values(&message.to_string()))
     }
 }
 
@@ -69,7 +69,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A value that is read next, of the type `id`.
+/// A deserializer for the next value, which has type `id`.
 struct Typed<'a, 'de> {
     data: &'a mut Data<'de>,
     context: &'a Context<'a>,
@@ -109,7 +109,7 @@ impl<'a, 'de> Typed<'a, 'de> {
         self.context.layout.shape(self.id)
     }
 
-    /// Reads what is chosen, where this is a union.
+    /// Calls `read` on the value, after consuming the branch index if this is a union.
     fn chosen<T>(
         self,
         read: impl FnOnce(Typed<'_, 'de>) -> Result<T, Failure>,
@@ -134,13 +134,13 @@ impl<'a, 'de> Typed<'a, 'de> {
         })
     }
 
-    /// The fields without their names: a tuple.
-    fn places<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
+    /// Visits a record's fields as a tuple.
+    fn tuple<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
         let context = self.context;
         self.data.nested(|data| {
-            let mut places = Fields { data, context, rest: fields.iter() };
-            let value = visitor.visit_seq(Places(&mut places))?;
-            all_read(places.rest.len())?;
+            let mut tuple = Fields { data, context, rest: fields.iter() };
+            let value = visitor.visit_seq(TupleFields(&mut tuple))?;
+            all_read(tuple.rest.len())?;
             Ok(value)
         })
     }
@@ -165,7 +165,7 @@ impl<'a, 'de> Typed<'a, 'de> {
         })
     }
 
-    /// The bytes of a number that Avro has no type for, as apache-avro writes it.
+    /// Reads a wide integer from the `fixed` type that apache-avro derives for it.
     fn wide<const SIZE: usize>(&mut self, name: &str) -> Result<Option<[u8; SIZE]>, Failure> {
         match self.shape() {
             Shape::Fixed { names, size } if *size == SIZE && names.name == name => {
@@ -176,7 +176,7 @@ impl<'a, 'de> Typed<'a, 'de> {
     }
 }
 
-/// What a type leaves over is not what was sent.
+/// Fails if the target type left items unread, which would drop data.
 fn all_read(left: usize) -> Result<(), Failure> {
     match left {
         0 => Ok(()),
@@ -204,7 +204,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
             Shape::Map(of_type) => Typed { data, ..self }.entries(*of_type, visitor),
             Shape::Union(_) => Typed { data, ..self }.chosen(|it| it.deserialize_any(visitor)),
             Shape::Record(Record { fields, is_tuple: true, .. }) => {
-                Typed { data, ..self }.places(fields, visitor)
+                Typed { data, ..self }.tuple(fields, visitor)
             }
             Shape::Record(Record { fields, .. }) => Typed { data, ..self }.fields(fields, visitor),
         }
@@ -239,7 +239,8 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        // apache-avro writes it as a record, whose name tells it from what is in it.
+        // apache-avro writes a newtype as a record with its name. Other records are the inner
+        // value.
         self.chosen(|it| match it.shape() {
             Shape::Record(record) if record.fields.len() == 1 && record.names.is(name) => {
                 let id = record.fields[0].of_type;
@@ -256,11 +257,11 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value, Failure> {
         if length == 1 && !matches!(self.shape(), Shape::Array(_)) {
-            // apache-avro writes what is in it and nothing else.
+            // apache-avro writes a 1-tuple as its only element.
             return visitor.visit_seq(One(Some(self)));
         }
         self.chosen(|it| match it.shape() {
-            Shape::Record(Record { fields, .. }) => it.places(fields, visitor),
+            Shape::Record(Record { fields, .. }) => it.tuple(fields, visitor),
             _ => it.deserialize_any(visitor),
         })
     }
@@ -274,7 +275,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         self.chosen(|it| match it.shape() {
             Shape::Record(Record { fields, .. }) => {
                 it.check_name(name)?;
-                it.places(fields, visitor)
+                it.tuple(fields, visitor)
             }
             _ => it.deserialize_any(visitor),
         })
@@ -349,7 +350,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     }
 }
 
-/// The fields of a record that have not been read.
+/// A record's unread fields.
 struct Fields<'a, 'f, 'de> {
     data: &'a mut Data<'de>,
     context: &'a Context<'a>,
@@ -390,9 +391,9 @@ impl<'de> MapAccess<'de> for &mut Fields<'_, '_, 'de> {
     }
 }
 
-struct Places<'a, 'b, 'f, 'de>(&'a mut Fields<'b, 'f, 'de>);
+struct TupleFields<'a, 'b, 'f, 'de>(&'a mut Fields<'b, 'f, 'de>);
 
-impl<'de> SeqAccess<'de> for Places<'_, '_, '_, 'de> {
+impl<'de> SeqAccess<'de> for TupleFields<'_, '_, '_, 'de> {
     type Error = Failure;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
@@ -426,13 +427,13 @@ struct Items<'a, 'de> {
     data: &'a mut Data<'de>,
     context: &'a Context<'a>,
     of_type: TypeId,
-    /// How many are left of this block.
+    /// The items left in the current block.
     block: u64,
     ended: bool,
 }
 
 impl<'de> Items<'_, 'de> {
-    /// Whether there is one more, which is read next.
+    /// Advances to the next item. Returns `false` at the end.
     fn next(&mut self) -> Result<bool, Failure> {
         if self.block == 0 && !self.ended {
             self.block = self.data.block()?;
@@ -476,7 +477,7 @@ impl<'de> MapAccess<'de> for &mut Items<'_, 'de> {
         if !self.next()? {
             return Ok(None);
         }
-        seed.deserialize(Leaf::new(self.data.text()?)).map(Some)
+        seed.deserialize(Scalar::new(self.data.text()?)).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {

@@ -14,7 +14,7 @@ pub(super) struct Union<'a> {
     pub(super) branches: &'a [TypeId],
 }
 
-/// What a variant holds.
+/// A variant's payload.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Payload {
     Unit,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{
     Avro, AvroReader, Decode, Encode, frame,
     layout::ROOT,
-    misfit::{self, Path},
+    mismatch::{self, Path},
 };
 use crate::error::Result;
 
@@ -46,8 +46,8 @@ impl Encode<Value> for AvroValues<Avro> {
             let written = writer.and_then(|it| it.write_value_ref(body, payload)).map(drop);
             // apache-avro's error can contain the whole schema and the value.
             written.map_err(|_| {
-                let misfit = misfit::within(payload, &definition.layout, ROOT, Path::Root);
-                misfit.unwrap_or_else(|| "the value does not match the schema".to_owned())
+                let mismatch = mismatch::within(payload, &definition.layout, ROOT, Path::Root);
+                mismatch.unwrap_or_else(|| "the value does not match the schema".to_owned())
             })
         });
         write.await

@@ -14,7 +14,7 @@ struct OrderPlaced {
     tenant: String,
 }
 
-/// What an older consumer knows of it.
+/// An older consumer's version of the message.
 #[derive(Clone, PartialEq, Message)]
 struct OrderId {
     #[prost(string, tag = "1")]
@@ -115,7 +115,7 @@ async fn nesting_without_end_is_refused_before_the_stack_is_used_up() {
         body = outer;
     }
     assert_eq!(decode::<Nested>(body).await.unwrap_err().kind(), ErrorKind::Decode);
-    // Groups that nobody knows are skipped by recursion, too.
+    // Unknown groups are skipped recursively too.
     let mut groups = Vec::new();
     for _ in 0..100_000 {
         encode_key(9, WireType::StartGroup, &mut groups);

@@ -1,4 +1,4 @@
-//! Which codec reads a message, and which one writes it.
+//! Codec selection by content type and name.
 
 use ::bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -124,7 +124,7 @@ fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
     assert!(refusal::<String>(&checked, plain).contains(&around));
     let none = refusal::<String>(&Text, None);
     assert!(none.contains("the codec is `Text`;") && none.contains("`Json`"), "{none}");
-    // What is in a content type is somebody's, and stays on its line.
+    // The content type is untrusted, so line breaks are escaped.
     assert!(refusal::<String>(&Text, Some("a\nb")).contains(r"'a\nb'"));
 }
 
@@ -190,7 +190,7 @@ fn a_format_is_chosen_by_its_name() {
     assert_eq!(error.kind(), ErrorKind::Config);
     let text = error.to_string();
     assert!(
-        text.starts_with("choose the format 'protobuf': expected one of json, text, bytes"),
+        text.starts_with("cannot choose the format 'protobuf': expected one of json, text, bytes"),
         "{text}"
     );
 }

@@ -1,4 +1,4 @@
-//! Bodies of the family's other libraries are read, and they would read ours.
+//! Compatibility with the bodies of the other AceMQ libraries.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::FutureExt as _;
@@ -28,8 +28,7 @@ fn order() -> OrderPlaced {
     }
 }
 
-/// The bodies in a format: who wrote it, its content type, its bytes, and what is in it as languages
-/// see it that do not ask for a type.
+/// Returns a format's samples: the writer, the content type, the body and its untyped value.
 fn samples(format: &str) -> Vec<(String, String, Vec<u8>, Value)> {
     let vectors: Value =
         serde_json::from_str(include_str!("../../../tests/vectors/codecs.json")).unwrap();
@@ -43,7 +42,7 @@ fn samples(format: &str) -> Vec<(String, String, Vec<u8>, Value)> {
     samples.collect()
 }
 
-/// What they write is read, typed and untyped, and ours has the same in it and the same type.
+/// Decodes each sample, typed and untyped, and compares it with acemq's own encoding.
 fn check(format: &str, codec: &(impl Encode<OrderPlaced> + Decode<Value>)) {
     let samples = samples(format);
     assert!(!samples.is_empty());

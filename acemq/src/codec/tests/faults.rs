@@ -1,4 +1,4 @@
-//! What is said of a body or payload that a codec cannot do with.
+//! Encode and decode error messages.
 
 use std::error::Error as _;
 
@@ -22,7 +22,7 @@ const CHECKED: &str =
     "the body has a claim-check frame: wrap this codec in `ClaimCheck` with the publisher's store";
 const SEALED: &str =
     "the body is encrypted: wrap this codec in `Encrypted` with the publisher's keys";
-/// The frames, with what is said of each. The last has room for an id of one byte, a nonce and a tag.
+/// Frames and their hints. The last is long enough for a one-byte key ID, a nonce and a tag.
 const FRAMES: [(&[u8], &str); 3] = [
     (b"\xac\x01\x00{\"f\": 1}", CHECKED),
     (b"\xac\x01\x018f14e45f-ceea-467f-9a1e-3f7a1c9a0b52", CHECKED),
@@ -38,25 +38,25 @@ fn a_frame_that_nobody_has_taken_off_is_named() {
                 _ => format.to_string().to_uppercase(),
             };
             let error = read::<u64>(&format, body).unwrap_err();
-            assert_eq!(error.to_string(), format!("read the body as {name}: {hint}"));
+            assert_eq!(error.to_string(), format!("cannot read the body as {name}: {hint}"));
         }
         let error = read::<String>(&Text, body).unwrap_err();
-        assert_eq!(error.to_string(), format!("read the body as text: {hint}"));
+        assert_eq!(error.to_string(), format!("cannot read the body as text: {hint}"));
         #[cfg(feature = "protobuf")]
         {
             let error = read::<()>(&crate::Protobuf, body).unwrap_err();
-            assert_eq!(error.to_string(), format!("read the body as Protobuf: {hint}"));
+            assert_eq!(error.to_string(), format!("cannot read the body as Protobuf: {hint}"));
         }
         #[cfg(feature = "avro")]
         {
-            // Its own fault stays: data may begin like that by chance.
+            // Avro keeps its own error, because a datum can start like a frame by chance.
             let avro = crate::Avro::fixed(r#"["null", "string"]"#).unwrap();
             let error = read::<String>(&avro, body).unwrap_err().to_string();
-            let start = "read the body with schema union: index ";
+            let start = "cannot read the body with schema union: index ";
             assert!(error.starts_with(start) && error.ends_with(hint), "{error}");
             let reader = crate::AvroReader::new(crate::MemorySchemaRegistry::new());
             let error = read::<String>(&reader, body).unwrap_err().to_string();
-            assert_eq!(error, format!("read a registered Avro body: {hint}"));
+            assert_eq!(error, format!("cannot read a registered Avro body: {hint}"));
         }
     }
 }
@@ -88,14 +88,14 @@ fn a_frame_around_or_inside_of_an_encrypted_body_is_named() {
     let keys = crate::Keyring::new("k", [7; 32]).unwrap();
     let codec = crate::Encrypted::new(Json, keys.clone());
     let error = read::<u64>(&codec, FRAMES[0].0).unwrap_err().to_string();
-    assert_eq!(error, format!("decrypt the body: {CHECKED}"));
+    assert_eq!(error, format!("cannot decrypt the body: {CHECKED}"));
 
     let store = crate::MemoryClaimCheckStore::new();
     let inside = crate::Encrypted::new(crate::ClaimCheck::new(Json, store), keys);
     let body = inside.encode(&1).now_or_never().unwrap().unwrap();
     let error = Decode::<u64>::decode(&codec, body.clone(), None).now_or_never().unwrap();
     assert!(error.unwrap_err().to_string().ends_with(CHECKED));
-    // Where it is taken off, what is under it is concealed as ever.
+    // With the wrapper in place, the inner error is withheld as usual.
     let error = Decode::<String>::decode(&inside, body, None).now_or_never().unwrap().unwrap_err();
     assert!(!error.to_string().contains("wrap this codec"), "{error}");
 }
@@ -108,8 +108,11 @@ fn text_that_is_none_says_where_and_its_error_does_not_hold_it() {
         read::<String>(&Format::Text, body).unwrap_err(),
     ];
     for error in errors {
-        assert_eq!(error.to_string(), "read the body as text: not valid UTF-8 after 6 bytes");
-        // 115 is the `s`: a cause of the standard library's would show the bytes.
+        assert_eq!(
+            error.to_string(),
+            "cannot read the body as text: not valid UTF-8 after 6 bytes"
+        );
+        // 115 is `s`. The standard library's error would show the bytes.
         assert!(error.source().is_none() && !format!("{error:?}").contains("115"), "{error:?}");
     }
     let error = read::<String>(&Text, b"a\xff").unwrap_err();
@@ -150,7 +153,7 @@ fn a_limit_of_yaml_is_said_in_words_of_ours() {
         let body = Bytes::from(body);
         let read = Decode::<serde_json::Value>::decode(&crate::Yaml, body, None).now_or_never();
         let error = read.unwrap().unwrap_err().to_string();
-        error.strip_prefix("read the body as YAML: ").unwrap().to_owned()
+        error.strip_prefix("cannot read the body as YAML: ").unwrap().to_owned()
     };
     let mut bomb = "a: &a [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for (name, last) in ('b'..='i').zip('a'..) {

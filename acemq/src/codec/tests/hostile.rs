@@ -1,4 +1,4 @@
-//! What somebody may send is an error at once, and never the end of the process.
+//! Hostile bodies fail quickly and never crash the process.
 
 use std::{collections::BTreeMap, thread, time::Duration};
 
@@ -9,10 +9,10 @@ use serde::{Deserialize, de::DeserializeOwned};
 use super::{Decode, Format};
 use crate::error::{Error, ErrorKind};
 
-/// Far more of a processor's time than a bounded reader needs.
+/// Far more CPU time than a bounded decoder needs.
 const AT_ONCE: Duration = Duration::from_secs(5);
 
-/// As deep as what is in it.
+/// A type that nests as deeply as its input.
 #[derive(Debug, Deserialize)]
 #[expect(dead_code, reason = "read and never looked at")]
 struct Recursive {
@@ -22,7 +22,7 @@ struct Recursive {
     list: Vec<Self>,
 }
 
-/// Reads a body on a thread with the stack of one of tokio's, at once.
+/// Decodes a body on a thread with tokio's default stack size, within the time limit.
 fn read<T: DeserializeOwned + Send + 'static>(format: &str, body: Vec<u8>) -> Result<T, Error> {
     let format: Format = format.parse().unwrap();
     let read = move || {
@@ -45,7 +45,7 @@ fn refused<T: DeserializeOwned + Send + std::fmt::Debug + 'static>(
     error.to_string()
 }
 
-/// What is as deep as a format reads it does not overflow the stack either, whatever is made of it.
+/// Checks that a body at the depth limit does not overflow the stack, for several target types.
 fn bearable(format: &str, body: &str) {
     for fits in [
         read::<serde_json::Value>(format, body.into()).is_ok(),
@@ -124,7 +124,7 @@ fn yaml_is_one_document_without_types_of_a_language() {
     refused::<Map>("yaml", "a: !!python/object/apply:os.system [\"true\"]");
     refused::<Map>("yaml", "a: !ruby/object:Gem::Installer {}");
     refused::<Map>("yaml", "a: 1\na: 2\n");
-    // Aliases of a reasonable number are read, and so are times, as text.
+    // A reasonable number of aliases is accepted. Timestamps decode as text.
     let read: Map =
         read("yaml", b"a: &x [1, 2]\nb: *x\nc: 2026-11-30T12:00:00Z\n".to_vec()).unwrap();
     assert_eq!(read["b"], serde_json::json!([1, 2]));
@@ -247,7 +247,7 @@ mod xml {
     }
 }
 
-/// Something that is nearly a body of some format.
+/// Generates almost valid bodies.
 fn nearly() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         "(<a>|</a>|<a/>|<b c='1'>|</b>|<!--|-->|<!\\[CDATA\\[|\\]\\]>|&amp;|&#9;|<\\?x\\?>|text|:| |\n){0,3}",

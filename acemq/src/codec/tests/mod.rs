@@ -1,4 +1,4 @@
-//! What the codecs share.
+//! Tests common to all codecs.
 
 #![expect(
     clippy::panic_in_result_fn,

@@ -1,4 +1,4 @@
-//! What programs put into messages has a form in each format, or is refused when it is sent.
+//! Each common payload shape either round-trips or fails to encode, in every format.
 
 use std::{collections::BTreeMap, fmt::Debug};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{Decode, Encode, Format};
 use crate::error::{Error, ErrorKind};
 
-/// The only field of a payload, since some formats want one around every value.
+/// Wraps a value, because some formats need a struct at the root.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Payload<T> {
     value: T,
@@ -28,8 +28,7 @@ fn read<T: DeserializeOwned + Send>(format: Format, body: impl Into<Vec<u8>>) ->
     read.map(|Payload { value }| value)
 }
 
-/// Which formats have a form for a value, and read it as what it was; the others refuse to
-/// write it.
+/// Returns the formats in which a value round-trips. The others must fail to encode it.
 fn say<T>(value: T) -> Vec<String>
 where
     T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync,
@@ -45,7 +44,7 @@ where
             }
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Encode, "{format}: {error}");
-                assert!(error.to_string().starts_with("write the payload as "), "{error}");
+                assert!(error.to_string().starts_with("cannot write the payload as "), "{error}");
             }
         }
     }
@@ -91,7 +90,7 @@ fn numbers_that_are_none_are_said_where_a_format_has_words_for_them() {
     let error = write(Format::Json, f64::NAN).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "write the payload as JSON: the format cannot represent NaN or infinite numbers"
+        "cannot write the payload as JSON: the format cannot represent NaN or infinite numbers"
     );
 }
 
@@ -163,7 +162,7 @@ fn what_is_not_there_and_what_is_empty_are_two_things() {
     assert_eq!(say(vec![String::new()]), all());
     assert_eq!(say(BTreeMap::<String, String>::new()), all());
     assert_eq!(say(vec![None, Some(String::new()), Some("a".to_owned())]), all_but(&["toml"]));
-    // Those that are not sent would have come out as something else.
+    // XML would decode these as different values.
     assert_eq!(say(Some(Vec::<String>::new())), all_but(&["xml"]));
     assert_eq!(say(vec![Vec::<i64>::new(), vec![1], vec![2, 3]]), all_but(&["xml"]));
     assert_eq!(say(BTreeMap::from([("a".to_owned(), Vec::<String>::new())])), all_but(&["xml"]));

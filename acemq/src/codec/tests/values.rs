@@ -1,4 +1,4 @@
-//! Whatever a format writes, it reads back as what it was.
+//! Round-trip property tests.
 
 use std::{collections::BTreeMap, fmt::Debug};
 
@@ -246,8 +246,8 @@ fn record(value: impl Strategy<Value = Value> + Clone + 'static) -> impl Strateg
     })
 }
 
-/// What is written is read as what it was, and else is an error when it is written. Values are
-/// compared as `Debug` shows them, for which NaN is NaN and `-0.0` is not `0.0`.
+/// Checks that a value round-trips or fails to encode. Values are compared by their `Debug` output,
+/// so NaN equals NaN and `-0.0` differs from `0.0`.
 fn check<T, C>(codec: &C, value: &T) -> Result<(), TestCaseError>
 where
     T: Debug + DeserializeOwned + Serialize + Send + Sync,

@@ -1,4 +1,4 @@
-//! What is XML's own.
+//! XML-specific behaviour.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ fn who_asks_for_no_type_gets_text_lists_and_maps() {
             "total": { "currency": "EUR", "$text": "42.50" },
         })
     );
-    // Beside its attributes a value is a value all the same.
+    // An element with attributes still decodes as a scalar.
     #[derive(Deserialize)]
     struct Order {
         total: f64,
@@ -109,9 +109,9 @@ fn a_list_that_is_not_there_is_empty_and_another_field_is_missed() {
     let order: Order = read("<o><id>1</id><paid>1</paid></o>").unwrap();
     assert_eq!(order, Order { id: 1, paid: true, ..Order::default() });
     let error = read::<Order>("<o><id>1</id></o>").unwrap_err();
-    assert_eq!(error.to_string(), "read the body as XML: missing field `paid`");
+    assert_eq!(error.to_string(), "cannot read the body as XML: missing field `paid`");
 
-    // What has a default keeps it.
+    // An absent field with a default gets that default.
     #[derive(Debug, PartialEq, Deserialize)]
     struct Settings {
         hosts: Vec<String>,
@@ -155,7 +155,7 @@ fn white_space_is_kept_in_a_value_and_dropped_between_elements() {
 #[test]
 fn one_value_is_not_made_of_several() {
     let error = read::<Order>("<o><id>1</id><id>2</id><paid>1</paid></o>").unwrap_err();
-    assert_eq!(error.to_string(), "read the body as XML: duplicate element `id`");
+    assert_eq!(error.to_string(), "cannot read the body as XML: duplicate element `id`");
     let error = read::<Order>("<o><id><x>1</x></id><paid>1</paid></o>").unwrap_err();
     assert!(error.to_string().contains("`id`: expected a value, found child elements"), "{error}");
     let error = read::<Order>("<o>text</o>").unwrap_err();

@@ -11,10 +11,9 @@ use super::{DEPTH, Fault};
 
 const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 
-/// A document: its elements and their attributes, in the order in which they begin.
+/// A document's elements and attributes, in document order.
 ///
-/// One list, and no tree of boxes: a body of nothing but `<a/>` grows by a small factor, and
-/// nothing recurses.
+/// A flat list keeps the overhead per element small and needs no recursion.
 pub(super) struct Document<'a> {
     nodes: Vec<Node<'a>>,
     /// The prefixes bound to [`SCHEMA_INSTANCE`] so far. .NET also uses `i` and generated ones.
@@ -23,22 +22,22 @@ pub(super) struct Document<'a> {
 
 /// An element or an attribute.
 pub(super) struct Node<'a> {
-    /// Without its prefix.
+    /// The local name.
     pub(super) name: &'a str,
-    /// Its value, or the text that is directly in it.
+    /// An attribute's value, or an element's direct text.
     pub(super) text: Cow<'a, str>,
     pub(super) attribute: bool,
-    /// An element without a closing tag, which has neither text nor elements in it.
+    /// Whether the element is self-closing.
     closed: bool,
     /// Whether the element has `xsi:nil="true"`.
     pub(super) nil: bool,
-    /// Where the node after everything in this one is.
+    /// The index after the node's last descendant.
     end: usize,
 }
 
 impl<'a> Document<'a> {
     /// # Errors
-    /// What is not well-formed; a document type definition; too many levels.
+    /// Fails if the document is malformed, has a DTD or is nested too deeply.
     pub(super) fn parse(text: &'a str) -> Result<Self, Fault> {
         // quick-xml would skip a repeated byte order mark without counting it in its offsets.
         let text = text.trim_start_matches('\u{feff}');
@@ -60,7 +59,7 @@ impl<'a> Document<'a> {
                     document.nodes[element].closed = true;
                     document.nodes[element].end = document.nodes.len();
                 }
-                // The reader has seen to it that the names are the same.
+                // quick-xml has checked that the names match.
                 Event::End(_) => {
                     if let Some(element) = open.pop() {
                         document.nodes[element].end = document.nodes.len();
@@ -85,12 +84,12 @@ impl<'a> Document<'a> {
         Ok(document)
     }
 
-    /// The node at an index that this document has given out.
+    /// Returns the node at an index from this document.
     pub(super) fn node(&self, index: usize) -> &Node<'a> {
         &self.nodes[index]
     }
 
-    /// The attributes of an element and the elements directly in it.
+    /// Returns an element's attributes and child elements.
     pub(super) fn children(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
         let end = self.nodes[parent].end;
         let first = (parent + 1 < end).then_some(parent + 1);
@@ -100,7 +99,7 @@ impl<'a> Document<'a> {
         })
     }
 
-    /// The elements directly in an element.
+    /// Returns an element's child elements.
     pub(super) fn elements(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
         self.children(parent).filter(|&child| !self.nodes[child].attribute)
     }
@@ -114,7 +113,7 @@ impl<'a> Document<'a> {
         node.closed && self.children(element).next().is_none()
     }
 
-    /// Begins an element with its attributes; `tag` is what is between its brackets.
+    /// Adds an element and its attributes. `tag` is the text between the angle brackets.
     fn begin(&mut self, tag: &'a str, open: &[usize]) -> Result<usize, Fault> {
         match open.last() {
             None if !self.nodes.is_empty() => {
@@ -125,7 +124,7 @@ impl<'a> Document<'a> {
                     "elements are nested more than {DEPTH} levels deep"
                 )));
             }
-            // What was before the first child was there to indent it.
+            // Whitespace before the first child is indentation.
             Some(&parent) if is_blank(&self.nodes[parent].text) => {
                 self.nodes[parent].text = Cow::default();
             }
@@ -189,8 +188,7 @@ impl<'a> Document<'a> {
     }
 }
 
-/// What a reference in text stands for: a character, or one of the five entities that every
-/// document has.
+/// Resolves a character reference or one of the five predefined entities.
 fn resolve(reference: &BytesRef<'_>) -> Result<Cow<'static, str>, Fault> {
     if let Some(character) = reference.resolve_char_ref().map_err(malformed)? {
         return Ok(character.to_string().into());

@@ -24,14 +24,14 @@ use super::{
 };
 use crate::error::Result;
 
-/// How deep elements are read.
+/// The decoder's nesting limit.
 const DEPTH: u8 = 128;
 
-/// What is deepest may be a value, which has an element of its own.
+/// One level less than the decoder allows, because a scalar needs an element too.
 #[derive(Clone, Copy)]
-struct Form;
+struct XmlLimits;
 
-impl Limits for Form {
+impl Limits for XmlLimits {
     const DEPTH: u8 = DEPTH - 1;
     const NON_FINITE: bool = true;
     const WIDE_INTEGERS: bool = true;
@@ -122,7 +122,7 @@ impl<T: Serialize + Sync + ?Sized> Encode<T> for Xml {
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
-        write::document(&Guarded::<_, Form>::new(payload), self.root.as_deref())
+        write::document(&Guarded::<_, XmlLimits>::new(payload), self.root.as_deref())
             .map(Bytes::from)
             .map_err(|cause| unwritable("XML", cause))
     }
@@ -159,12 +159,12 @@ pub(super) fn from_slice<T: DeserializeOwned>(
         .map_err(|cause| unreadable("XML", body, cause))
 }
 
-/// Why something cannot be written or read.
+/// An encode or decode error.
 #[derive(Debug)]
 enum Fault {
-    /// A field that is not there, and the type that wants it.
+    /// A missing field and the type that requires it.
     Missing { of: Option<&'static str>, field: &'static str },
-    /// Anything else.
+    /// Any other error.
     Other(String),
 }
 

@@ -8,27 +8,26 @@ use serde::de::{
 };
 
 use super::{
-    super::{leaf::Leaf, probe::Target},
+    super::{probe::Target, scalar::Scalar},
     Fault,
     document::{Document, Node},
     list,
 };
 
-/// The key of text beside attributes or elements.
+/// The key for text next to attributes or elements.
 const TEXT: &str = "$text";
 
-/// Fields that are empty lists if they are not there, each with the type that has it.
+/// The fields to decode as empty lists when absent, as `(type, field)` pairs.
 type EmptyLists = Vec<(&'static str, &'static str)>;
 
 /// The item types of lists, by the type name of the list's visitor.
 type ItemTypes = RefCell<BTreeMap<&'static str, Target>>;
 
-/// Reads the value of a document.
+/// Deserializes a document.
 ///
-/// An empty list leaves nothing in a document, and serde asks for a field that is not there only
-/// whether it can do without. So a value that lacks fields is read again with those as empty
-/// lists, once more at most for each field that its types have. Probing the item type of a list
-/// also restarts, once per list type.
+/// An empty list has no elements, and serde reports it as a missing field. Decoding then restarts
+/// with that field as an empty list, at most once per field. Probing the item type of a list also
+/// restarts, once per list type.
 pub(super) fn value<T: DeserializeOwned>(document: &Document<'_>) -> Result<T, Fault> {
     let mut lists = EmptyLists::new();
     let item_types = ItemTypes::default();
@@ -46,14 +45,14 @@ pub(super) fn value<T: DeserializeOwned>(document: &Document<'_>) -> Result<T, F
     }
 }
 
-/// The elements of one name in their parent: one for most values, any number for a list.
+/// The sibling elements that share a name: one for most values, any number for a list.
 #[derive(Clone, Copy)]
 struct Content<'d> {
     document: &'d Document<'d>,
     lists: &'d EmptyLists,
     item_types: &'d ItemTypes,
     nodes: &'d [usize],
-    /// Whether it is one of a list's.
+    /// Whether this is a list item.
     item: bool,
 }
 
@@ -82,7 +81,7 @@ impl<'d> Content<'d> {
         Ok(())
     }
 
-    fn leaf(&self) -> Result<Leaf<'d, Fault>, Fault> {
+    fn scalar(&self) -> Result<Scalar<'d, Fault>, Fault> {
         self.reject_nil()?;
         let (index, node) = self.only()?;
         if self.document.elements(index).next().is_some() {
@@ -91,7 +90,7 @@ impl<'d> Content<'d> {
                 "element `{name}`: expected a value, found child elements"
             )));
         }
-        Ok(Leaf::new(&node.text))
+        Ok(Scalar::new(&node.text))
     }
 
     /// Whether it is absent, `<name/>` or nil.
@@ -138,10 +137,10 @@ impl<'d> Content<'d> {
     }
 }
 
-macro_rules! leaves {
+macro_rules! scalars {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-            self.leaf()?.$method(visitor)
+            self.scalar()?.$method(visitor)
         }
     )*};
 }
@@ -149,7 +148,7 @@ macro_rules! leaves {
 impl<'de> Deserializer<'de> for Content<'_> {
     type Error = Fault;
 
-    leaves! {
+    scalars! {
         deserialize_bool
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
@@ -162,11 +161,11 @@ impl<'de> Deserializer<'de> for Content<'_> {
         if self.is_nothing() {
             visitor.visit_unit()
         } else {
-            self.leaf()?.deserialize_unit(visitor)
+            self.scalar()?.deserialize_unit(visitor)
         }
     }
 
-    /// What it looks like, for those who have to know it before they know the type.
+    /// Infers the type from the element's structure.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         if self.nodes.len() != 1 {
             self.list(visitor)
@@ -175,7 +174,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
         } else if self.document.children(self.nodes[0]).next().is_some() {
             self.fields(visitor)
         } else {
-            self.leaf()?.deserialize_any(visitor)
+            self.scalar()?.deserialize_any(visitor)
         }
     }
 
@@ -246,7 +245,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
         self.fields(visitor)
     }
 
-    /// A variant with something in it is an element in this one, one without is this one's text.
+    /// A variant with data is a child element. A unit variant is this element's text.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -261,7 +260,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
             inside.extend(self.document.children(index));
         }
         let Some(&first) = inside.first() else {
-            return self.leaf()?.deserialize_enum(name, variants, visitor);
+            return self.scalar()?.deserialize_enum(name, variants, visitor);
         };
         let variant = self.document.node(first).name;
         if inside.iter().any(|&other| self.document.node(other).name != variant) {
@@ -276,7 +275,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
     }
 }
 
-/// The elements of a list that are still to come.
+/// A list's remaining items.
 struct Items<'d>(Content<'d>);
 
 impl<'de> SeqAccess<'de> for Items<'_> {
@@ -296,22 +295,22 @@ impl<'de> SeqAccess<'de> for Items<'_> {
     }
 }
 
-/// What is in an element, name by name.
+/// An element's children, as map entries.
 struct Fields<'d> {
     content: Content<'d>,
-    /// Those in it, with those of one name side by side.
+    /// The children, grouped by name.
     nodes: Vec<usize>,
     at: usize,
-    /// Its text, where it has that beside attributes or elements.
+    /// The text next to attributes or child elements, if any.
     text: Option<&'d str>,
     of: &'static str,
-    /// How many of the possible empty lists have been looked at.
+    /// The index of the next entry of [`EmptyLists`] to check.
     lists: usize,
     next: Next<'d>,
 }
 
-/// What is in an element: the names in the order in which they first come, since an enum's tag may
-/// have to come before its content, and under each all that have it.
+/// Groups an element's children by name. Groups keep the order of first appearance, because an
+/// enum's tag may have to precede its content.
 fn by_name(document: &Document<'_>, parent: usize) -> Vec<usize> {
     let name = |node: usize| document.node(node).name;
     let mut nodes: Vec<_> = document.children(parent).map(|node| (node, node)).collect();
@@ -351,7 +350,7 @@ impl<'d> Fields<'d> {
         self.nodes.get(at).map(|&node| self.content.document.node(node).name)
     }
 
-    /// Finds the next name and what is under it.
+    /// Advances to the next entry and returns its key.
     fn advance(&mut self) -> Option<&'d str> {
         if let Some(name) = self.name(self.at) {
             let end = (self.at..).find(|&at| self.name(at) != Some(name)).unwrap_or(self.at);
@@ -382,7 +381,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Fault> {
-        self.advance().map(|name| seed.deserialize(Leaf::new(name))).transpose()
+        self.advance().map(|name| seed.deserialize(Scalar::new(name))).transpose()
     }
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Fault> {
@@ -392,7 +391,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
                 self.at = end;
                 seed.deserialize(self.content.of(nodes, false))
             }
-            Next::Text(text) => seed.deserialize(Leaf::<Fault>::new(text)),
+            Next::Text(text) => seed.deserialize(Scalar::<Fault>::new(text)),
             Next::EmptyList(field) => seed
                 .deserialize(self.content.of(&[], false))
                 .map_err(|_| Fault::Missing { of: Some(self.of), field }),
@@ -400,7 +399,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     }
 }
 
-/// A variant of an enum, and what is in it.
+/// An enum variant and its content.
 struct Variant<'d> {
     name: &'d str,
     content: Content<'d>,
@@ -414,7 +413,7 @@ impl<'de, 'd> EnumAccess<'de> for Variant<'d> {
         self,
         seed: V,
     ) -> Result<(V::Value, Self::Variant), Fault> {
-        Ok((seed.deserialize(Leaf::<Fault>::new(self.name))?, self.content))
+        Ok((seed.deserialize(Scalar::<Fault>::new(self.name))?, self.content))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::Fault;
 
-/// The numbers that XML Schema has words for.
+/// Returns XML Schema's spelling of NaN or an infinity.
 pub(super) fn special(value: f64) -> Option<&'static str> {
     if value.is_nan() {
         Some("NaN")
@@ -15,7 +15,7 @@ pub(super) fn special(value: f64) -> Option<&'static str> {
     }
 }
 
-/// Text as a document has it.
+/// Appends escaped text to `out`. Fails for characters that XML cannot represent.
 pub(super) fn escape(out: &mut String, text: &str) -> Result<(), Fault> {
     let mut rest = text;
     let special = |c: char| {
@@ -30,7 +30,7 @@ pub(super) fn escape(out: &mut String, text: &str) -> Result<(), Fault> {
             Some('&') => "&amp;",
             Some('<') => "&lt;",
             Some('>') => "&gt;",
-            // As it is, it would be read as a line feed.
+            // Parsers normalize a literal carriage return to a line feed.
             Some('\r') => "&#13;",
             _ => {
                 return Err(Fault::new("XML cannot represent a control character in a string"));
@@ -42,13 +42,13 @@ pub(super) fn escape(out: &mut String, text: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Whether an element can have that name.
+/// Checks that `name` is a valid element name.
 pub(super) fn check_name(name: &str) -> Result<(), Fault> {
     let mut characters = name.chars();
     if characters.next().is_some_and(begins_name) && characters.all(continues_name) {
         Ok(())
     } else {
-        // It may be a key of the payload's, which is not shown.
+        // The name may be a map key, which is payload data and must not be quoted.
         Err(Fault::new(
             "a name or map key is not a valid XML element name; use letters, digits, '_', '-' \
              and '.', starting with a letter or '_'",
@@ -56,7 +56,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Fault> {
     }
 }
 
-/// `NameStartChar` of the XML specification, but for the colon that ends a prefix.
+/// The XML specification's `NameStartChar`, without the colon.
 fn begins_name(c: char) -> bool {
     matches!(c,
         'A'..='Z' | '_' | 'a'..='z' | '\u{c0}'..='\u{d6}' | '\u{d8}'..='\u{f6}'
@@ -66,7 +66,7 @@ fn begins_name(c: char) -> bool {
         | '\u{10000}'..='\u{effff}')
 }
 
-/// `NameChar` of the XML specification, but for the colon.
+/// The XML specification's `NameChar`, without the colon.
 fn continues_name(c: char) -> bool {
     begins_name(c)
         || matches!(c,

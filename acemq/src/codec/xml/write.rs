@@ -8,12 +8,12 @@ use serde::ser::{
 };
 
 use super::{
-    super::{guard::is_field, leaf},
+    super::{guard::is_field, scalar},
     Fault,
     text::{check_name, escape, special},
 };
 
-/// The root's name where neither the payload nor its sender has one.
+/// The root name if neither the payload type nor the codec provides one.
 const ROOT: &str = "message";
 
 /// Writes a value as a document.
@@ -23,11 +23,11 @@ pub(super) fn document<T: Serialize>(value: &T, root: Option<&str>) -> Result<St
     Ok(out)
 }
 
-/// Where a value is, as far as it decides about what may be there.
+/// A value's position, which determines the types allowed there.
 #[derive(Clone, Copy)]
 struct Place {
     root: bool,
-    /// A struct's field, which is an empty list if it is not there.
+    /// Whether this is a struct field. Only there can an empty list be omitted and decoded again.
     field: bool,
     in_list: bool,
     in_some: bool,
@@ -39,16 +39,16 @@ impl Place {
     const ROOT: Self = Self { root: true, ..Self::INSIDE };
 }
 
-/// A value and the name of its element: of its elements, for a list.
+/// Serializes a value as one named element, or a list as repeated elements.
 struct Part<'w> {
     out: &'w mut String,
-    /// `None` is the root's, which then has the name of the payload's type.
+    /// `None` for a root that is named after the payload type.
     name: Option<&'w str>,
     place: Place,
 }
 
 impl<'w> Part<'w> {
-    /// An element with a value in it that has no special characters.
+    /// Writes an element whose text needs no escaping.
     fn plain(self, value: impl Display) -> Result<(), Fault> {
         self.element(ROOT, |out| {
             write!(out, "{value}").map_err(|_| Fault::new("cannot format a value"))
@@ -70,7 +70,7 @@ impl<'w> Part<'w> {
         Ok(())
     }
 
-    /// An element with elements in it. The root may be one.
+    /// Opens an element that has child elements. Only such an element can be the root.
     fn begin(self, default: &'w str) -> Result<Elements<'w>, Fault> {
         let name = self.name.unwrap_or(default);
         open(self.out, name)?;
@@ -251,20 +251,20 @@ impl<'w> Serializer for Part<'w> {
     }
 }
 
-/// A list that is being written: its elements, one after the other.
+/// Serializes a list as repeated elements.
 struct List<'w> {
     out: &'w mut String,
     name: &'w str,
     place: Place,
     empty: bool,
-    /// The element around the list, for a variant.
+    /// The enclosing element to close, for a tuple variant.
     outer: Option<&'w str>,
 }
 
 impl List<'_> {
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
         self.empty = false;
-        // One `<name/>` alone would be the list that is `None`.
+        // Keep `in_some`: `Some([None])` would be a lone `<name/>`, which decodes as `None`.
         let place = Place { in_list: true, in_some: self.place.in_some, ..Place::INSIDE };
         value.serialize(Part { out: self.out, name: Some(self.name), place })
     }
@@ -282,13 +282,13 @@ impl List<'_> {
     }
 }
 
-/// An element that is being written, with elements in it.
+/// Serializes a struct or map as child elements.
 struct Elements<'w> {
     out: &'w mut String,
     name: &'w str,
     /// The name of the map's next value.
     key: Option<String>,
-    /// The element in this one that the others go into, for a variant.
+    /// The inner element that holds the fields, for a struct variant.
     variant: Option<&'static str>,
 }
 
@@ -370,7 +370,7 @@ impl SerializeMap for Elements<'_> {
 }
 
 fn key_name<K: Serialize + ?Sized>(key: &K) -> Result<String, Fault> {
-    leaf::text(key)
+    scalar::text(key)
         .ok_or_else(|| Fault::new("a map key cannot be used as an element name; use string keys"))
 }
 

@@ -124,8 +124,8 @@ on_every_broker! {
             let parked = bench.take(&bench.parked()).await;
             assert_eq!(
                 parked.envelope().error().unwrap(),
-                "could not be decoded: read the body as JSON: the body has a claim-check frame: \
-                 wrap this codec in `ClaimCheck` with the publisher's store"
+                "could not be decoded: cannot read the body as JSON: the body has a claim-check \
+                 frame: wrap this codec in `ClaimCheck` with the publisher's store"
             );
         }
         bench.mq.close().await.unwrap();

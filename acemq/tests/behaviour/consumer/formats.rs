@@ -80,12 +80,12 @@ on_every_broker! {
         let (record, mut messages) = recorder::<OrderPlaced>();
         let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
         let cases = [
-            ("application/json", "{", "could not be decoded: read the body as JSON: "),
-            ("text/toml", "id = ", "could not be decoded: read the body as TOML: "),
-            ("text/xml", "<!DOCTYPE a><a/>", "could not be decoded: read the body as XML: a document type"),
-            ("application/x+xml", "<o><id>", "could not be decoded: read the body as XML: "),
-            ("Text/YAML", "id: [", "could not be decoded: read the body as YAML: "),
-            ("text/plain", "o-1", "could not be decoded: read the body as text: "),
+            ("application/json", "{", "could not be decoded: cannot read the body as JSON: "),
+            ("text/toml", "id = ", "could not be decoded: cannot read the body as TOML: "),
+            ("text/xml", "<!DOCTYPE a><a/>", "could not be decoded: cannot read the body as XML: a document type"),
+            ("application/x+xml", "<o><id>", "could not be decoded: cannot read the body as XML: "),
+            ("Text/YAML", "id: [", "could not be decoded: cannot read the body as YAML: "),
+            ("text/plain", "o-1", "could not be decoded: cannot read the body as text: "),
             ("application/pdf", "%PDF", "could not be decoded: no codec here reads 'application/pdf'"),
         ];
         for (content_type, body, reason) in cases {

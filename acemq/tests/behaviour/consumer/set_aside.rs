@@ -122,7 +122,10 @@ on_every_broker! {
         };
         let body = Bytes::from_static(b"\xff\x00 not text");
         let cases = [
-            ("application/json; charset=utf-8", "could not be decoded: read the body as JSON"),
+            (
+                "application/json; charset=utf-8",
+                "could not be decoded: cannot read the body as JSON",
+            ),
             ("application/pdf", "could not be decoded: no codec here reads 'application/pdf'"),
         ];
         let consumer = bench

@@ -6,7 +6,7 @@ use super::{
     *,
 };
 
-/// A schema that a body is resolved onto, each of its types another way.
+/// A reader schema that resolves each field differently.
 const PARTS: &str = r#"{"type": "record", "name": "Everything", "fields": [
     {"name": "double", "aliases": ["int"], "type": "double"},
     {"name": "lines", "type": {"type": "array", "items": {"type": "record", "name": "Line", "fields": [
@@ -29,7 +29,7 @@ async fn a_body_that_ends_early_is_refused_wherever_that_is() {
         refused(read::<Everything>(schema, body.slice(..end)).await);
         refused(resolve_json(schema, PARTS, body.slice(..end)).await);
     }
-    // What apache-avro itself takes for nulls.
+    // apache-avro decodes these as null.
     for of_type in [r#""string""#, r#""boolean""#, r#"["null", "string"]"#] {
         refused(read_json(&one(of_type), Bytes::new()).await);
         let values = Avro::fixed(&one(of_type)).unwrap().values();
@@ -63,7 +63,7 @@ async fn a_length_that_is_not_there_is_refused_and_never_allocated() {
             let mut body = Vec::new();
             data::put_long(&mut body, length);
             body.push(0);
-            // Five nulls after each other are all there.
+            // Five nulls take no bytes, so that array is valid.
             if length.unsigned_abs() == 5 && of_type.contains("array") && !of_type.contains("long")
             {
                 continue;
@@ -91,7 +91,7 @@ async fn nulls_in_arrays_are_read_as_long_as_they_are_few() {
     refused(read_json(&schema, nulls(10_000)).await);
 }
 
-/// How many records may be in each other, each in a union.
+/// The maximum number of nested records that are each inside a union.
 const LONGEST: usize = 64;
 
 /// A chain of that many records.
@@ -108,7 +108,7 @@ struct Chain {
     next: Option<Box<Self>>,
 }
 
-/// Runs on a thread with as much stack as tokio's have.
+/// Runs on a thread with tokio's default stack size.
 fn on_a_usual_stack<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 'static) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let thread = std::thread::Builder::new().stack_size(2 * 1024 * 1024);
@@ -164,7 +164,7 @@ fn nesting_ends_before_the_stack_does() {
         }
         let arrays = one(r#"{"type": "array", "items": "T"}"#);
         refused(read_json(&arrays, vec![2; 1_000_000]).await);
-        // A record that is in itself, always, and takes no bytes.
+        // An infinitely recursive record that takes no bytes.
         let endless = record(r#"{"name": "f", "type": "T"}"#);
         refused(read_json(&endless, Bytes::new()).await);
         refused(resolve_json(&endless, &endless.replace("shop", "store"), Bytes::new()).await);

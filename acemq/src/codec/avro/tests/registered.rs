@@ -22,7 +22,7 @@ async fn read_f(codec: &impl Decode<Value>, body: impl Into<Bytes>) -> Result<Js
     as_json(codec, body, REGISTERED).await
 }
 
-/// A registry that counts what it is asked, and can be away.
+/// A registry that counts its calls and can be made unavailable.
 #[derive(Clone, Default)]
 struct Counting(Arc<Counted>);
 
@@ -94,7 +94,7 @@ async fn a_body_carries_the_id_and_a_reader_that_has_only_the_registry_reads_it(
         let read = read_f(&reader, body).await.unwrap();
         assert_eq!(read, json!({"f": n}));
     }
-    // Character for character as it was given, under the record's full name; and each once.
+    // The exact text is registered once, under the record's full name.
     let registered = [("shop.T".to_owned(), schema)];
     assert_eq!(*registry.0.registered.lock().unwrap(), registered);
     assert_eq!(registry.asked(), 2);
@@ -198,10 +198,10 @@ async fn a_registry_that_falls_silent_holds_nobody_up_for_ever() {
     }
 }
 
-const A_JSON_SCHEMA: &str = "read a registered Avro body: its schema, 1 (subject \"a\", version 1), \
-    has format json-schema; use a codec for that format";
-const NO_JSON: &str = "read a registered Avro body: its schema, 2 (subject \"b\", version 1), \
-    is invalid; fix it in the registry, restart this consumer and replay the message";
+const A_JSON_SCHEMA: &str = "cannot read a registered Avro body: its schema, 1 (subject \"a\", \
+    version 1), has format json-schema; use a codec for that format";
+const NO_JSON: &str = "cannot read a registered Avro body: its schema, 2 (subject \"b\", \
+    version 1), is invalid; fix it in the registry, restart this consumer and replay the message";
 
 #[tokio::test]
 async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
@@ -216,7 +216,7 @@ async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
     }
     let error = read_f(&reader, &b"\0\0\0\0\x02"[..]).await.unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
-    assert!(cause.starts_with("read an Avro schema: invalid JSON: expected "), "{cause}");
+    assert!(cause.starts_with("cannot read an Avro schema: invalid JSON: expected "), "{cause}");
     assert!(cause.contains("at line 1 column 2"), "{cause}");
 }
 

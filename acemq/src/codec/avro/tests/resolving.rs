@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 
-/// What a value of one type comes to as a field of another.
+/// Resolves a value from one field type to another.
 async fn field(writer: &str, value: Json, reader: &str) -> Result<Json> {
     let body = write_json(&one(writer), json!({ "f": value })).await;
     resolve_json(&one(writer), &one(reader), body).await.map(|mut it| it["f"].take())
@@ -148,7 +148,7 @@ async fn unions_go_branch_by_branch() {
     assert!(missing.to_string().contains("null cannot be read as string"), "{missing}");
     assert_eq!(field(nullable, json!(null), r#"["string", "null"]"#).await.unwrap(), json!(null));
     assert_eq!(field(r#"["null", "int"]"#, json!(7), r#"["long", "null"]"#).await.unwrap(), 7);
-    // The very type goes before one that it could be promoted to.
+    // An exact match is preferred to a promotion.
     assert_eq!(
         field(r#""int""#, json!(7), r#"["double", "long", "int"]"#).await.unwrap(),
         json!(7)

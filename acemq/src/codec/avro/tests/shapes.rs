@@ -1,4 +1,4 @@
-//! Types of serde's that are no plain structs.
+//! serde types other than plain structs.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::*;
 
-/// What a type writes, by the schema that it derives, it reads.
+/// Checks that a value round-trips with its derived schema.
 async fn comes_back<T>(value: T)
 where
     T: AvroSchema + Serialize + DeserializeOwned + PartialEq + fmt::Debug + Send + Sync,
@@ -171,7 +171,7 @@ async fn a_type_may_be_wider_than_the_schema_and_not_narrower_than_the_value() {
     assert!(read::<T<i8>>(&long, body(128)).await.is_err());
     let text = read::<T<i64>>(&one(r#""string""#), b"\x0csecret".to_vec()).await.unwrap_err();
     assert!(!text.to_string().contains("secret"), "{text}");
-    // Each has a place for two, and there are three.
+    // The targets hold two items, but the array has three.
     let three = one(r#"{"type": "array", "items": "long"}"#);
     let numbers = [6, 2, 4, 6, 0].to_vec();
     assert!(read::<T<[i64; 2]>>(&three, numbers.clone()).await.is_err());

@@ -99,7 +99,7 @@ async fn every_type_comes_back_as_it_went() {
     let (schema, value) = everything();
     let body = write(schema, &value).await;
     assert_eq!(read::<Everything>(schema, body.clone()).await.unwrap(), value);
-    // By a schema that says the same in other words, through resolution.
+    // Also through resolution, with an equivalent schema.
     let other = schema.replace("\"namespace\": \"shop\"", "\"namespace\": \"store\"");
     assert_eq!(resolve::<Everything>(schema, &other, body).await.unwrap(), value);
 }
@@ -114,7 +114,7 @@ async fn values_of_unknown_types_are_read_and_written() {
     assert_eq!(fields[11], ("day".to_owned(), Value::Date(20_000)));
     assert_eq!(fields[12], ("millis".to_owned(), Value::TimestampMillis(1_790_380_800_000)));
     assert!(matches!(&fields[15].1, Value::Uuid(uuid) if uuid.to_string().starts_with("8a6e")));
-    // A map is in no order, but has as many bytes.
+    // Map order varies, so only the length is compared.
     assert_eq!(values.encode(&read).await.unwrap().len(), body.len());
 
     let wrong = values.encode(&Value::Int(1)).await.unwrap_err();
@@ -137,7 +137,7 @@ async fn a_type_brings_its_own_schema() {
     assert_eq!(body, b"\x06o-1\xb4\x42\x00"[..]);
     assert_eq!(Decode::<Order>::decode(&avro, body, FIXED).await.unwrap(), order);
 
-    // Written by a program that knew no note.
+    // An older writer schema without `note`.
     let older = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
         {"name": "id", "type": "string"}, {"name": "cents", "type": "int"}]}"#;
     let body = write_json(older, json!({"id": "o-1", "cents": 4_250})).await;

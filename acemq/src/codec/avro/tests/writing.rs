@@ -1,4 +1,4 @@
-//! What a payload may be for its schema, and what is said of one that does not fit.
+//! Payload types that a schema accepts, and the errors for those that it does not.
 
 use std::{collections::BTreeMap, error::Error as _};
 
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serializer, ser::Error as _};
 
 use super::*;
 
-/// What a record holds in its only field.
+/// A record with one field.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct T<V> {
     f: V,
 }
 
-/// What is said of a payload that does not fit, behind the schema's name.
+/// Returns the encode error, without the part up to the schema's name.
 async fn refused<P: Serialize + Sync>(schema: &str, payload: P) -> String {
     let error = Avro::fixed(schema).unwrap().encode(&payload).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Encode);
@@ -20,7 +20,7 @@ async fn refused<P: Serialize + Sync>(schema: &str, payload: P) -> String {
     let text = error.to_string();
     assert!(text.len() < 600, "{text}");
     let (doing, fault) = text.split_once(": ").unwrap();
-    assert!(doing.starts_with("write the payload with schema "), "{text}");
+    assert!(doing.starts_with("cannot write the payload with schema "), "{text}");
     fault.to_owned()
 }
 
@@ -48,7 +48,7 @@ async fn a_number_is_written_as_a_wider_one_where_nothing_of_it_is_lost() {
     comes_back(double, i32::MIN, f64::from(i32::MIN)).await;
     comes_back(double, u32::MAX, f64::from(u32::MAX)).await;
     comes_back(double, 0.1_f32, f64::from(0.1_f32)).await;
-    // Wherever it is.
+    // Also inside a union.
     comes_back(r#"["null", "long"]"#, Some(7_i32), Some(7_i64)).await;
     comes_back(r#"["string", "long"]"#, 7_u64, 7_i64).await;
     comes_back(r#"["long", "int"]"#, 7_i32, 7_i64).await;
@@ -57,7 +57,7 @@ async fn a_number_is_written_as_a_wider_one_where_nothing_of_it_is_lost() {
     let read_back = BTreeMap::from([("k".to_owned(), 1.0)]);
     comes_back(r#"{"type": "map", "values": "double"}"#, written, read_back).await;
     comes_back(r#"{"type": "long", "logicalType": "timestamp-millis"}"#, 7_u64, 7_i64).await;
-    // The type of its own width comes first.
+    // The branch of the same width is preferred.
     let both = one(r#"["long", "int"]"#);
     assert_eq!(write(&both, &T { f: 7_i32 }).await, b"\x02\x0e"[..]);
 }
@@ -209,7 +209,7 @@ async fn a_field_that_only_one_side_has_is_named() {
         "`lines[0].cents` is missing: expected a long in record shop.Line; add the field to the \
          type or a default to the schema"
     );
-    // A field that is left out is missing as well.
+    // A skipped field counts as missing.
     #[derive(Serialize)]
     struct Sparse {
         id: &'static str,
@@ -228,7 +228,7 @@ async fn a_field_that_only_one_side_has_is_named() {
     );
     let other = id_and(r#"{"name": "notes", "type": "string", "default": ""}"#);
     assert!(refused(&other, sparse()).await.starts_with("`note` is not a field of record shop.T"));
-    // Keys of a map are the payload's, and are not shown.
+    // Map keys are payload data and must not appear in errors.
     let flat = Flat { id: "o-1", rest: BTreeMap::from([("secret", 1)]) };
     let only_id = record(r#"{"name": "id", "type": "string"}"#);
     assert_eq!(
@@ -264,7 +264,7 @@ async fn neither_a_large_schema_nor_the_payload_is_shown_when_something_does_not
     ] {
         assert!(!said.contains("4111") && !said.contains("a word"), "{said}");
     }
-    // A way that is long is cut at its start.
+    // A long path is truncated at its start.
     let deep = format!(
         "{}{}{}",
         r#"{"type": "array", "items": "#.repeat(100),
@@ -326,7 +326,7 @@ async fn a_value_of_any_shape_that_does_not_fit_is_named_too() {
     ] {
         let error = avro.encode(&value).await.unwrap_err();
         assert!(error.source().is_none() && !error.to_string().contains("4111"), "{error:?}");
-        let start = format!("write the payload with schema shop.T: {fault}");
+        let start = format!("cannot write the payload with schema shop.T: {fault}");
         assert!(error.to_string().starts_with(&start), "{error}");
     }
 }
@@ -350,7 +350,7 @@ fn a_text_that_is_no_schema_says_where_and_what_to_do() {
         assert!(error.source().is_none() && error.to_string().len() < 500, "{error}");
         let said = error.to_string();
         assert!(
-            said.starts_with("read an Avro schema: ")
+            said.starts_with("cannot read an Avro schema: ")
                 && parts.iter().all(|part| said.contains(part)),
             "{said}"
         );

@@ -18,8 +18,8 @@ use self::{
 };
 use super::{
     data::{Fault, put_bytes, put_count, put_long},
-    layout::{Layout, Meaning, ROOT, Record, Shape},
-    misfit::{self, Path},
+    layout::{Layout, LogicalType, ROOT, Record, Shape},
+    mismatch::{self, Path},
 };
 use crate::util::counted;
 
@@ -35,7 +35,9 @@ pub(super) fn payload<T: Serialize + ?Sized>(
 #[inline]
 fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, slot: Slot<'_>, value: &T) -> Result<(), Failure> {
     value.serialize(Encoder { out, slot }).map_err(|failure| match failure {
-        Failure::Custom(text) => Failure::Mismatch(format!("{}: {text}", misfit::part(slot.path))),
+        Failure::Custom(text) => {
+            Failure::Mismatch(format!("{}: {text}", mismatch::describe_path(slot.path)))
+        }
         located @ Failure::Mismatch(_) => located,
     })
 }
@@ -49,7 +51,7 @@ enum Failure {
 
 impl serde::ser::Error for Failure {
     fn custom<T: Display>(message: T) -> Self {
-        Self::Custom(misfit::shortened(&message.to_string()))
+        Self::Custom(mismatch::truncate(&message.to_string()))
     }
 }
 
@@ -77,7 +79,7 @@ impl<'a> Encoder<'a> {
         Some(())
     }
 
-    /// Begins the record that has the name of a tuple or struct variant.
+    /// Starts the record that has the name of a tuple or struct variant.
     fn variant_record(self, variant: Variant) -> Result<Fields<'a>, Failure> {
         if let Some((union, Some(branch), _)) =
             self.slot.branches_of(variant.index, variant.variant)
@@ -191,7 +193,7 @@ impl<'a> Serializer for Encoder<'a> {
             Some(_) => out.extend_from_slice(value),
             None => {
                 // With several branches to choose from, a `Uuid` arrives in its compact form.
-                let is_uuid = |id: &_| slot.layout.get(*id).meaning == Some(Meaning::Uuid);
+                let is_uuid = |id: &_| slot.layout.get(*id).logical_type == Some(LogicalType::Uuid);
                 let has_uuid = slot.union().is_some_and(|union| union.branches.iter().any(is_uuid));
                 return match Uuid::from_slice(value) {
                     Ok(uuid) if has_uuid => Self { out, slot }.collect_str(&uuid),

@@ -12,12 +12,12 @@ use super::{
         data::put_count,
         default,
         layout::{Layout, ROOT, Record, TypeId},
-        misfit::{self, Path},
+        mismatch::{self, Path},
     },
     Encoder, Failure, put,
     select::Slot,
 };
-use crate::codec::{guard::is_field, leaf};
+use crate::codec::{guard::is_field, scalar};
 
 /// An array or map, written as one block.
 pub(super) struct Block<'a> {
@@ -86,7 +86,7 @@ impl<'a> Fields<'a> {
         let by_alias = || fields.iter().position(|field| field.aliases.iter().any(|it| it == name));
         self.record.field(name).map(|(index, _)| index).or_else(by_alias).ok_or_else(|| {
             let path = self.encoder.slot.path;
-            Failure::Mismatch(misfit::not_in_schema(path, self.record, may_show.then_some(name)))
+            Failure::Mismatch(mismatch::not_in_schema(path, self.record, may_show.then_some(name)))
         })
     }
 
@@ -118,7 +118,7 @@ impl<'a> Fields<'a> {
                     out.extend(default::bytes(layout, field.of_type, json).map_err(invalid)?);
                 }
                 (None, None) => {
-                    return Err(Failure::Mismatch(misfit::not_in_payload(
+                    return Err(Failure::Mismatch(mismatch::not_in_payload(
                         path,
                         layout,
                         self.record,
@@ -219,7 +219,7 @@ impl SerializeMap for MapOrRecord<'_> {
                     .map_err(|_| not_a_string())
             }
             Self::Record(fields, index) => {
-                let name = leaf::text(key).ok_or_else(not_a_string)?;
+                let name = scalar::text(key).ok_or_else(not_a_string)?;
                 *index = fields.index_of(&name, is_field::<T>())?;
                 Ok(())
             }

@@ -9,7 +9,7 @@ use super::{
     super::{
         data::put_count,
         layout::{Layout, Record, Shape, TypeId},
-        misfit::{self, Path},
+        mismatch::{self, Path},
         union::{Union, similar},
     },
     Failure,
@@ -187,7 +187,7 @@ impl<'a> Slot<'a> {
 
     #[cold]
     pub(super) fn mismatch(&self, given: impl Display) -> Failure {
-        Failure::Mismatch(misfit::unlike(self.path, self.layout, self.narrowed(), given))
+        Failure::Mismatch(mismatch::type_mismatch(self.path, self.layout, self.narrowed(), given))
     }
 }
 

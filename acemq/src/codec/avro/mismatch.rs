@@ -12,19 +12,19 @@ use super::{
 };
 use crate::util::counted;
 
-/// The most characters of a path, of a list of names and of what somebody else says.
-const MOST_OF_A_PATH: usize = 120;
-const MOST_OF_A_LIST: usize = 160;
-const MOST_OF_A_TEXT: usize = 300;
+/// Length limits for a path, a list of names and a third-party error.
+const MAX_PATH_CHARS: usize = 120;
+const MAX_LIST_BYTES: usize = 160;
+const MAX_TEXT_CHARS: usize = 300;
 
-/// The way to a part of a payload.
+/// The path to a value in a payload.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Path<'a> {
-    /// All of it.
+    /// The payload itself.
     Root,
     Field(&'a Self, &'a str),
     Item(&'a Self, usize),
-    /// One of a map, whose keys are the payload's.
+    /// A map entry. Keys are payload data, so errors do not show them.
     Entry(&'a Self),
 }
 
@@ -40,33 +40,33 @@ impl Display for Path<'_> {
     }
 }
 
-/// A part of a payload, for people. Of a long way its end.
-pub(super) fn part(path: Path<'_>) -> String {
+/// Formats a path for an error. A long path is truncated at its start.
+pub(super) fn describe_path(path: Path<'_>) -> String {
     if matches!(path, Path::Root) {
         return "the payload".to_owned();
     }
     let path = path.to_string();
-    match path.char_indices().nth_back(MOST_OF_A_PATH) {
+    match path.char_indices().nth_back(MAX_PATH_CHARS) {
         Some((at, _)) => format!("`…{}`", &path[at..]),
         None => format!("`{path}`"),
     }
 }
 
-/// A value that is not what the schema wants at its place.
-pub(super) fn unlike(
+/// The error for a value that does not have its schema type.
+pub(super) fn type_mismatch(
     path: Path<'_>,
     layout: &Layout,
     wanted: TypeId,
     given: impl Display,
 ) -> Fault {
-    format!("{}: expected {}, found {given}", part(path), wants(layout, wanted))
+    format!("{}: expected {}, found {given}", describe_path(path), describe_type(layout, wanted))
 }
 
-/// A field that the record does not have; without a name where that is the payload's.
+/// The error for a field that the record lacks. `name` is `None` if it is payload data.
 pub(super) fn not_in_schema(path: Path<'_>, record: &Record, name: Option<&str>) -> Fault {
     let field = match name {
-        Some(name) => part(Path::Field(&path, name)),
-        None => format!("a key of {}", part(path)),
+        Some(name) => describe_path(Path::Field(&path, name)),
+        None => format!("a key of {}", describe_path(path)),
     };
     let Record { names, fields, .. } = record;
     format!(
@@ -76,7 +76,7 @@ pub(super) fn not_in_schema(path: Path<'_>, record: &Record, name: Option<&str>)
     )
 }
 
-/// A field of a record that nothing was given for.
+/// The error for a record field that the payload lacks.
 pub(super) fn not_in_payload(
     path: Path<'_>,
     layout: &Layout,
@@ -86,17 +86,17 @@ pub(super) fn not_in_payload(
     format!(
         "{} is missing: expected {} in record {}; add the field to the type or a default to the \
          schema",
-        part(Path::Field(&path, &field.name)),
-        wants(layout, field.of_type),
+        describe_path(Path::Field(&path, &field.name)),
+        describe_type(layout, field.of_type),
         record.names.name
     )
 }
 
-/// What does not fit in a value of any shape, where that can be told.
+/// Finds the first mismatch between a dynamic value and its schema type.
 pub(super) fn within(value: &Value, layout: &Layout, id: TypeId, path: Path<'_>) -> Option<Fault> {
     let not_it = || {
         let kind = format!("a `Value::{:?}`", ValueKind::from(value));
-        Some(unlike(path, layout, id, kind))
+        Some(type_mismatch(path, layout, id, kind))
     };
     match (layout.shape(id), value) {
         (Shape::Union(branches), Value::Union(place, value)) => {
@@ -122,7 +122,7 @@ pub(super) fn within(value: &Value, layout: &Layout, id: TypeId, path: Path<'_>)
             let values: Vec<_> = values.iter().map(|(name, value)| (&**name, value)).collect();
             within_record(&values, layout, record, path)
         }
-        (shape, value) if is_leaf_of(shape, value) => None,
+        (shape, value) if is_scalar_of(shape, value) => None,
         _ => not_it(),
     }
 }
@@ -138,19 +138,19 @@ fn within_record(
         None => Some(not_in_schema(path, record, Some(name))),
     };
     values.iter().find_map(of_value).or_else(|| {
-        let is_there = |field: &Field| values.iter().any(|(name, _)| *name == field.name);
+        let is_present = |field: &Field| values.iter().any(|(name, _)| *name == field.name);
         let may_be_null = |field: &Field| match layout.shape(field.of_type) {
             Shape::Union(branches) => {
                 branches.iter().any(|branch| matches!(layout.shape(*branch), Shape::Null))
             }
             shape => matches!(shape, Shape::Null),
         };
-        let missing = record.fields.iter().find(|field| !is_there(field) && !may_be_null(field));
+        let missing = record.fields.iter().find(|field| !is_present(field) && !may_be_null(field));
         missing.map(|field| not_in_payload(path, layout, record, field))
     })
 }
 
-fn is_leaf_of(shape: &Shape, value: &Value) -> bool {
+fn is_scalar_of(shape: &Shape, value: &Value) -> bool {
     match (shape, value) {
         (Shape::Null, Value::Null)
         | (Shape::Boolean, Value::Boolean(_))
@@ -186,16 +186,16 @@ fn is_leaf_of(shape: &Shape, value: &Value) -> bool {
     }
 }
 
-/// A text of somebody else's, which may be of any length.
-pub(super) fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MOST_OF_A_TEXT) {
+/// Truncates a third-party error message.
+pub(super) fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_TEXT_CHARS) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.to_owned(),
     }
 }
 
-/// What the schema wants.
-fn wants(layout: &Layout, id: TypeId) -> String {
+/// Describes a schema type.
+fn describe_type(layout: &Layout, id: TypeId) -> String {
     let name = layout.name(id);
     match layout.shape(id) {
         Shape::Null | Shape::Bytes => name.to_owned(),
@@ -212,14 +212,14 @@ fn wants(layout: &Layout, id: TypeId) -> String {
     }
 }
 
-/// Names, as many of them as have room.
+/// Joins names, truncating a long list.
 fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let mut list = String::new();
     for name in names {
         if !list.is_empty() {
             list.push_str(", ");
         }
-        if list.len() + name.len() > MOST_OF_A_LIST {
+        if list.len() + name.len() > MAX_LIST_BYTES {
             list.push('…');
             break;
         }

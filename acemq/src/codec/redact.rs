@@ -3,7 +3,7 @@
 //! serde's errors quote the offending value. Error text reaches logs and dead-letter headers, which
 //! have a wider audience than the payload.
 
-/// The text of an error of serde's, without the values that it quotes.
+/// Redacts the values that a serde error quotes.
 pub(super) fn without_values(text: &str) -> String {
     let text = within(text, "invalid type: ", ", expected ", |found| {
         // `string "secret"` is still a string.
@@ -18,8 +18,7 @@ pub(super) fn without_values(text: &str) -> String {
     within(&text, "unknown field `", "`, there are no fields", |_| "…")
 }
 
-/// Replaces what stands between two marks. The last of the second ones counts: the value may have
-/// one of its own.
+/// Replaces the text between `from` and the last `to`. The value itself may contain `to`.
 fn within(text: &str, from: &str, to: &str, by: impl Fn(&str) -> &str) -> String {
     let Some(start) = text.find(from).map(|at| at + from.len()) else { return text.to_owned() };
     let Some(end) = text[start..].rfind(to).map(|at| start + at) else { return text.to_owned() };

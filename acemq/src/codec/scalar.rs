@@ -11,36 +11,35 @@ use serde::{
     de::{DeserializeOwned, Deserializer, Error, IntoDeserializer as _, Unexpected, Visitor},
 };
 
-/// Makes text of a value, if it is text, a number, a truth value or an enum's variant with nothing
-/// in it.
+/// Formats a string, number, boolean or unit variant. Returns `None` for compound values.
 pub(super) fn text<T: Serialize + ?Sized>(value: &T) -> Option<String> {
-    /// serde lets a formatter serialize such values, and no others.
-    struct Shown<'a, T: ?Sized>(&'a T);
+    /// serde implements `Serializer` for `Formatter`, which accepts only scalars.
+    struct AsDisplay<'a, T: ?Sized>(&'a T);
 
-    impl<T: Serialize + ?Sized> fmt::Display for Shown<'_, T> {
+    impl<T: Serialize + ?Sized> fmt::Display for AsDisplay<'_, T> {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             self.0.serialize(f)
         }
     }
 
     let mut text = String::new();
-    write!(text, "{}", Shown(value)).ok()?;
+    write!(text, "{}", AsDisplay(value)).ok()?;
     Some(text)
 }
 
-/// Reads a value that is a piece of text.
+/// Parses a scalar.
 pub(super) fn value<T: DeserializeOwned>(text: &str) -> Result<T, serde::de::value::Error> {
-    T::deserialize(Leaf::new(text))
+    T::deserialize(Scalar::new(text))
 }
 
-/// Reads a value out of text: text as it is, numbers and truth values by what they look like, and an
-/// enum by a variant's name.
-pub(super) struct Leaf<'a, E> {
+/// Deserializes a scalar from text: a string as it is, a number or boolean by parsing, and an enum
+/// by variant name.
+pub(super) struct Scalar<'a, E> {
     text: &'a str,
     error: PhantomData<E>,
 }
 
-impl<'a, E: Error> Leaf<'a, E> {
+impl<'a, E: Error> Scalar<'a, E> {
     pub(super) const fn new(text: &'a str) -> Self {
         Self { text, error: PhantomData }
     }
@@ -59,7 +58,7 @@ macro_rules! numbers {
     )*};
 }
 
-impl<'de, E: Error> Deserializer<'de> for Leaf<'_, E> {
+impl<'de, E: Error> Deserializer<'de> for Scalar<'_, E> {
     type Error = E;
 
     numbers! {
