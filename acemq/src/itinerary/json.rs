@@ -40,7 +40,7 @@ pub(super) fn write(itinerary: &Itinerary) -> String {
         steps: itinerary.steps.iter().map(WrittenStop::of).collect(),
         done: itinerary.done.iter().map(WrittenStop::of).collect(),
     };
-    // Lists of texts have a form in JSON.
+    // Serializing strings and lists cannot fail.
     serde_json::to_string(&written).unwrap_or_default()
 }
 
@@ -48,7 +48,7 @@ pub(super) fn read(text: &str) -> Result<Itinerary> {
     let slip: Value = serde_json::from_str(text)
         .map_err(|error| unreadable(&format!("it is not JSON: {error}")))?;
     let Value::Object(mut slip) = slip else { return Err(unreadable("it is not a JSON object")) };
-    // A slip that does not say where the message goes is not one whose message has arrived.
+    // A missing `steps` is malformed, not an empty route.
     let steps = slip.remove("steps").ok_or_else(|| unreadable("it has no `steps`"))?;
     let done = slip.remove("done").unwrap_or_default();
     Ok(Itinerary { steps: stops("steps", steps)?, done: stops("done", done)? })
@@ -57,7 +57,7 @@ pub(super) fn read(text: &str) -> Result<Itinerary> {
 fn stops(field: &str, value: Value) -> Result<Vec<Stop>> {
     let list = match value {
         Value::Array(list) => list,
-        // An empty list of Go's.
+        // Go encodes a nil slice as null.
         Value::Null => return Ok(Vec::new()),
         _ => return Err(unreadable(&format!("`{field}` is not a list"))),
     };

@@ -49,7 +49,7 @@ pub struct Stop {
     exchange: String,
     routing_key: String,
     name: String,
-    /// As it was written, so that it is handed on as it came.
+    /// Kept as text, so that it is forwarded unchanged.
     completed_at: String,
 }
 
@@ -148,8 +148,8 @@ impl Itinerary {
         json::write(self)
     }
 
-    /// How long the header is at most on the way: every stop that is made adds its time.
-    pub(crate) fn longest_header(&self) -> usize {
+    /// Returns an upper bound on the header's length. Each completed stop adds a timestamp.
+    pub(crate) fn max_header_len(&self) -> usize {
         let times = self.steps.len() * (r#","completedAt":"2026-01-01T00:00:00Z""#.len());
         self.to_header().len() + r#","done":[]"#.len() + times
     }
@@ -180,8 +180,8 @@ impl Stop {
         OffsetDateTime::parse(self.completed_at.trim(), &Rfc3339).ok().map(SystemTime::from)
     }
 
-    /// Whether both are the same place to go to.
-    pub(crate) fn is_same_place(&self, other: &Self) -> bool {
+    /// Whether both stops have the same exchange and routing key.
+    pub(crate) fn is_same_destination(&self, other: &Self) -> bool {
         (&self.exchange, &self.routing_key) == (&other.exchange, &other.routing_key)
     }
 }
@@ -211,7 +211,7 @@ impl fmt::Display for Itinerary {
     }
 }
 
-/// RFC 3339 in UTC with whole seconds and `Z`; empty for a time that the form cannot say.
+/// Formats RFC 3339 in UTC with whole seconds. Returns an empty string if the time is out of range.
 fn rfc3339_seconds(at: SystemTime) -> String {
     let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
     OffsetDateTime::from_unix_timestamp(epoch_millis(at).div_euclid(1_000))
@@ -220,6 +220,7 @@ fn rfc3339_seconds(at: SystemTime) -> String {
         .unwrap_or_default()
 }
 
-fn unreadable(why: &str) -> Error {
+/// The error for a malformed routing slip. Its prefix is a documented dead-letter reason.
+pub(crate) fn unreadable(why: &str) -> Error {
     Error::new(ErrorKind::Decode, format!("read the routing slip: {why}"))
 }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::envelope::Headers;
 
-/// The instant in the family's example.
+/// The time in the example that the AceMQ libraries share.
 const AT: u64 = 1_788_962_591;
 
 fn two_stops() -> Itinerary {
@@ -55,7 +55,7 @@ fn what_any_library_of_the_family_writes_is_read() {
         assert_eq!(validated.name(), "validate");
         assert_eq!(validated.completed_at(), Some(UNIX_EPOCH + Duration::from_secs(AT)));
     }
-    // What was made elsewhere is handed on as it came.
+    // Another library's timestamp is forwarded unchanged.
     let python = Itinerary::parse(python).unwrap();
     assert!(python.to_header().contains(r#""completedAt":"2026-09-09T14:03:11.000000+00:00""#));
 
@@ -164,7 +164,7 @@ proptest! {
         for (exchange, routing_key, name) in stops {
             slip = slip.then(exchange, routing_key, name);
         }
-        let longest = slip.longest_header();
+        let longest = slip.max_header_len();
         loop {
             prop_assert_eq!(&Itinerary::parse(&slip.to_header()).unwrap(), &slip);
             prop_assert!(slip.to_header().len() <= longest);

@@ -134,7 +134,7 @@ pub struct Steps<In> {
     pub(super) declares: bool,
     pub(super) like_family: bool,
     pub(super) derives_hop_ids: bool,
-    /// What writes a message that is sent into it.
+    /// Encodes the pipeline's input.
     pub(super) entry: Option<Arc<dyn Encoder<In>>>,
     pub(super) declared: Vec<(StepOptions, MakeConsumer)>,
 }

@@ -11,7 +11,7 @@ use crate::{
     util::BoxFuture,
 };
 
-/// Writes what a step hands on.
+/// Encodes a pipeline's input or a step's output.
 pub(super) trait Encoder<T>: Send + Sync {
     fn content_type(&self) -> &str;
 
@@ -28,7 +28,7 @@ impl<T: Sync, C: Encode<T>> Encoder<T> for C {
     }
 }
 
-/// The codec between two steps: one writes with it and the other reads.
+/// A codec shared by adjacent steps: one encodes with it and the next decodes.
 pub(super) struct Shared<C>(pub(super) Arc<C>);
 
 impl<T, C: Decode<T>> Decode<T> for Shared<C> {

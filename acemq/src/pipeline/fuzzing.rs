@@ -1,11 +1,11 @@
-//! What must hold of a routing slip, whoever wrote it.
+//! Routing slip invariants for the fuzz target.
 
 use std::time::UNIX_EPOCH;
 
 use super::{plan::Plan, slip::Slip};
 use crate::{connection::Client, envelope::Envelope};
 
-/// Every hop brings a message one step nearer to the end of its route.
+/// Checks that every hop leaves exactly one step fewer on the route.
 pub(crate) fn follow(client: &Client, mut envelope: Envelope) {
     const HOPS: usize = 8;
     let plan =

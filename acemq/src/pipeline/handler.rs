@@ -19,23 +19,23 @@ use crate::{
     telemetry::RunOutcome,
 };
 
-/// Makes the consumers of a step.
+/// Builds a step's consumer.
 pub(super) type MakeConsumer = Box<dyn FnOnce(Arc<StepCore>) -> StartConsumer + Send>;
 
-/// The same for a step that makes an `N`, once it is known what writes that.
+/// Returns a [`MakeConsumer`] once the encoder for the step's output `N` is known.
 pub(super) type MakeConsumerOf<N> = Box<dyn FnOnce(Arc<dyn Encoder<N>>) -> MakeConsumer + Send>;
 
-/// The body that goes on.
+/// The body to forward.
 enum Content {
-    Made {
+    Encoded {
         content_type: String,
         body: Bytes,
     },
-    /// Byte for byte what came.
+    /// The received body, byte for byte.
     Unchanged,
 }
 
-/// A step that makes an `N` of its message, or nothing, which ends the run.
+/// A step that returns an output `N`, or `None` to end the run.
 pub(super) fn step<T, N, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumerOf<N>
 where
     T: Send + 'static,
@@ -51,18 +51,18 @@ where
             async move {
                 let received = message.received();
                 let slip = core.slip_of(&received)?;
-                let made = handler(message).await?;
-                let content = made.map(|payload| async move {
+                let output = handler(message).await?;
+                let content = output.map(|payload| async move {
                     let body = encoder.encode(&payload).await?;
-                    Ok(Content::Made { content_type: encoder.content_type().to_owned(), body })
+                    Ok(Content::Encoded { content_type: encoder.content_type().to_owned(), body })
                 });
-                core.hand_on(&received, slip, content).await
+                core.forward(&received, slip, content).await
             }
         })
     })
 }
 
-/// A step that says whether its message goes on, which it then does as it came.
+/// A step that decides whether its input is forwarded unchanged.
 pub(super) fn filter<T, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumer
 where
     T: Send + 'static,
@@ -76,9 +76,9 @@ where
         async move {
             let received = message.received();
             let slip = core.slip_of(&received)?;
-            let goes_on = handler(message).await?;
-            let content = goes_on.then(|| std::future::ready(Ok(Content::Unchanged)));
-            core.hand_on(&received, slip, content).await
+            let passes = handler(message).await?;
+            let content = passes.then(|| std::future::ready(Ok(Content::Unchanged)));
+            core.forward(&received, slip, content).await
         }
     })
 }
@@ -117,8 +117,8 @@ impl StepCore {
         Slip::of(&received.envelope, &self.plan, self.position)
     }
 
-    /// What a message is recognised by when it comes again: its id, and the number of the visit if
-    /// the route leads here more than once, because earlier steps may have kept the id.
+    /// Returns the idempotency key: the message id, plus the visit number on a repeat visit. The id
+    /// alone would make a repeat visit look like a duplicate.
     fn key_of(&self, received: &Received) -> String {
         let id = received.envelope.id();
         match self.slip_of(received).map_or(0, |slip| slip.earlier_visits()) {
@@ -127,16 +127,15 @@ impl StepCore {
         }
     }
 
-    /// Sends what the step made to the next stop, or says that the run has ended here. What is
-    /// made is encoded only where it goes on.
-    async fn hand_on(
+    /// Forwards the step's output to the next stop, or records the end of the run. The output is
+    /// encoded only if it is forwarded.
+    async fn forward(
         &self,
         received: &Received,
         slip: Slip,
         content: Option<impl Future<Output = Result<Content>>>,
     ) -> Result<Ack, HandlerError> {
-        // Whether there is a next stop is asked first: the last step of a route rarely has
-        // anything to hand on, and has completed the run all the same.
+        // Checked first: a last step without output has completed the run, not ended it early.
         let Some(next) = slip.next(&self.plan) else {
             self.run_ended(RunOutcome::Completed, received);
             return Ok(Ack::accept());
@@ -152,7 +151,7 @@ impl StepCore {
         })?;
         let mut envelope = received.envelope.clone();
         envelope.attempt = 1;
-        // A reason stands on what was set aside only; here one is left from before a replay.
+        // A replayed message can still carry its dead-letter reason.
         envelope.error = None;
         envelope.causation_id = Some(envelope.id.clone());
         if self.plan.derives_hop_ids {
@@ -160,7 +159,7 @@ impl StepCore {
         }
         slip.advance(&mut envelope, received.clock.now());
         let prepared = match content {
-            Content::Made { content_type, body } => {
+            Content::Encoded { content_type, body } => {
                 remove_compression_header(&mut envelope.headers);
                 publisher.prepare(envelope, (content_type, body), |message| {
                     received.carry_over(message);

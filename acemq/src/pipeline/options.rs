@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use crate::{consume::ConsumerBuilder, idempotency::SharedIdempotencyStore, retry::RetryPolicy};
 
-/// A step holds this many messages at least, so that as many of what it hands on can be on their way
-/// to the broker at once.
-const LEAST_PREFETCH: usize = 20;
+/// The minimum default prefetch. It lets several forwarded messages await their confirms at once.
+const MIN_PREFETCH: usize = 20;
 
 /// A step's name and settings.
 #[derive(Clone, Debug)]
@@ -39,7 +38,7 @@ impl StepOptions {
         }
     }
 
-    /// The step as people read it: its name, and its description where it has one.
+    /// Returns the name for logs, with the description if there is one.
     pub(super) fn label(&self) -> String {
         match &self.description {
             Some(description) => format!("{} ({description})", self.name),
@@ -47,10 +46,10 @@ impl StepOptions {
         }
     }
 
-    /// Sets up a consumer as this says.
+    /// Applies these options to the step's consumer.
     pub(super) fn apply<T, C>(&self, consumer: ConsumerBuilder<T, C>) -> ConsumerBuilder<T, C> {
         let prefetch = self.prefetch.unwrap_or_else(|| {
-            let wanted = self.concurrency.saturating_mul(2).max(LEAST_PREFETCH);
+            let wanted = self.concurrency.saturating_mul(2).max(MIN_PREFETCH);
             wanted.try_into().unwrap_or(u16::MAX)
         });
         let mut consumer =

@@ -2,17 +2,17 @@
 
 use crate::{connection::Client, publish::Publisher};
 
-/// A pipeline as it was declared here.
+/// A pipeline as declared in this process.
 pub(super) struct Plan {
     pub(super) client: Client,
     pub(super) name: String,
-    /// The names of its steps, in order. A step that joins a route declared elsewhere knows none.
+    /// The step names, in order. Empty when joining a pipeline declared elsewhere.
     pub(super) steps: Vec<String>,
     /// Whether queues are declared.
     pub(super) declares: bool,
     /// Whether each hop gets its own message id.
     pub(super) derives_hop_ids: bool,
-    /// What sends to each of them.
+    /// One publisher per step.
     publishers: Vec<Publisher<()>>,
 }
 
@@ -24,7 +24,7 @@ impl Plan {
         declares: bool,
         derives_hop_ids: bool,
     ) -> Self {
-        // Their type is the one that messages have which were sent into the pipeline.
+        // The default message type is the pipeline's name, as for its input.
         let publisher = |step: &String| client.publisher(&*name, step).message_type(&*name);
         Self {
             publishers: steps.iter().map(publisher).collect(),
@@ -36,7 +36,7 @@ impl Plan {
         }
     }
 
-    /// What sends to an exchange under a routing key.
+    /// Returns a publisher for the destination, reusing a declared step's if possible.
     pub(super) fn publisher(&self, exchange: &str, routing_key: &str) -> Publisher<()> {
         if exchange == self.name {
             let known = self.publishers.iter().find(|known| known.routing_key() == routing_key);

@@ -78,8 +78,8 @@ impl<In> Pipeline<In> {
     pub fn step(&self, name: &str) -> Result<&PipelineStep> {
         self.steps.iter().find(|step| step.name() == name).ok_or_else(|| {
             let text = format!(
-                "find a step of the pipeline \"{}\": no step is named \"{name}\"; the steps are \
-                 {}",
+                "cannot find a step of the pipeline \"{}\": no step is named \"{name}\"; the steps \
+                 are {}",
                 self.plan.name,
                 self.plan.steps.join(", ")
             );

@@ -21,7 +21,7 @@ use crate::{
     util::{BoxFuture, counted},
 };
 
-/// What a frame holds beside the application's headers: the library's own and the properties.
+/// The bytes of a header frame to reserve for acemq's headers and the AMQP properties.
 const OTHER_HEADERS: usize = 2_048;
 
 /// The ids of a started run.
@@ -44,11 +44,11 @@ pub struct SendRun<'a> {
     content_type: String,
     encode: BoxFuture<'a, Result<Bytes>>,
     draft: Draft,
-    way: Way,
+    route_choice: RouteChoice,
 }
 
-/// The way that a message takes.
-enum Way {
+/// The route that a run takes.
+enum RouteChoice {
     /// All declared steps.
     Declared,
     /// These steps.
@@ -64,7 +64,7 @@ impl<'a> SendRun<'a> {
         encode: BoxFuture<'a, Result<Bytes>>,
     ) -> Self {
         let draft = Draft::new(&plan.client, plan.name.as_str().into());
-        Self { plan, entered, content_type, encode, draft, way: Way::Declared }
+        Self { plan, entered, content_type, encode, draft, route_choice: RouteChoice::Declared }
     }
 
     draft_options!(draft);
@@ -74,30 +74,30 @@ impl<'a> SendRun<'a> {
     ///
     /// Each step must be able to decode the previous step's output.
     pub fn through<S: Into<String>>(mut self, steps: impl IntoIterator<Item = S>) -> Self {
-        self.way = Way::Through(steps.into_iter().map(Into::into).collect());
+        self.route_choice = RouteChoice::Through(steps.into_iter().map(Into::into).collect());
         self
     }
 
     /// Routes the message along an itinerary, which may name any exchange. The first stop must be
     /// able to decode the payload.
     pub fn along(mut self, itinerary: Itinerary) -> Self {
-        self.way = Way::Along(itinerary);
+        self.route_choice = RouteChoice::Along(itinerary);
         self
     }
 
     async fn run(self) -> Result<RunReceipt> {
-        let Self { plan, entered, content_type, encode, draft, way } = self;
+        let Self { plan, entered, content_type, encode, draft, route_choice } = self;
         let mut envelope = draft.finish()?;
-        let (publisher, run_id) = match way {
-            Way::Declared => declared(plan, &mut envelope, plan.steps.clone())?,
-            Way::Through(steps) => {
+        let (publisher, run_id) = match route_choice {
+            RouteChoice::Declared => declared(plan, &mut envelope, plan.steps.clone())?,
+            RouteChoice::Through(steps) => {
                 let action = action(plan, &envelope);
                 let check = |step| name::check(&action, step);
                 let checked: Result<()> = steps.iter().map(String::as_str).try_for_each(check);
                 checked.map_err(|error| error.with_message_id(envelope.id()))?;
                 declared(plan, &mut envelope, steps)?
             }
-            Way::Along(itinerary) => along(plan, &mut envelope, &itinerary)?,
+            RouteChoice::Along(itinerary) => along(plan, &mut envelope, &itinerary)?,
         };
         let message_id = envelope.id().to_owned();
         let body = encode.await.map_err(|error| error.with_message_id(&*message_id))?;
@@ -108,30 +108,30 @@ impl<'a> SendRun<'a> {
     }
 }
 
-/// Puts a declared route onto the envelope, and says what sends to its first step.
+/// Sets a declared route on the envelope. Returns the first step's publisher and the run id.
 fn declared(
     plan: &Plan,
     envelope: &mut Envelope,
     steps: Vec<String>,
 ) -> Result<(Publisher<()>, String)> {
-    let Some(first) = steps.first() else { return Err(nowhere(plan, envelope)) };
+    let Some(first) = steps.first() else { return Err(empty_route(plan, envelope)) };
     let publisher = plan.publisher(&plan.name, first);
     let run_id = uuid::Uuid::new_v4().to_string();
     envelope.route = Some(Route { steps, position: 0, run_id: run_id.clone() });
     Ok((publisher, run_id))
 }
 
-/// Puts an itinerary onto the envelope, and says what sends to its first stop.
+/// Sets an itinerary on the envelope. Returns the first stop's publisher and the run id.
 fn along(
     plan: &Plan,
     envelope: &mut Envelope,
     itinerary: &Itinerary,
 ) -> Result<(Publisher<()>, String)> {
-    let Some(first) = itinerary.next() else { return Err(nowhere(plan, envelope)) };
+    let Some(first) = itinerary.next() else { return Err(empty_route(plan, envelope)) };
     let header = itinerary.to_header();
-    let growth = itinerary.longest_header().saturating_sub(header.len());
+    let growth = itinerary.max_header_len().saturating_sub(header.len());
     envelope.headers.insert(Itinerary::HEADER.to_owned(), header.into());
-    // Else the message would be lost for the route somewhere on it, at a hop that cannot be sent.
+    // The header grows with each hop. Fail now, not midway through the route.
     let longest = envelope::encoded_len(&envelope.headers) + growth + OTHER_HEADERS;
     if let Some(frame_max) = plan.client.frame_max()
         && longest > frame_max
@@ -139,7 +139,7 @@ fn along(
         return Err(Error::new(
             ErrorKind::TooLarge,
             format!(
-                "send message {} along an itinerary: after its {} the headers would take \
+                "cannot send message {} along an itinerary: after its {} the headers would take \
                  {longest} bytes, but a frame holds {frame_max}; shorten the itinerary",
                 envelope.id(),
                 counted(itinerary.steps().len(), "stop"),
@@ -151,8 +151,8 @@ fn along(
     Ok((publisher, envelope.correlation_id().to_owned()))
 }
 
-fn nowhere(plan: &Plan, envelope: &Envelope) -> Error {
-    let text = format!("{}: the route is empty", action(plan, envelope));
+fn empty_route(plan: &Plan, envelope: &Envelope) -> Error {
+    let text = format!("cannot {}: the route is empty", action(plan, envelope));
     Error::new(ErrorKind::Config, text).with_message_id(envelope.id())
 }
 

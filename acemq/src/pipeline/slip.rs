@@ -5,20 +5,20 @@ use std::{fmt, time::SystemTime};
 use super::plan::Plan;
 use crate::{
     envelope::{Envelope, Route},
-    error::{Error, ErrorKind, HandlerError},
-    itinerary::{Itinerary, Stop},
+    error::HandlerError,
+    itinerary::{self, Itinerary, Stop},
 };
 
-/// A slip in the form that it came in, and goes on in.
+/// A routing slip. It is forwarded in the format that it arrived in.
 #[derive(Debug, PartialEq)]
 pub(super) enum Slip {
     /// The names of steps, which are routing keys on the pipeline's exchange.
     Declared(Route),
-    /// Stops that say themselves where they are.
+    /// Stops that each name their exchange and routing key.
     Carried(Itinerary),
 }
 
-/// Where a message goes next.
+/// A message's next destination.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Next<'a> {
     pub(super) exchange: &'a str,
@@ -27,9 +27,8 @@ pub(super) struct Next<'a> {
 }
 
 impl Slip {
-    /// The slip of a message. One that says where to go is followed, whatever was declared here.
-    /// Without a slip, the message is at the step whose queue it came out of, `position`, of those
-    /// that were declared.
+    /// Reads a message's slip, which overrides the steps declared in this process. A message
+    /// without one follows the declared steps from `position`, the step that consumed it.
     pub(super) fn of(
         envelope: &Envelope,
         plan: &Plan,
@@ -49,21 +48,19 @@ impl Slip {
             return Ok(Self::Declared(route.clone()));
         }
         let Some(position) = position else {
-            return Err(HandlerError::fatal(Error::new(
-                ErrorKind::Decode,
-                "read the routing slip: the message carries none, and a joined step needs one to \
-                 forward it",
-            )));
+            return Err(unreadable(
+                "the message carries none, and a joined step needs one to forward it",
+            ));
         };
         Ok(Self::Declared(Route {
             steps: plan.steps.clone(),
             position,
-            // The same in every attempt.
+            // Unlike a random id, this is stable across attempts.
             run_id: envelope.id().to_owned(),
         }))
     }
 
-    /// Where the message goes after this step; `None` at the end of its route.
+    /// Returns the destination after this step, or `None` at the end of the route.
     pub(super) fn next<'a>(&'a self, plan: &'a Plan) -> Option<Next<'a>> {
         match self {
             Self::Declared(route) => {
@@ -86,8 +83,7 @@ impl Slip {
         }
     }
 
-    /// How often the message has been at this step before on its way. The same id at the same step
-    /// is no duplicate on a route that leads there twice.
+    /// Counts the earlier occurrences of this step on the route.
     pub(super) fn earlier_visits(&self) -> usize {
         match self {
             Self::Declared(route) => {
@@ -96,13 +92,14 @@ impl Slip {
                 before.iter().filter(|step| Some(*step) == here).count()
             }
             Self::Carried(itinerary) => {
-                let here = |stop: &&Stop| itinerary.next().is_some_and(|at| at.is_same_place(stop));
+                let here =
+                    |stop: &&Stop| itinerary.next().is_some_and(|at| at.is_same_destination(stop));
                 itinerary.done().iter().filter(here).count()
             }
         }
     }
 
-    /// Writes the slip as it is after this step onto the envelope that goes on.
+    /// Advances the slip past this step and writes it to the outgoing envelope.
     pub(super) fn advance(self, envelope: &mut Envelope, now: SystemTime) {
         match self {
             Self::Declared(mut route) => {
@@ -130,5 +127,5 @@ impl fmt::Display for Next<'_> {
 }
 
 fn unreadable(why: &str) -> HandlerError {
-    HandlerError::fatal(Error::new(ErrorKind::Decode, format!("read the routing slip: {why}")))
+    HandlerError::fatal(itinerary::unreadable(why))
 }

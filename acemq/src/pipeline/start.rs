@@ -33,7 +33,7 @@ impl<In> StartPipeline<In> {
         let Steps { client, name, declares, like_family, derives_hop_ids, entry, declared } =
             self.0;
         let names = check(&name, &declared)?;
-        let entry = entry.ok_or_else(|| refused(&name, "it has no step"))?;
+        let entry = entry.ok_or_else(|| invalid_pipeline(&name, "it has no step"))?;
         let plan = Arc::new(Plan::new(client, name, names, declares, derives_hop_ids));
         if declares {
             declare(&plan, like_family).await?;
@@ -51,7 +51,7 @@ impl<In> StartPipeline<In> {
                 Ok(step) => steps.push(step),
                 Err(error) => {
                     let closing = steps.iter().map(PipelineStep::close);
-                    // What cannot be closed in time is stopped; the error is the reason for it.
+                    // The start error matters more than a timeout while closing.
                     let _ = futures_util::future::join_all(closing).await;
                     return Err(error);
                 }
@@ -93,20 +93,20 @@ async fn start(
     Ok(PipelineStep::new(core, consumers))
 }
 
-/// The steps' names, if they can be told apart and go over the wire.
+/// Returns the step names after checking that they are valid and unique.
 fn check(pipeline: &str, declared: &[(StepOptions, MakeConsumer)]) -> Result<Vec<String>> {
     let names = || declared.iter().map(|(options, _)| &*options.name);
     check_names(pipeline, names())?;
     let mut seen = HashSet::new();
     match names().find(|name| !seen.insert(*name)) {
-        Some(twice) => Err(refused(pipeline, &format!("two steps are named \"{twice}\""))),
+        Some(twice) => Err(invalid_pipeline(pipeline, &format!("two steps are named \"{twice}\""))),
         None => Ok(names().map(str::to_owned).collect()),
     }
 }
 
 fn check_names<'a>(pipeline: &str, steps: impl IntoIterator<Item = &'a str>) -> Result<()> {
     if pipeline.is_empty() {
-        return Err(refused(pipeline, "the name is empty"));
+        return Err(invalid_pipeline(pipeline, "the name is empty"));
     }
     let action = format!("build the pipeline \"{pipeline}\"");
     steps.into_iter().try_for_each(|step| {
@@ -115,8 +115,8 @@ fn check_names<'a>(pipeline: &str, steps: impl IntoIterator<Item = &'a str>) -> 
     })
 }
 
-fn refused(pipeline: &str, why: &str) -> Error {
-    Error::new(ErrorKind::Config, format!("build the pipeline \"{pipeline}\": {why}"))
+fn invalid_pipeline(pipeline: &str, why: &str) -> Error {
+    Error::new(ErrorKind::Config, format!("cannot build the pipeline \"{pipeline}\": {why}"))
 }
 
 /// Declares the exchange, and the steps' queues with their bindings.
@@ -136,14 +136,15 @@ async fn declare(plan: &Plan, like_family: bool) -> Result<()> {
     Ok(())
 }
 
-/// Declares a step's queue with the dead-letter target that the family's other libraries leave out.
-/// One that was declared as they do is used as it is.
+/// Declares a step's queue with a dead-letter target. The other AceMQ libraries declare it without
+/// one, and such a queue is used as it is.
 async fn declare_with_dead_letters(client: &Client, queue: &str) -> Result<()> {
     let Err(error) = client.declare_queue(&Queue::new(queue).dead_letters()).await else {
         return Ok(());
     };
-    let of_target = |conflict: &Conflict| conflict.argument.starts_with("x-dead-letter-");
-    if error.conflict().is_some_and(of_target) {
+    let is_dead_letter_argument =
+        |conflict: &Conflict| conflict.argument.starts_with("x-dead-letter-");
+    if error.conflict().is_some_and(is_dead_letter_argument) {
         declare_like_family(client, queue).await
     } else {
         Err(error)

@@ -60,8 +60,7 @@ pub(super) mod sealed {
     }
 
     pub trait Settle<In, Cur> {
-        /// Adds the step that there is to those before it. What comes out of it is written by
-        /// `codec`.
+        /// Appends the pending step, if any, to `steps`. `codec` encodes the next step's input.
         fn settle<C: Encode<Cur>>(self, codec: &Arc<C>, steps: &mut Steps<In>);
     }
 
@@ -69,16 +68,16 @@ pub(super) mod sealed {
 }
 
 macro_rules! has_step {
-    ($($state:ident $(<$made:ident>)?),+) => {$(
-        impl$(<$made>)? HasStep for $state$(<$made>)? {}
+    ($($state:ident $(<$output:ident>)?),+) => {$(
+        impl$(<$output>)? HasStep for $state$(<$output>)? {}
 
-        impl$(<$made>)? sealed::Options for $state$(<$made>)? {
+        impl$(<$output>)? sealed::Options for $state$(<$output>)? {
             fn options(&mut self) -> &mut StepOptions {
                 &mut self.options
             }
         }
 
-        impl$(<$made>)? fmt::Debug for $state$(<$made>)? {
+        impl$(<$output>)? fmt::Debug for $state$(<$output>)? {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.debug_struct(stringify!($state))
                     .field("step", &self.options.label())

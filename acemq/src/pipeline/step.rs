@@ -43,15 +43,15 @@ pub struct PipelineStep {
     consumers: ConsumerGroup,
 }
 
-/// What a step's handlers and its handle share.
+/// The state shared by a step's handlers and its handle.
 pub(super) struct StepCore {
     pub(super) plan: Arc<Plan>,
     pub(super) options: StepOptions,
-    /// Its place among the declared steps; `None` for one that joins a route declared elsewhere.
+    /// The index among the declared steps, or `None` for a joined step.
     pub(super) position: Option<usize>,
     pub(super) queue: String,
     meter: PipelineMeter,
-    arrived: AtomicU64,
+    completed: AtomicU64,
     ended_early: AtomicU64,
 }
 
@@ -63,7 +63,7 @@ impl StepCore {
             plan: Arc::clone(plan),
             options,
             position,
-            arrived: AtomicU64::new(0),
+            completed: AtomicU64::new(0),
             ended_early: AtomicU64::new(0),
         }
     }
@@ -84,7 +84,7 @@ impl StepCore {
             "a run has ended"
         );
         let counter = match outcome {
-            RunOutcome::Completed => &self.arrived,
+            RunOutcome::Completed => &self.completed,
             RunOutcome::EndedEarly => &self.ended_early,
         };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -92,9 +92,9 @@ impl StepCore {
         SpanEvent::RunFinished { pipeline: &self.plan.name, step: self.name(), outcome, age }.add();
     }
 
-    /// How many runs ended here: at the end of their route, and before it.
+    /// Returns the number of runs that completed here and the number that ended early.
     pub(super) fn ended_runs(&self) -> (u64, u64) {
-        (self.arrived.load(Ordering::Relaxed), self.ended_early.load(Ordering::Relaxed))
+        (self.completed.load(Ordering::Relaxed), self.ended_early.load(Ordering::Relaxed))
     }
 }
 
@@ -145,8 +145,10 @@ impl PipelineStep {
     pub async fn stats(&self) -> Result<StepStats> {
         let info =
             self.core.plan.client.inspect_queue(&self.core.queue).await?.ok_or_else(|| {
-                let text =
-                    format!("inspect the step \"{}\": its queue does not exist", self.name());
+                let text = format!(
+                    "cannot inspect the step \"{}\": its queue does not exist",
+                    self.name()
+                );
                 Error::new(ErrorKind::NotFound, text).with_queue(&*self.core.queue)
             })?;
         let counters = self.consumers.counters();

@@ -7,7 +7,7 @@ use crate::{Itinerary, Queue, RetryPolicy, envelope::HeaderValue, on_every_broke
 
 const SLIP: &str = "acemq-routing-slip";
 
-/// A slip with its times left out, which are those of the test.
+/// Removes the completion times from a slip, because they vary between runs.
 fn without_times(slip: &str) -> String {
     let mut rest = slip;
     let mut text = String::new();
@@ -26,7 +26,7 @@ on_every_broker! {
     async fn a_step_sends_a_message_to_the_next_stop_on_its_slip_whoever_wrote_it(broker: Broker) {
         let bench = Bench::new(&broker, &["charge", "ship"]).await;
         let (arrived, seen) = arrivals();
-        // The next declared step is not where it goes.
+        // The slip overrides the next declared step.
         let line = bench
             .mq
             .pipeline(&*bench.name)
@@ -68,7 +68,7 @@ on_every_broker! {
             assert_eq!(text("x-acemq-correlation"), "corr-1");
             assert_eq!(text("x-acemq-causation"), "m-1");
             assert_eq!(text("x-tenant"), "acme");
-            // It stays in the form that it came in.
+            // The slip keeps its format.
             assert_eq!(headers.get("x-acemq-route"), None);
         }
         assert!(seen.lock().unwrap().is_empty());
@@ -108,7 +108,7 @@ on_every_broker! {
         ]);
         bench.publish("a", both, "\"o-1\"").await;
         let headers = bench.take_at("c").await.properties.headers;
-        // The other one is none of our business.
+        // The declared route is left untouched.
         assert_eq!(headers["x-acemq-route-position"], HeaderValue::I32(0));
         step.close().await.unwrap();
         bench.mq.close().await.unwrap();
@@ -134,7 +134,7 @@ on_every_broker! {
             HeaderValue::List(vec!["a".into()]),
             HeaderValue::OpaqueText(bytes::Bytes::from_static(b"\xff")),
         ] {
-            // Not even a route that could be followed makes up for it.
+            // A valid declared route is no fallback for a malformed slip.
             let properties = with_headers([
                 (SLIP, slip.clone()),
                 ("x-acemq-route", "a,b".into()),

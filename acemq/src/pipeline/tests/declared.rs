@@ -126,7 +126,7 @@ on_every_broker! {
             let expected = "the handler rejected it: read the routing slip: ";
             assert!(reason.starts_with(expected) && reason.contains(why), "{reason}");
             assert_eq!(dead.properties.headers["x-acemq-attempt"], HeaderValue::I32(1));
-            // Whoever looks at it sees what came.
+            // The dead letter keeps the original headers.
             for (name, value) in &*properties.headers {
                 assert_eq!(dead.properties.headers.get(name), Some(value));
             }

@@ -1,5 +1,4 @@
-//! What needs messages that no publisher of ours would send, or a look at every header and
-//! property.
+//! Tests that publish hand-built messages or inspect every header and property.
 
 mod carried;
 mod declared;
@@ -24,7 +23,7 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A client, and the names of a pipeline of the test's own.
+/// A client and a unique pipeline name.
 struct Bench {
     mq: Client,
     name: String,
@@ -36,7 +35,7 @@ impl Bench {
         Self { mq, name: broker.pipeline(steps) }
     }
 
-    /// Declares a step as another library does that declares the pipeline.
+    /// Declares a step as another AceMQ library would.
     async fn declare_elsewhere(&self, step: &str) {
         self.mq.declare(&crate::Exchange::direct(&*self.name).into()).await.unwrap();
         let queue = self.queue(step);
@@ -48,7 +47,7 @@ impl Bench {
         format!("{}.{step}", self.name)
     }
 
-    /// Publishes a message that was made by hand to a step.
+    /// Publishes a hand-built message to a step.
     async fn publish(&self, step: &str, properties: Properties, body: &'static str) {
         let message = Outgoing {
             exchange: self.name.clone().into(),
@@ -60,7 +59,7 @@ impl Bench {
         self.mq.publish(Arc::new(message)).await.unwrap();
     }
 
-    /// Takes the first message out of a queue, whole.
+    /// Removes and returns the first delivery of a queue.
     async fn take(&self, queue: &str) -> Delivery {
         let link = self.mq.consuming_link().await.unwrap();
         let subscription = Subscription {
@@ -83,7 +82,7 @@ impl Bench {
         self.take(&self.queue(step)).await
     }
 
-    /// Takes the first dead letter of a step, and the reason on it.
+    /// Removes and returns a step's first dead letter and its reason.
     async fn take_dead(&self, step: &str) -> (Delivery, String) {
         let dead = self.take(&format!("{}.dlq", self.queue(step))).await;
         let reason = dead.properties.headers["x-acemq-error"].as_str().unwrap().to_owned();
@@ -105,12 +104,12 @@ fn with_headers<const N: usize>(headers: [(&str, HeaderValue); N]) -> Properties
     }
 }
 
-/// A step that makes something else of a text.
+/// A step that converts its input to upper case.
 async fn shout(message: Message<String>) -> Result<Option<String>, HandlerError> {
     Ok(Some(message.payload().to_uppercase()))
 }
 
-/// The last step of a route: it writes down what arrived.
+/// A last step that records its input.
 #[expect(clippy::type_complexity, reason = "a handler, and what it has seen")]
 fn arrivals() -> (
     impl Fn(Message<String>) -> std::future::Ready<Result<(), HandlerError>> + Send + Sync + 'static,

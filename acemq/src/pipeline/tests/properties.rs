@@ -1,4 +1,4 @@
-//! What a message takes with it from step to step.
+//! Properties that are preserved across steps.
 
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ fn arriving(broker: &Broker) -> Properties {
     }
 }
 
-/// What becomes of these properties at the next step.
+/// Returns the properties that the next step should receive.
 fn expected(arrived: &Properties) -> Properties {
     let mut headers = arrived.headers.clone();
     for gone in ["CC", "x-death", "x-delivery-count", "x-acemq-error"] {
@@ -67,7 +67,7 @@ on_every_broker! {
         let arrived = arriving(&broker);
         bench.publish("a", arrived.clone(), "\"o-1\"").await;
         let onward = bench.take_at("b").await;
-        // How the body was encoded says nothing about the new one.
+        // The content encoding described the old body.
         let expected = Properties { content_encoding: None, ..expected(&arrived) };
         assert_eq!(onward.properties, expected);
         assert_eq!(onward.body, "\"O-1\"");
@@ -94,7 +94,7 @@ on_every_broker! {
         assert_eq!(onward.body, " \"\\u006f-1\" ");
         assert_eq!(onward.properties, expected(&arrived));
 
-        // And one without a content type stays without.
+        // A missing content type stays missing.
         arrived.content_type = None;
         bench.publish("a", arrived.clone(), "\"o-1\"").await;
         assert_eq!(bench.take_at("b").await.properties, expected(&arrived));

@@ -1,4 +1,4 @@
-//! Runs that failed somewhere on their way and are put back.
+//! Replaying runs that failed midway.
 
 use std::sync::{
     Arc, Mutex,
@@ -15,7 +15,7 @@ use crate::{
     transport::{Delivery, Outgoing},
 };
 
-/// Puts a dead letter back as a replay does: to its queue, with its attempts counted anew.
+/// Republishes a dead letter to its queue with its attempts reset, as a replay does.
 async fn replay(mq: &Client, queue: &str, dead: Delivery) {
     let mut properties = dead.properties;
     properties.headers.remove("x-acemq-error");
@@ -109,7 +109,7 @@ on_every_broker! {
         let HeaderValue::Text(slip) = &dead.properties.headers[Itinerary::HEADER] else {
             panic!("{dead:?}")
         };
-        // It says how far it came.
+        // The slip records the progress.
         assert_eq!(Itinerary::parse(slip).unwrap().to_string(), "done: a, next: b -> c");
 
         works.store(true, Ordering::SeqCst);

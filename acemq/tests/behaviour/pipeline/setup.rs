@@ -37,7 +37,7 @@ async fn a_name_that_is_no_steps_is_refused_before_anything_is_declared() {
             let error = refused.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Config, "{name:?}");
             let text = format!(
-                "build the pipeline \"line\": \"{}\" is not a valid step name",
+                "cannot build the pipeline \"line\": \"{}\" is not a valid step name",
                 name.escape_debug()
             );
             assert!(error.to_string().starts_with(&text), "{error}");
