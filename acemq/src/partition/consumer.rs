@@ -19,8 +19,8 @@ use crate::{
     util::BoxFuture,
 };
 
-/// How many partitions are subscribed to at once.
-const AT_ONCE: usize = 16;
+/// The maximum number of concurrent subscribe calls.
+const CONCURRENT_SUBSCRIBES: usize = 16;
 
 /// Configures a consumer of all partitions. Created by [`Partitions::consumer`].
 #[must_use = "a consumer does nothing until it is started"]
@@ -31,7 +31,7 @@ pub struct PartitionedConsumerBuilder<T, C = AnyFormat> {
 
 impl<T> PartitionedConsumerBuilder<T> {
     pub(super) fn new(partitions: &Partitions) -> Self {
-        // The queue is each partition's own.
+        // The name is a placeholder: `start` substitutes each partition's queue.
         let each = partitions
             .client
             .consumer(partitions.name())
@@ -163,7 +163,7 @@ impl StartPartitionedConsumer {
             .map(
                 |(partition, start)| async move { start.await.map(|started| (partition, started)) },
             )
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENT_SUBSCRIBES)
             .try_collect()
             .await?;
         consumers.sort_by_key(|(partition, _)| *partition);
@@ -179,7 +179,7 @@ impl StartPartitionedConsumer {
 #[must_use = "dropping it stops the consumers"]
 pub struct PartitionedConsumer {
     partitions: Partitions,
-    /// By partition.
+    /// Indexed by partition.
     consumers: Vec<Consumer>,
 }
 

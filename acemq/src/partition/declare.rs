@@ -16,11 +16,11 @@ use crate::{
     util::BoxFuture,
 };
 
-/// A consumer of all partitions has a channel for each, and a connection has 2,047 by default.
-const MOST: u32 = 1_024;
+/// A partitioned consumer needs one channel per partition, and the default `channel_max` is 2,047.
+const MAX_PARTITIONS: u32 = 1_024;
 
-/// How many queues are declared at once.
-const AT_ONCE: usize = 16;
+/// The maximum number of concurrent queue declarations.
+const CONCURRENT_DECLARES: usize = 16;
 
 /// Declares partitions when awaited. Created by [`Client::partitions`].
 #[must_use = "nothing is declared until this is awaited"]
@@ -46,7 +46,7 @@ pub struct DeclarePartitions {
 ///
 /// let publisher = orders.publisher::<String>();
 /// publisher.send("customer-42", &"placed".to_owned()).await?;
-/// publisher.send("customer-42", &"paid".to_owned()).await?; // is handled after the other
+/// publisher.send("customer-42", &"paid".to_owned()).await?; // handled after the first
 ///
 /// let consumer = orders
 ///     .consumer::<String>()
@@ -72,7 +72,7 @@ pub struct Partitions {
     pub(super) client: Client,
     pub(super) name: String,
     pub(super) count: u32,
-    /// Whether every queue is known to have one active consumer at a time.
+    /// Whether every queue is known to have `x-single-active-consumer`.
     pub(super) single_active: bool,
 }
 
@@ -139,9 +139,9 @@ impl DeclarePartitions {
             single_active: false,
         };
         if self.declares {
-            partitions.agree_on_the_number().await?;
+            partitions.declare_count_marker().await?;
             partitions.single_active = self.declare_all(&partitions).await?;
-            partitions.find_no_more().await?;
+            partitions.check_no_extra_partitions().await?;
             if !partitions.single_active && !self.shared {
                 tracing::warn!(
                     partitions = partitions.name,
@@ -149,7 +149,7 @@ impl DeclarePartitions {
                      process may consume them"
                 );
             }
-        } else if !partitions.find().await? {
+        } else if !partitions.exist().await? {
             return Err(self.error(
                 ErrorKind::NotFound,
                 "they do not exist; declare them first, or remove `declare(false)`",
@@ -162,8 +162,8 @@ impl DeclarePartitions {
         let count = self.count;
         let fault = if self.name.is_empty() {
             "the name is empty".to_owned()
-        } else if count == 0 || count > MOST {
-            format!("the count must be from 1 to {MOST}")
+        } else if count == 0 || count > MAX_PARTITIONS {
+            format!("the count must be from 1 to {MAX_PARTITIONS}")
         } else if !count.is_power_of_two() && !self.rust_only {
             let power = count.next_power_of_two();
             format!(
@@ -177,13 +177,13 @@ impl DeclarePartitions {
         Err(self.error(ErrorKind::Config, &fault))
     }
 
-    /// The first partition comes last: where it is there, all of them are. Says whether each has one
-    /// active consumer at a time.
+    /// Declares partition 0 last, so its existence implies that all partitions exist. Returns
+    /// whether every queue has a single active consumer.
     async fn declare_all(&self, partitions: &Partitions) -> Result<bool> {
         self.client.declare(&Exchange::direct(&*self.name).into()).await?;
         let others = stream::iter(1..self.count)
             .map(|partition| self.declare_one(partitions, partition))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENT_DECLARES)
             .try_fold(true, |all, one| ready(Ok(all && one)))
             .await?;
         Ok(self.declare_one(partitions, 0).await? && others)
@@ -195,7 +195,7 @@ impl DeclarePartitions {
         let queue = if self.shared { queue } else { queue.dead_letters().single_active_consumer() };
         let single_active = match self.client.declare(&queue.into()).await {
             Ok(()) => !self.shared,
-            // One that is there may be somebody else's, with other arguments.
+            // Another library may have declared the queue with other arguments.
             Err(error) if error.kind() == ErrorKind::Conflict => false,
             Err(error) => return Err(error),
         };
@@ -205,7 +205,7 @@ impl DeclarePartitions {
     }
 
     fn error(&self, kind: ErrorKind, why: &str) -> Error {
-        Error::new(kind, format!("declare partitions of {:?}: {why}", self.name))
+        Error::new(kind, format!("cannot declare partitions of {:?}: {why}", self.name))
     }
 }
 

@@ -1,19 +1,19 @@
 //! The key hash shared by the AceMQ libraries.
 
-/// The partition of a key among that many. Where their number is no power of two, Java finds the same
-/// one, and other languages do not.
+/// Maps a key to one of `count` partitions. If `count` is not a power of two, only the Java library
+/// computes the same result.
 pub(super) fn partition_of(key: &str, count: u32) -> u32 {
     if count <= 1 {
         return 0;
     }
-    // Java's integers are signed, and its remainder follows the divisor: so does this one.
+    // Matches Java's `Math.floorMod` on a signed 32-bit hash.
     let hash = i64::from(fnv1a(key.as_bytes()).cast_signed());
     let partition = hash.rem_euclid(i64::from(count));
-    // It is less than the count, which is of this type.
+    // The remainder is below `count`, so it fits.
     u32::try_from(partition).unwrap_or_default()
 }
 
-/// FNV-1a of 32 bits.
+/// 32-bit FNV-1a.
 fn fnv1a(bytes: &[u8]) -> u32 {
     const OFFSET_BASIS: u32 = 0x811c_9dc5;
     const PRIME: u32 = 0x0100_0193;

@@ -19,9 +19,9 @@
 //! ```
 
 mod consumer;
+mod count;
 mod declare;
 mod hash;
-mod number;
 mod publisher;
 
 pub use self::{

@@ -15,7 +15,7 @@ use crate::{
 #[must_use = "a publisher sends nothing by itself"]
 pub struct PartitionedPublisher<T, C = Json> {
     partitions: Partitions,
-    /// By partition.
+    /// Indexed by partition.
     publishers: Vec<Publisher<T, C>>,
 }
 
@@ -68,8 +68,8 @@ impl<T, C> PartitionedPublisher<T, C> {
     /// preserved unless the connection is lost. The batch is not atomic.
     ///
     /// # Errors
-    /// [`BatchError`](crate::BatchError) if any message is unconfirmed. It tells which were
-    /// confirmed.
+    /// [`BatchError`](crate::BatchError) if any message is unconfirmed. It lists the confirmed
+    /// ones.
     ///
     /// # Cancellation
     /// Only messages already passed to the connection are sent.
@@ -94,7 +94,7 @@ impl<T, C> PartitionedPublisher<T, C> {
     }
 
     fn of(&self, key: &str) -> &Publisher<T, C> {
-        // There is one for each partition.
+        // `Partitions::of` returns an index below the count.
         &self.publishers[self.partitions.of(key) as usize]
     }
 
