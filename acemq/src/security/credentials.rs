@@ -1,4 +1,4 @@
-//! Logins, and where they come from.
+//! Credentials and their providers.
 
 use std::{
     env, fmt, io,
@@ -52,8 +52,7 @@ impl Credentials {
         &self.password
     }
 
-    /// Reads what a file of credentials holds: `password` or `user:password`, without white space
-    /// at its end.
+    /// Parses a credentials file: `password` or `user:password`. Trailing whitespace is ignored.
     fn parse(text: &str) -> Self {
         let text = text.trim_end();
         match text.split_once(':') {
@@ -104,22 +103,22 @@ type Function = dyn Fn() -> BoxFuture<'static, Result<Credentials, BoxError>> + 
 #[derive(Clone)]
 enum Source {
     Environment { user: Option<String>, password: String },
-    File(LoginFile),
+    File(CredentialsFile),
     Fixed(Credentials),
     Function(Arc<Function>),
 }
 
 #[derive(Clone)]
-struct LoginFile {
+struct CredentialsFile {
     path: PathBuf,
-    /// One at a time, for all clones.
+    /// One permit, shared by all clones.
     reading: Arc<Semaphore>,
 }
 
-impl LoginFile {
-    /// Reads it. What does not answer (a pipe into which nobody writes, a file system whose server is
-    /// gone) holds a thread until it does: one, and no further one at each attempt. It is none of the
-    /// runtime's, which would wait for it at its end.
+impl CredentialsFile {
+    /// Reads the file on a dedicated thread, because runtime shutdown waits for the blocking pool.
+    /// If a read hangs, as on a FIFO or a stale network mount, the permit keeps later attempts from
+    /// spawning more threads.
     async fn read(&self) -> io::Result<String> {
         let reading = Arc::clone(&self.reading).acquire_owned().await.map_err(io::Error::other)?;
         let (sender, text) = oneshot::channel();
@@ -127,7 +126,7 @@ impl LoginFile {
         thread::Builder::new().name("acemq-login".to_owned()).spawn(move || {
             let text = text_file::read_value(&path);
             drop(reading);
-            // Whoever asked may have given up.
+            // The caller may have timed out.
             let _ = sender.send(text);
         })?;
         text.await.map_err(io::Error::other)?
@@ -162,7 +161,10 @@ impl CredentialsProvider {
     /// A read that hangs fails the attempt after
     /// [`connect_timeout`](crate::Connect::connect_timeout) and occupies one thread until it returns.
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self(Source::File(LoginFile { path: path.into(), reading: Arc::new(Semaphore::new(1)) }))
+        Self(Source::File(CredentialsFile {
+            path: path.into(),
+            reading: Arc::new(Semaphore::new(1)),
+        }))
     }
 
     /// Calls an async function. Its future is dropped after
@@ -178,7 +180,7 @@ impl CredentialsProvider {
         Self(Source::Function(Arc::new(move || function().boxed())))
     }
 
-    /// Asks for the login of one attempt.
+    /// Loads the credentials for one connection attempt.
     pub(crate) async fn ask(&self) -> Result<Credentials> {
         let credentials = match &self.0 {
             Source::Environment { user, password } => Credentials {
@@ -189,16 +191,16 @@ impl CredentialsProvider {
                 let path = &file.path;
                 let text = file.read().await.map_err(|error| {
                     let why = format!(
-                        "load credentials: the file {}: {error}; it must be readable and contain \
-                         password or user:password",
+                        "cannot load credentials: the file {}: {error}; it must be readable and \
+                         contain password or user:password",
                         path.display()
                     );
                     Error::new(ErrorKind::Authentication, why).with_quoted_source(error)
                 })?;
                 if text.trim_end().is_empty() {
                     let why = format!(
-                        "load credentials: the file {} is empty; it must contain password or \
-                         user:password",
+                        "cannot load credentials: the file {} is empty; it must contain password \
+                         or user:password",
                         path.display()
                     );
                     return Err(Error::new(ErrorKind::Authentication, why));
@@ -206,11 +208,11 @@ impl CredentialsProvider {
                 Credentials::parse(&text)
             }
             Source::Fixed(credentials) => credentials.clone(),
-            Source::Function(function) => asked(&**function).await?,
+            Source::Function(function) => call_function(&**function).await?,
         };
         let texts = [Some(&*credentials.password), credentials.user()];
         if texts.into_iter().flatten().any(|text| text.contains('\0')) {
-            let why = "load credentials: the user name and password must not contain a NUL";
+            let why = "cannot load credentials: the user name and password must not contain a NUL";
             return Err(Error::new(ErrorKind::Authentication, why));
         }
         Ok(credentials)
@@ -221,16 +223,17 @@ fn variable(name: &str) -> Result<String> {
     env::var(name).map_err(|error| {
         let why = match error {
             env::VarError::NotPresent => "is not set",
-            // Not the error itself, which shows the value.
+            // The error would include the value.
             env::VarError::NotUnicode(_) => "is not UTF-8",
         };
-        let text = format!("load credentials: the environment variable {name} {why}");
+        let text = format!("cannot load credentials: the environment variable {name} {why}");
         Error::new(ErrorKind::Authentication, text)
     })
 }
 
-/// A function of the user's own runs in the task that keeps a connection, which must not end by it.
-async fn asked(function: &Function) -> Result<Credentials> {
+/// Calls the user's function and catches its panics, which would end the connection's background
+/// task.
+async fn call_function(function: &Function) -> Result<Credentials> {
     let answer = AssertUnwindSafe(async { function().await }).catch_unwind().await;
     let error = match answer {
         Ok(Ok(credentials)) => return Ok(credentials),
@@ -238,7 +241,7 @@ async fn asked(function: &Function) -> Result<Credentials> {
         Err(_) => "the function panicked".into(),
     };
     let kind = error.downcast_ref::<Error>().map_or(ErrorKind::Connect, Error::kind);
-    Err(Error::new(kind, format!("load credentials: {error}")).with_quoted_source(error))
+    Err(Error::new(kind, format!("cannot load credentials: {error}")).with_quoted_source(error))
 }
 
 impl From<Credentials> for CredentialsProvider {
@@ -320,14 +323,14 @@ mod tests {
         assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
         let provider = CredentialsProvider::file(&path);
         for _ in 0..20 {
-            let asked = provider.clone();
-            assert!(timeout(Duration::from_millis(10), asked.ask()).await.is_err());
+            let cloned = provider.clone();
+            assert!(timeout(Duration::from_millis(10), cloned.ask()).await.is_err());
         }
         let soon = Duration::from_secs(20);
-        // Other tests read files as well, and are done at once.
+        // The reader threads of other tests exit quickly.
         eventually("one thread is left", soon, async || threads_called("acemq-login") == 1).await;
 
-        // The pipe is replaced, and what waits for it ends.
+        // Replace the FIFO and unblock its reader.
         let pipe = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, "ada:one").unwrap();
@@ -339,7 +342,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn threads_called(name: &str) -> usize {
         let tasks = std::fs::read_dir("/proc/self/task").unwrap();
-        // One that ends meanwhile has no name any more.
+        // A thread may exit during the listing.
         let names =
             tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
         names.filter(|found| found.trim_end() == name).count()

@@ -1,4 +1,4 @@
-//! Makes certificates for development.
+//! Development certificate generation.
 
 use std::{
     env,
@@ -22,7 +22,7 @@ use time::{Duration, OffsetDateTime};
 use super::MARKER;
 use crate::error::{BoxError, Error, ErrorKind, Result};
 
-/// The variable that names the environment a process runs in.
+/// The environment variable that names the deployment environment.
 const ENVIRONMENT: &str = "ACEMQ_ENV";
 
 const CONFIGURATION: &str = "\
@@ -91,21 +91,21 @@ impl DevelopmentCertificates {
     pub fn write_to(&self, folder: impl AsRef<Path>) -> Result<()> {
         let folder = folder.as_ref();
         refuse_production(env::var_os(ENVIRONMENT).as_deref())?;
-        let files = self.make().map_err(failed)?;
+        let files = self.generate_files().map_err(failed)?;
         write_all(folder, &files).map_err(|error| {
             let path = folder.display();
-            let text = format!("write development certificates to {path}: {error}");
+            let text = format!("cannot write development certificates to {path}: {error}");
             Error::new(ErrorKind::Config, text).with_quoted_source(error)
         })
     }
 
-    fn make(&self) -> Result<Vec<File>, BoxError> {
+    fn generate_files(&self) -> Result<Vec<File>, BoxError> {
         let mut authority = self.params("AceMQ development CA", Vec::new())?;
         authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = Key::generate()?;
         let certificate = authority.self_signed(&key.pair)?.pem();
-        let mut files = vec![File::open("ca.crt", certificate), File::secret("ca.key", key.pem)];
+        let mut files = vec![File::public("ca.crt", certificate), File::secret("ca.key", key.pem)];
         let issuer = Issuer::new(authority, key.pair);
 
         let names = self.names();
@@ -119,14 +119,14 @@ impl DevelopmentCertificates {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
             params.use_authority_key_identifier_extension = true;
             let key = Key::generate()?;
-            files.push(File::open(certificate_file, params.signed_by(&key.pair, &issuer)?.pem()));
+            files.push(File::public(certificate_file, params.signed_by(&key.pair, &issuer)?.pem()));
             files.push(File::secret(key_file, key.pem));
         }
-        files.push(File::open("rabbitmq.conf", CONFIGURATION.to_owned()));
+        files.push(File::public("rabbitmq.conf", CONFIGURATION.to_owned()));
         Ok(files)
     }
 
-    /// All names of the broker, at least one.
+    /// Returns the broker's subject alternative names, at least one.
     fn names(&self) -> Vec<String> {
         let mut names = self.brokers.clone();
         if names.is_empty() {
@@ -142,7 +142,7 @@ impl DevelopmentCertificates {
     fn params(&self, name: &str, names: Vec<String>) -> Result<CertificateParams, BoxError> {
         let mut params = CertificateParams::new(names)?;
         let now = OffsetDateTime::now_utc();
-        // For machines whose clocks are a little behind.
+        // Allows for clock skew.
         params.not_before = now - Duration::HOUR;
         params.not_after = now + Duration::days(self.days.into());
         let mut serial = [0; 16];
@@ -169,18 +169,18 @@ fn refuse_production(environment: Option<&OsStr>) -> Result<()> {
         return Ok(());
     }
     let text = format!(
-        "generate development certificates: {ENVIRONMENT} is {name:?}; use certificates from a \
-         trusted CA in production"
+        "cannot generate development certificates: {ENVIRONMENT} is {name:?}; use certificates \
+         from a trusted CA in production"
     );
     Err(Error::new(ErrorKind::Refused, text))
 }
 
 fn failed(error: BoxError) -> Error {
-    Error::new(ErrorKind::Config, format!("generate development certificates: {error}"))
+    Error::new(ErrorKind::Config, format!("cannot generate development certificates: {error}"))
         .with_quoted_source(error)
 }
 
-/// A key, for rcgen and as it is written: rcgen itself writes PKCS #8 only.
+/// A key pair and its SEC 1 PEM encoding. rcgen writes only PKCS #8.
 struct Key {
     pair: KeyPair,
     pem: String,
@@ -206,7 +206,7 @@ struct File {
 }
 
 impl File {
-    fn open(name: &'static str, text: String) -> Self {
+    fn public(name: &'static str, text: String) -> Self {
         Self { name, text, mode: 0o644 }
     }
 
@@ -223,11 +223,11 @@ fn write_all(folder: &Path, files: &[File]) -> io::Result<()> {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        // With its mode from the start: a key is never readable, not for a moment.
+        // The file is created with its final mode, so a key is never world-readable.
         let written =
             write_new(&partial, file).and_then(|()| fs::rename(&partial, folder.join(file.name)));
         if written.is_err() {
-            // Why it failed says more than that it cannot be removed either.
+            // The write error matters more than a failed cleanup.
             let _ = fs::remove_file(&partial);
         }
         written?;
@@ -242,7 +242,7 @@ fn write_new(path: &Path, file: &File) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, file.mode);
     let mut written = options.open(path)?;
-    // What the process's mask took away.
+    // Restores the bits that the umask removed.
     #[cfg(unix)]
     written.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(file.mode))?;
     written.write_all(file.text.as_bytes())
@@ -271,7 +271,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let certificates = DevelopmentCertificates::new();
         certificates.write_to(folder.path()).unwrap();
-        // Over what is there already.
+        // Overwrites the existing files.
         certificates.write_to(folder.path()).unwrap();
         let mut found: Vec<_> = fs::read_dir(folder.path())
             .unwrap()
@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn certificates_hold_what_the_family_wants() {
         use x509_parser::{pem::Pem, prelude::GeneralName};
-        let files = DevelopmentCertificates::new().days(7).make().unwrap();
+        let files = DevelopmentCertificates::new().days(7).generate_files().unwrap();
         for (name, common_name, is_ca) in [
             ("ca.crt", "AceMQ development CA", true),
             ("server.crt", "localhost", false),

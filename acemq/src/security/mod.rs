@@ -37,17 +37,16 @@ pub use self::{
     tls::Tls,
 };
 
-/// The organization of subject or issuer by which the whole family marks certificates that were
-/// made for development.
+/// The subject or issuer organization with which all AceMQ libraries mark development certificates.
 const MARKER: &str = "ACEMQ DEVELOPMENT ONLY - DO NOT TRUST";
 
-/// What a client was told about logging in and about TLS, beside its addresses.
+/// A client's authentication and TLS settings.
 #[cfg(feature = "amqp")]
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
-    /// Instead of what an address holds.
+    /// Overrides the credentials in the URL.
     pub(crate) credentials: Option<CredentialsProvider>,
-    /// Whether the client certificate is the login (SASL EXTERNAL).
+    /// Whether to authenticate with the client certificate (SASL EXTERNAL).
     pub(crate) external: bool,
     pub(crate) tls: Option<Tls>,
 }

@@ -1,4 +1,4 @@
-//! From settings to what rustls wants.
+//! Builds the rustls client configuration.
 
 use std::{fs::File, io, sync::Arc};
 
@@ -23,16 +23,16 @@ const FROM_1_2: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 const ONLY_1_3: &[&SupportedProtocolVersion] = &[&TLS13];
 
 impl Tls {
-    /// What one connection is made with. Reads the files, here and now.
+    /// Builds the configuration for one connection. Blocks while it reads the files.
     ///
     /// # Errors
-    /// `Config` for files that cannot be read or are not what they should be; `Tls` where
-    /// something of our own is made for development.
+    /// `Config` if a file is unreadable or invalid. `Tls` if the CA or client certificate is a
+    /// development certificate and those are not allowed.
     pub(crate) fn client_config(&self) -> Result<ClientConfig> {
-        // Named, and never the process's: that may be another, or none.
+        // The process-wide provider may be a different one, or not installed.
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = verifier::Verifier {
-            real: self.real_verifier(&provider)?,
+            inner: self.chain_verifier(&provider)?,
             provider: Arc::clone(&provider),
             allow_development: self.development,
         };
@@ -45,14 +45,14 @@ impl Tls {
         let Some(client) = &self.client else { return Ok(builder.with_no_client_auth()) };
         let what = "the client certificate";
         let chain = certificates(&client.chain, what)?;
-        self.refuse_marked(&chain, what)?;
+        self.reject_development(&chain, what)?;
         builder
             .with_client_auth_cert(chain, private_key(client)?)
             .map_err(|error| failed("use the client certificate with its key", error))
     }
 
-    /// Who verifies; nobody where that is the policy.
-    fn real_verifier(
+    /// Returns the chain verifier, or `None` if verification is disabled.
+    fn chain_verifier(
         &self,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Option<Arc<dyn ServerCertVerifier>>> {
@@ -68,7 +68,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         for authority in &self.authorities {
             let certificates = certificates(authority, what)?;
-            self.refuse_marked(&certificates, what)?;
+            self.reject_development(&certificates, what)?;
             for certificate in certificates {
                 roots
                     .add(certificate)
@@ -82,12 +82,13 @@ impl Tls {
         Ok(Some(verifier))
     }
 
-    fn refuse_marked(&self, chain: &[CertificateDer<'_>], what: &str) -> Result<()> {
+    fn reject_development(&self, chain: &[CertificateDer<'_>], what: &str) -> Result<()> {
         let marked = chain.iter().any(|one| development::is_marked(one) == Some(true));
         if self.development || !marked {
             return Ok(());
         }
-        let text = format!("configure TLS: use {what}: {DevelopmentCertificate}");
+        let text =
+            format!("cannot configure TLS: refusing to use {what}: {DevelopmentCertificate}");
         Err(Error::new(ErrorKind::Tls, text).with_quoted_source(DevelopmentCertificate))
     }
 }
@@ -116,7 +117,7 @@ fn private_key(client: &ClientCertificate) -> Result<PrivateKeyDer<'static>> {
     })
 }
 
-/// Not the error itself, which shows what it read: that may be the key.
+/// Describes a PEM error without quoting the input, which may be a private key.
 fn malformed(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line; check the line breaks",
@@ -150,11 +151,14 @@ fn trim_lines(pem: &[u8]) -> io::Result<Vec<u8>> {
 
 fn unreadable(pem: &Pem, what: &str, why: &dyn std::fmt::Display) -> Error {
     let from = pem.path().map(|path| format!(" from {}", path.display())).unwrap_or_default();
-    Error::new(ErrorKind::Config, format!("configure TLS: read {what}{from} as PEM: {why}"))
+    Error::new(
+        ErrorKind::Config,
+        format!("cannot configure TLS: failed to read {what}{from} as PEM: {why}"),
+    )
 }
 
 fn failed(action: &str, error: impl Into<BoxError>) -> Error {
     let error = error.into();
-    Error::new(ErrorKind::Config, format!("configure TLS: {action}: {error}"))
+    Error::new(ErrorKind::Config, format!("cannot configure TLS: failed to {action}: {error}"))
         .with_quoted_source(error)
 }

@@ -1,4 +1,4 @@
-//! Certificates that were made for development, and say so.
+//! Detects development certificates.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer as _, x509::X50
 
 use crate::security::MARKER;
 
-/// A certificate is marked as made for development, and that is not allowed.
+/// The error for a development certificate where those are not allowed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DevelopmentCertificate;
 
@@ -22,15 +22,14 @@ impl fmt::Display for DevelopmentCertificate {
 
 impl std::error::Error for DevelopmentCertificate {}
 
-/// Whether a certificate or the authority that signed it has the marker; `None` for what is no
-/// certificate.
+/// Whether the subject or issuer has the marker. `None` if the certificate cannot be parsed.
 pub(super) fn is_marked(certificate: &CertificateDer<'_>) -> Option<bool> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(has_marker(certificate.subject()) || has_marker(certificate.issuer()))
 }
 
 fn has_marker(name: &X509Name<'_>) -> bool {
-    // The bytes, whatever type of string the name is written in.
+    // Comparing bytes works for every ASCII-compatible ASN.1 string type.
     name.iter_organization().any(|organization| {
         organization.as_slice().windows(MARKER.len()).any(|part| part == MARKER.as_bytes())
     })

@@ -1,4 +1,4 @@
-//! What a client demands of TLS.
+//! TLS settings.
 
 mod config;
 mod development;
@@ -63,7 +63,7 @@ struct ClientCertificate {
     key: Pem,
 }
 
-/// Something in PEM, or where it is.
+/// PEM data, in memory or in a file.
 #[derive(Clone)]
 enum Pem {
     Bytes(Arc<[u8]>),
@@ -162,18 +162,18 @@ impl Tls {
         self.client.is_some()
     }
 
-    /// The name to ask for and to verify, `host` being the address's.
+    /// Returns the name for SNI and verification. `host` is the URL's host.
     pub(crate) fn name_for<'a>(&'a self, host: &'a str) -> &'a str {
         self.server_name.as_deref().unwrap_or(host)
     }
 
-    /// Whether a certificate has to hold another name than the address's host.
+    /// Whether a server name overrides the URL's host.
     #[cfg(feature = "management")]
     pub(crate) fn has_server_name(&self) -> bool {
         self.server_name.is_some()
     }
 
-    /// Refuses settings of which one makes the other pointless.
+    /// Rejects contradictory settings and an invalid server name.
     ///
     /// # Errors
     /// `Config`.
@@ -199,7 +199,7 @@ impl Tls {
             }
             _ => return Ok(()),
         };
-        Err(Error::new(ErrorKind::Config, format!("configure TLS: {why}")))
+        Err(Error::new(ErrorKind::Config, format!("cannot configure TLS: {why}")))
     }
 }
 

@@ -97,7 +97,7 @@ const CHILD: &str = "ACEMQ_TEST_PROVIDER_CHILD";
 #[test]
 fn the_process_s_provider_of_cryptography_neither_matters_nor_is_set() {
     if std::env::var_os(CHILD).is_some() {
-        // In a process of its own, since there is one for good.
+        // Runs in a separate process, because the default provider cannot be uninstalled.
         let authority = Authority::new("an authority");
         let tls = Tls::required().authority_pem(authority.pem());
         tls.client_config().unwrap();

@@ -1,4 +1,4 @@
-//! Looks at the broker's certificates.
+//! Verifies the broker's certificate chain.
 
 use std::sync::Arc;
 
@@ -11,12 +11,11 @@ use rustls::{
 
 use super::development::{DevelopmentCertificate, is_marked};
 
-/// Refuses what is marked as made for development, and leaves the rest to another verifier, or to
-/// nobody.
+/// Rejects development certificates unless they are allowed, then delegates to `inner`.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// `None` verifies nothing.
-    pub(super) real: Option<Arc<dyn ServerCertVerifier>>,
+    /// `None` disables verification.
+    pub(super) inner: Option<Arc<dyn ServerCertVerifier>>,
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) allow_development: bool,
 }
@@ -42,9 +41,9 @@ impl ServerCertVerifier for Verifier {
                 }
             }
         }
-        match &self.real {
-            Some(real) => {
-                real.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+        match &self.inner {
+            Some(inner) => {
+                inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
             }
             None => Ok(ServerCertVerified::assertion()),
         }
@@ -56,8 +55,8 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match &self.real {
-            Some(real) => real.verify_tls12_signature(message, certificate, signature),
+        match &self.inner {
+            Some(inner) => inner.verify_tls12_signature(message, certificate, signature),
             None => Ok(HandshakeSignatureValid::assertion()),
         }
     }
@@ -68,15 +67,15 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match &self.real {
-            Some(real) => real.verify_tls13_signature(message, certificate, signature),
+        match &self.inner {
+            Some(inner) => inner.verify_tls13_signature(message, certificate, signature),
             None => Ok(HandshakeSignatureValid::assertion()),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        match &self.real {
-            Some(real) => real.supported_verify_schemes(),
+        match &self.inner {
+            Some(inner) => inner.supported_verify_schemes(),
             None => self.provider.signature_verification_algorithms.supported_schemes(),
         }
     }
