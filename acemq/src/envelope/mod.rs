@@ -57,7 +57,7 @@ pub struct Envelope {
     pub(crate) causation_id: Option<SmallString>,
     pub(crate) origin: Option<SmallString>,
     pub(crate) attempt: u32,
-    /// `None` where the sender did not say: such a message counts as young.
+    /// `None` if the publisher set no time. The age then counts as zero.
     pub(crate) first_seen: Option<SystemTime>,
     pub(crate) error: Option<String>,
     pub(crate) claim: Option<String>,

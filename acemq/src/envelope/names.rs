@@ -1,6 +1,6 @@
 //! The names of the headers on the wire.
 
-/// Headers that begin so belong to the library.
+/// The prefix of headers that are reserved for the library.
 pub(crate) const RESERVED_PREFIX: &str = "x-acemq-";
 
 pub(crate) const ID: &str = "x-acemq-id";
@@ -25,5 +25,5 @@ pub(crate) const REPLAYED_FROM: &str = "acemq-replayed-from";
 pub(crate) const REPLAYED_AT: &str = "acemq-replayed-at";
 pub(crate) const REPLAY_COUNT: &str = "acemq-replay-count";
 pub(crate) const REPLY_TO: &str = "acemq-reply-to";
-/// On a reply: why the responder failed.
+/// The responder's error, on a reply.
 pub(crate) const REPLY_ERROR: &str = "acemq-error";

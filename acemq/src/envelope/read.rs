@@ -11,7 +11,7 @@ use super::{
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
-/// What a delivery says beside its headers.
+/// The delivery's properties and routing, which supply the envelope's defaults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadContext<'a> {
     pub(crate) message_id: Option<&'a str>,
@@ -23,8 +23,8 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) routing_key: &'a str,
 }
 
-/// Reads an envelope. Never fails: every field has a default, so that a message of any publisher
-/// is readable, and what cannot be read counts as not set.
+/// Reads an envelope from any publisher's message. Never fails: a missing or malformed field gets
+/// its default.
 pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
     let id = table
         .text(Usual::Id)
@@ -66,7 +66,7 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
         unknown: headers
             .iter()
             .filter(|(name, _)| match name.as_str() {
-                // Copies keep what cannot be read, for whoever looks at it.
+                // Copies keep a malformed route for diagnosis.
                 ROUTE | ROUTE_POSITION | ROUTE_ID => route.is_none(),
                 name => name.starts_with(RESERVED_PREFIX) && !is_known(name),
             })
@@ -132,7 +132,7 @@ fn is_known(name: &str) -> bool {
         || [ERROR, CLAIM, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY].contains(&name)
 }
 
-/// A text field: a string, bytes that are UTF-8, or any scalar's text form. Empty is absent.
+/// Reads a string, bytes or any scalar as text. An empty value counts as absent.
 pub(crate) fn text(headers: &Headers, name: &str) -> Option<String> {
     let text = match headers.get(name)? {
         HeaderValue::Text(text) => text.clone(),
@@ -148,7 +148,7 @@ pub(crate) fn text(headers: &Headers, name: &str) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// An integer field: any width, or its text form. Anything else is absent.
+/// Reads an integer of any width, or its text form. Other values count as absent.
 pub(crate) fn integer(headers: &Headers, name: &str) -> Option<i64> {
     match headers.get(name)? {
         HeaderValue::Text(text) => text.trim().parse().ok(),
@@ -159,13 +159,12 @@ pub(crate) fn integer(headers: &Headers, name: &str) -> Option<i64> {
     }
 }
 
-/// A counter that starts at 1. A forged or broken one counts as 1.
+/// Reads a counter that starts at 1. A missing or out-of-range value counts as 1.
 fn counter(written: Option<i64>) -> u32 {
     written.and_then(|n| u32::try_from(n).ok()).filter(|n| *n >= 1).unwrap_or(1)
 }
 
-/// A route whose position cannot be read is none: taken for its first step, the message would go
-/// over the way that it has come.
+/// Returns `None` if the position is malformed. Defaulting to 0 would repeat completed steps.
 fn route(headers: &Headers) -> Option<Route> {
     let steps: Vec<String> =
         text(headers, ROUTE)?.split(',').map(|s| s.trim().to_owned()).collect();
@@ -176,7 +175,7 @@ fn route(headers: &Headers) -> Option<Route> {
     Some(Route { steps, position, run_id: text(headers, ROUTE_ID).unwrap_or_default() })
 }
 
-/// The stamp is an RFC 3339 text today; older libraries wrote epoch milliseconds.
+/// Reads the replay time: RFC 3339, or epoch milliseconds from older libraries.
 fn replayed_at(headers: &Headers) -> Option<SystemTime> {
     if let Some(millis) = integer(headers, REPLAYED_AT) {
         return from_epoch_millis(millis);

@@ -8,11 +8,11 @@ use super::{
     write::{self, rfc3339_millis},
 };
 
-/// The stamps as older libraries of the family called them, which no reader sees.
+/// The replay headers of older AceMQ libraries. Their reserved prefix hides them from handlers.
 const OLD_STAMPS: [&str; 3] = ["x-acemq-replayed-from", "x-acemq-replayed-at", OLD_REPLAY_COUNT];
 const OLD_REPLAY_COUNT: &str = "x-acemq-replay-count";
 
-/// What a replay does to a message's headers.
+/// The parameters of [`stamp`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Replay<'a> {
     pub(crate) from: &'a str,
@@ -20,11 +20,10 @@ pub(crate) struct Replay<'a> {
     pub(crate) keep_attempts: bool,
 }
 
-/// Stamps the headers of a message that is replayed; all others stay as they came, also those that
-/// make no sense, because whoever set the message aside may have read them otherwise.
+/// Sets the replay headers. Other headers are kept even if malformed, because the consumer that
+/// dead-lettered the message may understand them.
 ///
-/// The attempts begin anew and the reason is taken off, unless attempts are kept: it tells of the
-/// attempt that it stands with.
+/// Unless `keep_attempts` is set, resets the attempt and removes the last attempt's error.
 pub(crate) fn stamp(headers: &mut Headers, replay: Replay<'_>) {
     if !replay.keep_attempts {
         headers.remove(ERROR);

@@ -17,17 +17,17 @@ use crate::util::SmallString;
 
 /// All headers of a message.
 ///
-/// It dereferences to one map of them all, which is made when it is first asked for: that is for
-/// what happens to few messages. What happens to each uses the methods here.
+/// Dereferencing builds one map of all headers on first use, which allocates. Hot paths use the
+/// inherent methods instead.
 #[derive(Clone, Default)]
 pub(crate) struct HeaderTable {
     usual: [Option<Scalar>; Usual::ALL.len()],
-    /// No name is both here and in its place.
+    /// Never contains a header whose slot is filled.
     others: Headers,
     whole: OnceLock<Headers>,
 }
 
-/// A header that has a place.
+/// A header that has a fixed slot.
 #[derive(Clone, Copy)]
 pub(crate) enum Usual {
     Attempt,
@@ -40,7 +40,7 @@ pub(crate) enum Usual {
     Version,
 }
 
-/// A value of the types that the family writes.
+/// A slot's value. The AceMQ libraries write only these types.
 #[derive(Clone, Debug)]
 pub(crate) enum Scalar {
     Text(SmallString),
@@ -79,17 +79,17 @@ impl Usual {
 }
 
 impl HeaderTable {
-    /// The headers that are in their places.
+    /// Returns the filled slots.
     pub(crate) fn usual(&self) -> impl Iterator<Item = (&'static str, &Scalar)> {
         Usual::ALL.into_iter().filter_map(|usual| Some((usual.name(), self.scalar(usual)?)))
     }
 
-    /// The rest. Every header that is not the library's own is among them.
+    /// Returns the headers that are not in a slot, including all application headers.
     pub(crate) fn others(&self) -> &Headers {
         &self.others
     }
 
-    /// Not for adding a header that has a place.
+    /// Must not be used to add a header that has a slot.
     pub(crate) fn others_mut(&mut self) -> &mut Headers {
         self.whole.take();
         &mut self.others
@@ -102,7 +102,7 @@ impl HeaderTable {
         }
     }
 
-    /// That header, if it is text.
+    /// Returns the header if it is text.
     pub(crate) fn get_str(&self, usual: Usual) -> Option<&str> {
         match self.scalar(usual) {
             Some(Scalar::Text(text)) => Some(text),
@@ -110,7 +110,7 @@ impl HeaderTable {
         }
     }
 
-    /// That header, if it is in its place.
+    /// Returns the value in the header's slot.
     pub(super) fn scalar(&self, usual: Usual) -> Option<&Scalar> {
         self.usual[usual as usize].as_ref()
     }
@@ -136,7 +136,7 @@ impl HeaderTable {
         self.others.is_empty() && self.usual().next().is_none()
     }
 
-    /// Its length on the wire, in bytes.
+    /// Returns the table's length on the wire, in bytes.
     pub(crate) fn encoded_len(&self) -> usize {
         let usual = self.usual().map(|(name, value)| 1 + name.len() + value.encoded_len());
         encoded_len(&self.others) + usual.sum::<usize>()

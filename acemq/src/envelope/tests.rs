@@ -32,7 +32,7 @@ fn vectors() -> Value {
     serde_json::from_str(include_str!("../../tests/vectors/envelope.json")).unwrap()
 }
 
-/// The envelope that a publisher makes of a vector's `given`.
+/// Builds the envelope that a publisher creates from a vector's `given`.
 fn given(case: &Value) -> Envelope {
     let given = &case["given"];
     let text = |field: &str| given[field].as_str().map(str::to_owned);
@@ -85,7 +85,7 @@ fn what_is_written_is_what_the_family_writes() {
     }
 }
 
-/// Whoever reads sees the stamps of a replay among the application's headers as well.
+/// Readers also see the replay headers among the application's headers.
 fn with_stamps_as_headers(mut envelope: Envelope) -> Envelope {
     let stamps = write(&envelope);
     let stamps =
@@ -359,7 +359,7 @@ proptest! {
         for (name, value) in &applications {
             prop_assert_eq!(written.get(name), Some(value), "{}", name);
         }
-        // What a copy says is read back as it was, as often as it is copied.
+        // A copy's headers round-trip.
         prop_assert_eq!(read(&written, context), envelope.next_attempt());
         prop_assert!(envelope.attempt() >= 1 && envelope.version() >= 1);
         prop_assert!(!envelope.id().is_empty() && !envelope.message_type().is_empty());

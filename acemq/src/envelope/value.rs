@@ -54,7 +54,7 @@ pub enum HeaderValue {
     },
     /// Text.
     Text(String),
-    /// A long string that is not valid UTF-8: it travels on as it came.
+    /// A long string that is not valid UTF-8. It is forwarded unchanged.
     OpaqueText(Bytes),
     /// A byte array.
     Bytes(Bytes),

@@ -13,15 +13,15 @@ use crate::{
     util::clock::epoch_millis,
 };
 
-/// Writes everything an envelope says into one header table.
+/// Writes an envelope to a header table.
 ///
-/// Reserved headers are strings and integers only, and one that is not set is left out. What the
-/// application's own headers say already (`acemq-…` of a message on its way) stays as it came.
+/// Reserved headers are strings or integers, and unset ones are omitted. An `acemq-…` header that
+/// is already among the application's headers keeps its value.
 pub(crate) fn write(envelope: &Envelope) -> HeaderTable {
     into_headers(envelope.clone())
 }
 
-/// As [`write`], of an envelope that is not needed any more.
+/// Like [`write`], without cloning the envelope.
 pub(crate) fn into_headers(envelope: Envelope) -> HeaderTable {
     let mut headers = envelope.headers;
     headers.extend(envelope.unknown);
@@ -71,13 +71,13 @@ pub(crate) fn into_headers(envelope: Envelope) -> HeaderTable {
     table
 }
 
-/// A 32-bit integer as the family writes it, or a wider one for what somebody made larger.
+/// Uses 32 bits like the other AceMQ libraries, or 64 if the value does not fit.
 pub(super) fn integer(value: impl TryInto<i64>) -> Scalar {
     let value = value.try_into().unwrap_or(i64::MAX);
     i32::try_from(value).map_or(Scalar::I64(value), Scalar::I32)
 }
 
-/// RFC 3339 in UTC with milliseconds and `Z`; `None` for a time that the form cannot say.
+/// Formats RFC 3339 in UTC with milliseconds. Returns `None` if the time is out of range.
 pub(super) fn rfc3339_millis(at: SystemTime) -> Option<String> {
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
@@ -85,22 +85,21 @@ pub(super) fn rfc3339_millis(at: SystemTime) -> Option<String> {
     OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format(format).ok()
 }
 
-/// Refuses a header of the application's that carries a reserved name or one that does not fit
-/// the wire.
+/// Rejects an application header with a reserved name.
 pub(crate) fn check_application_header(name: &str) -> Result<()> {
     if name.starts_with(RESERVED_PREFIX) {
         return Err(Error::new(
             ErrorKind::Encode,
             format!(
-                "set header `{name}`: the prefix `{RESERVED_PREFIX}` is reserved; use another \
-                 name, or the method for that field"
+                "cannot set header `{name}`: the prefix `{RESERVED_PREFIX}` is reserved; use \
+                 another name, or the method for that field"
             ),
         ));
     }
     Ok(())
 }
 
-/// Leaves the reserved names out of a whole map of headers, as the family does.
+/// Drops the reserved headers, as the other AceMQ libraries do.
 pub(crate) fn strip_reserved(headers: Headers) -> impl Iterator<Item = (String, HeaderValue)> {
     headers.into_iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX))
 }
