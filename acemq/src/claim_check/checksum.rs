@@ -25,8 +25,8 @@ pub(super) fn verify(action: &str, key: &str, payload: &[u8]) -> Result<()> {
         return Err(Error::new(
             ErrorKind::Decode,
             format!(
-                "{action}: checksum mismatch, the payload was truncated or modified; restore it \
-                 and replay the message"
+                "cannot {action}: checksum mismatch, the payload was truncated or modified; \
+                 restore it and replay the message"
             ),
         ));
     }

@@ -16,9 +16,9 @@ use crate::{
     runtime::store_call::with_retries,
 };
 
-/// Bodies of that many bytes and more go to the store, unless set otherwise.
+/// The default minimum size of a stored body, in bytes.
 const DEFAULT_THRESHOLD: usize = 64 * 1024;
-/// How long one call of the store may take, unless set otherwise.
+/// The default timeout of one store call.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A codec wrapper that puts large bodies in a store and publishes their keys.
@@ -157,7 +157,10 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
         if !key::is_key(&key) {
             return Err(Error::new(
                 ErrorKind::Encode,
-                format!("{action}: the store returned the invalid key {}", key::shown(&key)),
+                format!(
+                    "cannot {action}: the store returned the invalid key {}",
+                    key::display(&key)
+                ),
             ));
         }
         Ok(frame::stored(&key))
@@ -173,7 +176,10 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
 
     async fn fetch(&self, key: &[u8]) -> Result<Bytes> {
         let key = std::str::from_utf8(key).map_err(|_| {
-            Error::new(ErrorKind::Decode, "look up a claim check: its key is not valid UTF-8")
+            Error::new(
+                ErrorKind::Decode,
+                "cannot look up a claim check: its key is not valid UTF-8",
+            )
         })?;
         key::check(key)?;
         let action = format!("fetch payload {key:?} from the claim-check store");
@@ -182,23 +188,23 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::new(
                 ErrorKind::NotFound,
                 format!(
-                    "{action}: the store no longer holds it; it was deleted or has expired, or \
-                     the publisher uses a different store"
+                    "cannot {action}: the store no longer holds it; it was deleted or has expired, \
+                     or the publisher uses a different store"
                 ),
             )
             .with_source(error)),
-            Err(error) if beyond_help(&error) || error.is_transient() => Err(error),
-            // A login or a permission that is refused says nothing about the object.
+            Err(error) if is_permanent(&error) || error.is_transient() => Err(error),
+            // An authentication or permission error can be fixed, so the message is retried.
             Err(error) => {
-                Err(Error::new(ErrorKind::Store, format!("{action}: the store is unavailable"))
-                    .with_source(error))
+                let text = format!("cannot {action}: the store is unavailable");
+                Err(Error::new(ErrorKind::Store, text).with_source(error))
             }
         }
     }
 }
 
-/// Whether the object itself is what is wrong.
-fn beyond_help(error: &Error) -> bool {
+/// Whether the object is corrupt or too large, so that a retry cannot help.
+fn is_permanent(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Decode | ErrorKind::TooLarge)
 }
 

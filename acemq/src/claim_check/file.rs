@@ -111,7 +111,7 @@ impl ClaimCheckStore for FileClaimCheckStore {
 }
 
 fn failed(action: &str, cause: io::Error) -> Error {
-    Error::new(ErrorKind::Store, format!("{action}: {cause}")).with_quoted_source(cause)
+    Error::new(ErrorKind::Store, format!("cannot {action}: {cause}")).with_quoted_source(cause)
 }
 
 fn write(directory: &Path, key: &str, payload: &[u8]) -> io::Result<()> {
@@ -120,11 +120,11 @@ fn write(directory: &Path, key: &str, payload: &[u8]) -> io::Result<()> {
         file.write_all(payload)?;
         file.sync_all()?;
         fs::rename(&partial, directory.join(key))?;
-        // The name is on the disk only when its directory is.
+        // A rename is durable only after its directory is synced.
         sync(directory)
     });
     if written.is_err() {
-        // Best effort: whoever cleans up knows what it is by its name.
+        // Best effort: a cleanup job can recognize the file by its suffix.
         let _ = fs::remove_file(&partial);
     }
     written
@@ -135,23 +135,23 @@ fn create(directory: &Path, file: &Path) -> io::Result<File> {
     options.write(true).create_new(true);
     match options.open(file) {
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
-            make(directory)?;
+            create_dir_synced(directory)?;
             options.open(file)
         }
         opened => opened,
     }
 }
 
-/// Makes a directory that outlives a loss of power, with those above it that are missing.
-fn make(directory: &Path) -> io::Result<()> {
+/// Creates a directory and its missing parents, and syncs each new entry.
+fn create_dir_synced(directory: &Path) -> io::Result<()> {
     if directory.as_os_str().is_empty() || directory.is_dir() {
         return Ok(());
     }
-    let above = directory.parent().unwrap_or_else(|| Path::new(""));
-    make(above)?;
+    let parent = directory.parent().unwrap_or_else(|| Path::new(""));
+    create_dir_synced(parent)?;
     match fs::create_dir(directory) {
         Err(cause) if cause.kind() != io::ErrorKind::AlreadyExists => Err(cause),
-        Ok(()) | Err(_) => sync(above),
+        Ok(()) | Err(_) => sync(parent),
     }
 }
 
@@ -161,33 +161,34 @@ fn sync(directory: &Path) -> io::Result<()> {
     File::open(if here { Path::new(".") } else { directory })?.sync_all()
 }
 
-/// Elsewhere a directory cannot be opened as a file, and the system sees to its entries.
+/// Other platforms cannot open a directory as a file.
 #[cfg(not(unix))]
 fn sync(_directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
 fn read(action: &str, path: &Path, largest: u64) -> Result<Bytes> {
-    let unread = |cause| unread(action, path, cause);
+    let read_error = |cause| read_error(action, path, cause);
     // Checked before opening: a named pipe would block, and a link could lead out of the store.
-    let entry = fs::symlink_metadata(path).map_err(unread)?;
+    let entry = fs::symlink_metadata(path).map_err(read_error)?;
     if !entry.is_file() {
-        let text = format!("{action}: not a regular file (symbolic links are not followed)");
+        let text = format!("cannot {action}: not a regular file (symbolic links are not followed)");
         return Err(Error::new(ErrorKind::NotFound, text));
     }
-    let changed =
-        || Error::new(ErrorKind::Store, format!("{action}: the file changed during the read"));
-    let file = File::open(path).map_err(unread)?;
-    let about = file.metadata().map_err(unread)?;
-    if !same_file(&entry, &about) {
+    let changed = || {
+        Error::new(ErrorKind::Store, format!("cannot {action}: the file changed during the read"))
+    };
+    let file = File::open(path).map_err(read_error)?;
+    let metadata = file.metadata().map_err(read_error)?;
+    if !same_file(&entry, &metadata) {
         return Err(changed());
     }
-    if about.len() > largest {
-        return Err(too_large(action, about.len(), largest));
+    if metadata.len() > largest {
+        return Err(too_large(action, metadata.len(), largest));
     }
-    let mut payload = buffer(action, about.len())?;
-    (&file).take(about.len()).read_to_end(&mut payload).map_err(unread)?;
-    if (payload.len() as u64) < about.len() || (&file).read(&mut [0]).map_err(unread)? > 0 {
+    let mut payload = buffer(action, metadata.len())?;
+    (&file).take(metadata.len()).read_to_end(&mut payload).map_err(read_error)?;
+    if (payload.len() as u64) < metadata.len() || (&file).read(&mut [0]).map_err(read_error)? > 0 {
         return Err(changed());
     }
     Ok(payload.into())
@@ -205,17 +206,17 @@ fn same_file(checked: &Metadata, opened: &Metadata) -> bool {
     (checked.len(), checked.modified().ok()) == (opened.len(), opened.modified().ok())
 }
 
-/// Tells a payload that is gone from one that cannot be read now.
-fn unread(action: &str, path: &Path, cause: io::Error) -> Error {
+/// Distinguishes a missing payload from a temporarily unreadable one.
+fn read_error(action: &str, path: &Path, cause: io::Error) -> Error {
     if cause.kind() != io::ErrorKind::NotFound {
         return failed(action, cause);
     }
-    // A disk that is not mounted says nothing about what is on it.
+    // An unmounted disk does not mean that the payload is lost.
     let (kind, what) = match path.parent() {
         Some(directory) if !directory.as_os_str().is_empty() && !directory.is_dir() => {
             (ErrorKind::Store, "no such directory; is the disk mounted?")
         }
         Some(_) | None => (ErrorKind::NotFound, "not found"),
     };
-    Error::new(kind, format!("{action}: {what}")).with_source(cause)
+    Error::new(kind, format!("cannot {action}: {what}")).with_source(cause)
 }

@@ -8,17 +8,17 @@ use crate::codec::framed::CLAIM_CHECK as MARK;
 
 const INLINE: u8 = 0;
 const STORED: u8 = 1;
-/// How many bytes stand before the payload or the key.
+/// The length of the prefix before the payload or key.
 pub(super) const PREFIX: usize = 3;
 
-/// What a body is.
+/// A classified body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Frame<'a> {
-    /// No frame: the payload as it is.
+    /// An unframed payload.
     Absent,
     /// The payload follows the prefix.
     Inline,
-    /// The payload is in the store under this key, which anybody may have written.
+    /// The payload is stored under this key, which is untrusted input.
     Stored(&'a [u8]),
 }
 
@@ -32,12 +32,12 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A body that carries its payload.
+/// Frames an inline payload.
 pub(super) fn inline(payload: &[u8]) -> Bytes {
     framed(INLINE, payload)
 }
 
-/// A body that stands for the payload under that key.
+/// Frames the key of a stored payload.
 pub(super) fn stored(key: &str) -> Bytes {
     framed(STORED, key.as_bytes())
 }

@@ -2,21 +2,20 @@
 
 use crate::error::{Error, ErrorKind, Result};
 
-const LONGEST: usize = 128;
+const MAX_KEY_LEN: usize = 128;
 
 /// The suffix of a file that is still being written.
 pub(super) const PARTIAL: &str = ".partial";
 
-/// Whether a text is a key: no path, no empty text, nothing that a file system or a store's
-/// address would read in a way of its own.
+/// Whether `text` is a valid key. The alphabet excludes path separators and URL syntax.
 pub(super) fn is_key(text: &str) -> bool {
     let bytes = text.as_bytes();
-    bytes.len() <= LONGEST
+    bytes.len() <= MAX_KEY_LEN
         && bytes.first().is_some_and(u8::is_ascii_alphanumeric)
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
 }
 
-/// Refuses what is no key.
+/// Rejects an invalid key.
 pub(super) fn check(text: &str) -> Result<()> {
     if is_key(text) {
         return Ok(());
@@ -24,9 +23,9 @@ pub(super) fn check(text: &str) -> Result<()> {
     Err(Error::new(
         ErrorKind::Decode,
         format!(
-            "look up a claim check: invalid key {}; expected 1 to {LONGEST} letters, digits, \
-             '.', '_' or '-', starting with a letter or digit",
-            shown(text)
+            "cannot look up a claim check: invalid key {}; expected 1 to {MAX_KEY_LEN} letters, \
+             digits, '.', '_' or '-', starting with a letter or digit",
+            display(text)
         ),
     ))
 }
@@ -36,15 +35,15 @@ pub(super) fn check_complete(key: &str) -> Result<()> {
     check(key)?;
     // Some file systems ignore case and trailing dots.
     if key.trim_end_matches('.').to_ascii_lowercase().ends_with(PARTIAL) {
-        let text = format!("look up a claim check: {key:?} names an incomplete write");
+        let text = format!("cannot look up a claim check: {key:?} names an incomplete write");
         return Err(Error::new(ErrorKind::Decode, text));
     }
     Ok(())
 }
 
-/// A text that may be anything, safe to print: quoted, escaped and cut.
-pub(super) fn shown(text: &str) -> String {
-    let start: String = text.chars().take(LONGEST).collect();
+/// Quotes, escapes and truncates untrusted text for an error message.
+pub(super) fn display(text: &str) -> String {
+    let start: String = text.chars().take(MAX_KEY_LEN).collect();
     let cut = if start.len() < text.len() { "…" } else { "" };
     format!("{start:?}{cut}")
 }

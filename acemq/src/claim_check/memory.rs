@@ -1,15 +1,14 @@
 //! The in-memory store.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, fmt, sync::Arc};
 
 use bytes::Bytes;
 
 use super::{ClaimCheckStore, checksum, key};
-use crate::error::{Error, ErrorKind, Result};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    util::sync::Mutex,
+};
 
 /// Stores payloads in memory, for tests. They are visible only to this process and kept until
 /// deleted or the process exits. Cheap to clone; clones share their contents.
@@ -41,17 +40,13 @@ impl MemoryClaimCheckStore {
     /// Returns the number of payloads.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.lock().len()
+        self.objects.lock().len()
     }
 
     /// Returns whether the store is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.lock().is_empty()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Bytes>> {
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.lock().is_empty()
     }
 }
 
@@ -65,23 +60,23 @@ impl ClaimCheckStore for MemoryClaimCheckStore {
     async fn put(&self, payload: Bytes) -> Result<String> {
         // `get` need not verify the checksum: `Bytes` is immutable.
         let key = checksum::new_key(&payload);
-        self.lock().insert(key.clone(), payload);
+        self.objects.lock().insert(key.clone(), payload);
         Ok(key)
     }
 
     async fn get(&self, key: &str) -> Result<Bytes> {
         key::check(key)?;
-        self.lock().get(key).cloned().ok_or_else(|| {
+        self.objects.lock().get(key).cloned().ok_or_else(|| {
             Error::new(
                 ErrorKind::NotFound,
-                format!("get {key:?} from the in-memory store: not found"),
+                format!("cannot get {key:?} from the in-memory store: not found"),
             )
         })
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
         key::check(key)?;
-        self.lock().remove(key);
+        self.objects.lock().remove(key);
         Ok(())
     }
 }

@@ -46,8 +46,7 @@ use crate::{
     util::counted,
 };
 
-/// The largest object that a store takes and gives, in bytes, unless set otherwise: 1 GiB. It is
-/// held in memory as a whole.
+/// The default payload size limit, in bytes. Payloads are held in memory in full.
 const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 
 /// Payload storage for [`ClaimCheck`].
@@ -86,7 +85,7 @@ const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 ///     }
 ///
 ///     async fn get(&self, key: &str) -> Result<Bytes> {
-///         let row = self.select(key).await?; // an error here is transient: tried again
+///         let row = self.select(key).await?; // a transient error here is retried
 ///         row.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("find row {key}")))
 ///     }
 ///
@@ -120,19 +119,19 @@ pub trait ClaimCheckStore: Send + Sync + 'static {
     fn delete(&self, key: &str) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// A payload or an object over the limit of its store.
+/// The error for a payload over the store's size limit.
 fn too_large(action: &str, bytes: u64, limit: u64) -> Error {
     Error::new(
         ErrorKind::TooLarge,
         format!(
-            "{action}: the payload has {}, over the limit of {limit}; raise `largest_object` if \
-             memory allows",
+            "cannot {action}: the payload has {}, over the limit of {limit}; raise \
+             `largest_object` if memory allows",
             counted(bytes, "byte")
         ),
     )
 }
 
-/// An empty buffer for that many bytes, or an error where there is no memory for them.
+/// Allocates an empty buffer with this capacity. Returns an error instead of aborting.
 fn buffer(action: &str, bytes: u64) -> Result<Vec<u8>> {
     let mut buffer = Vec::new();
     let reserved = usize::try_from(bytes).ok().map(|bytes| buffer.try_reserve_exact(bytes));
@@ -140,7 +139,7 @@ fn buffer(action: &str, bytes: u64) -> Result<Vec<u8>> {
         Some(Ok(())) => Ok(buffer),
         Some(Err(_)) | None => Err(Error::new(
             ErrorKind::TooLarge,
-            format!("{action}: cannot allocate {}", counted(bytes, "byte")),
+            format!("cannot {action}: not enough memory for {}", counted(bytes, "byte")),
         )),
     }
 }
@@ -152,7 +151,7 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let doing = action.clone();
     tokio::task::spawn_blocking(move || work(&doing)).await.map_err(|cause| {
-        Error::new(ErrorKind::Store, format!("{action}: the blocking task failed"))
+        Error::new(ErrorKind::Store, format!("cannot {action}: the blocking task failed"))
             .with_source(cause)
     })?
 }

@@ -14,12 +14,11 @@ use crate::{
     util::counted,
 };
 
-/// A payload of more bytes than that goes up in parts of that many: an HTTP client gives each
-/// request a time of its own, which one request for everything may not be able to keep. S3 wants
-/// parts of 5 MiB at least.
-const PART: usize = 8 * 1024 * 1024;
-/// How many parts are under way at once.
-const PARTS_AT_ONCE: usize = 4;
+/// The multipart threshold and part size. HTTP timeouts apply per request, so one large request
+/// could time out. S3 requires parts of at least 5 MiB.
+const PART_SIZE: usize = 8 * 1024 * 1024;
+/// The maximum number of concurrent part uploads.
+const CONCURRENT_PARTS: usize = 4;
 
 /// Stores payloads through the `object_store` crate. Requires the `object-store` feature.
 ///
@@ -86,37 +85,37 @@ impl ObjectClaimCheckStore {
     }
 
     async fn upload(&self, path: &Path, payload: &Bytes) -> object_store::Result<()> {
-        if payload.len() <= PART {
+        if payload.len() <= PART_SIZE {
             let options = PutOptions::default();
             self.objects.put_opts(path, payload.clone().into(), options).await?;
             return Ok(());
         }
         let options = PutMultipartOptions::default();
         let mut upload = self.objects.put_multipart_opts(path, options).await?;
-        let parts = (0..payload.len()).step_by(PART).map(|start| {
-            let end = payload.len().min(start + PART);
+        let parts = (0..payload.len()).step_by(PART_SIZE).map(|start| {
+            let end = payload.len().min(start + PART_SIZE);
             upload.put_part(payload.slice(start..end).into())
         });
-        let sent = stream::iter(parts).buffer_unordered(PARTS_AT_ONCE).try_collect::<()>().await;
+        let sent = stream::iter(parts).buffer_unordered(CONCURRENT_PARTS).try_collect::<()>().await;
         let complete = match sent {
             Ok(()) => upload.complete().await.map(drop),
             Err(error) => Err(error),
         };
         if complete.is_err() {
-            // Best effort: the bucket's rule ends what is left.
+            // Best effort: the bucket's lifecycle rule removes leftover parts.
             let _ = upload.abort().await;
         }
         complete
     }
 
-    /// A bucket that is not there, or a proxy before it, says the same of each object as one that
-    /// has lost it, and that is no reason to give up a message.
-    async fn is_there(&self, action: &str) -> Result<()> {
+    /// Checks that the bucket can be listed. A missing bucket or a proxy also returns "not found",
+    /// which must not park the message.
+    async fn check_bucket(&self, action: &str) -> Result<()> {
         match self.objects.list(Some(&self.prefix)).next().await {
             Some(Err(cause)) => {
                 let text = format!(
-                    "{action}: not found, and listing failed; does the bucket exist, and do the \
-                     credentials allow listing it?"
+                    "cannot {action}: not found, and listing failed; does the bucket exist, and do \
+                     the credentials allow listing it?"
                 );
                 Err(Error::new(ErrorKind::Store, text).with_source(cause))
             }
@@ -135,19 +134,19 @@ impl ObjectClaimCheckStore {
         let mut pieces = found.into_stream();
         while let Some(piece) = pieces.try_next().await.map_err(failed)? {
             if (payload.len() + piece.len()) as u64 > size {
-                return Err(torn(action, "longer", size));
+                return Err(size_mismatch(action, "longer", size));
             }
             payload.extend_from_slice(&piece);
         }
         if (payload.len() as u64) < size {
-            return Err(torn(action, "shorter", size));
+            return Err(size_mismatch(action, "shorter", size));
         }
         Ok(payload.into())
     }
 }
 
 impl fmt::Debug for ObjectClaimCheckStore {
-    // The store's own debug form may show its login.
+    // The inner store's `Debug` output may contain credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ObjectClaimCheckStore")
             .field("objects", &format_args!("{}", self.objects))
@@ -176,7 +175,7 @@ impl ClaimCheckStore for ObjectClaimCheckStore {
         let action = format!("get {path} from {}", self.objects);
         let payload = match self.download(&action, &path).await {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.is_there(&action).await?;
+                self.check_bucket(&action).await?;
                 return Err(error);
             }
             got => got?,
@@ -195,10 +194,13 @@ impl ClaimCheckStore for ObjectClaimCheckStore {
     }
 }
 
-fn torn(action: &str, what: &str, size: u64) -> Error {
+fn size_mismatch(action: &str, what: &str, size: u64) -> Error {
     Error::new(
         ErrorKind::Store,
-        format!("{action}: the download is {what} than the reported {}", counted(size, "byte")),
+        format!(
+            "cannot {action}: the download is {what} than the reported {}",
+            counted(size, "byte")
+        ),
     )
 }
 
@@ -218,5 +220,5 @@ fn failed(action: &str, cause: object_store::Error) -> Error {
         }
         _ => (ErrorKind::Store, "the request failed"),
     };
-    Error::new(kind, format!("{action}: {what}")).with_source(cause)
+    Error::new(kind, format!("cannot {action}: {what}")).with_source(cause)
 }

@@ -25,7 +25,7 @@ fn stands_for(key: impl AsRef<[u8]>) -> Bytes {
     Bytes::from([b"\xac\x01\x01", key.as_ref()].concat())
 }
 
-/// A store that answers as it is told, and then no more.
+/// A store that returns scripted results.
 #[derive(Clone, Default)]
 struct Scripted {
     answers: Arc<Mutex<VecDeque<Answer>>>,
@@ -286,7 +286,7 @@ async fn only_what_is_wrong_with_the_object_itself_parks_its_message() {
         (ErrorKind::NotFound, ErrorKind::NotFound),
         (ErrorKind::TooLarge, ErrorKind::TooLarge),
         (ErrorKind::Decode, ErrorKind::Decode),
-        // These are about who asks.
+        // These concern the caller's credentials, not the object.
         (ErrorKind::Refused, ErrorKind::Store),
         (ErrorKind::Authentication, ErrorKind::Store),
         (ErrorKind::Config, ErrorKind::Store),
