@@ -1,9 +1,12 @@
 //! The in-memory schema registry.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry};
-use crate::error::{Error, ErrorKind, Result};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    util::sync::Mutex,
+};
 
 /// An in-memory schema registry, **for tests only**. Cheap to clone; clones share their schemas.
 ///
@@ -23,10 +26,6 @@ impl MemorySchemaRegistry {
         );
         Self(Arc::default())
     }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<RegisteredSchema>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Default for MemorySchemaRegistry {
@@ -43,7 +42,7 @@ impl SchemaRegistry for MemorySchemaRegistry {
         definition: &str,
     ) -> Result<SchemaId> {
         RegisteredSchema::check(subject, format, definition)?;
-        let mut schemas = self.lock();
+        let mut schemas = self.0.lock();
         if let Some(known) = schemas.iter().find(|known| known.definition == definition) {
             if known.format == *format {
                 return Ok(known.id);
@@ -51,15 +50,15 @@ impl SchemaRegistry for MemorySchemaRegistry {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
-                    "register a schema of subject {subject:?} as {format}: already registered as \
-                     {}, with id {}",
+                    "cannot register a schema of subject {subject:?} as {format}: already \
+                     registered as {}, with id {}",
                     known.format, known.id
                 ),
             ));
         }
         let id =
             u32::try_from(schemas.len() + 1).ok().and_then(SchemaId::new).ok_or_else(|| {
-                Error::new(ErrorKind::TooLarge, "register a schema: all IDs are in use")
+                Error::new(ErrorKind::TooLarge, "cannot register a schema: all IDs are in use")
             })?;
         let versions = schemas.iter().filter(|schema| schema.subject == subject).count();
         let version = u32::try_from(versions + 1).unwrap_or(u32::MAX);
@@ -68,11 +67,11 @@ impl SchemaRegistry for MemorySchemaRegistry {
     }
 
     async fn by_id(&self, id: SchemaId) -> Result<Option<RegisteredSchema>> {
-        Ok(self.lock().iter().find(|schema| schema.id == id).cloned())
+        Ok(self.0.lock().iter().find(|schema| schema.id == id).cloned())
     }
 
     async fn versions(&self, subject: &str) -> Result<Vec<RegisteredSchema>> {
-        let schemas = self.lock();
+        let schemas = self.0.lock();
         Ok(schemas.iter().filter(|schema| schema.subject == subject).cloned().collect())
     }
 }

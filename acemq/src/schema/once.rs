@@ -1,28 +1,24 @@
 //! A single-flight cache of immutable values.
 
-use std::{
-    collections::HashMap,
-    hash::Hash,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 use futures_util::future::{FutureExt, Shared, WeakShared};
 
 use crate::{
     error::{Error, Result},
-    util::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
-/// What was answered is kept for good; "not there" and failures are not kept. Whoever asks while
-/// the same is being asked gets the same answer, a failure included.
+/// Caches values forever, but not misses or errors. Concurrent lookups of one key share a single
+/// result, including an error.
 pub(super) struct Once<K, V>(Mutex<HashMap<K, State<V>>>);
 
-type Question<V> = BoxFuture<'static, Result<Option<V>, Arc<Error>>>;
+type Lookup<V> = BoxFuture<'static, Result<Option<V>, Arc<Error>>>;
 
 enum State<V> {
-    Known(V),
-    /// Ends with the last of those who wait for it.
-    Asked(WeakShared<Question<V>>),
+    Ready(V),
+    /// Weak, so the lookup is cancelled when its last waiter is dropped.
+    Pending(WeakShared<Lookup<V>>),
 }
 
 impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
@@ -30,18 +26,18 @@ impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
         Self(Mutex::new(HashMap::new()))
     }
 
-    pub(super) async fn get<F>(&self, key: K, ask: impl FnOnce() -> F) -> Result<Option<V>>
+    pub(super) async fn get<F>(&self, key: K, load: impl FnOnce() -> F) -> Result<Option<V>>
     where
         F: Future<Output = Result<Option<V>>> + Send + 'static,
     {
-        let question = match self.known_or_asked(&key, ask) {
-            Ok(known) => return Ok(Some(known)),
-            Err(question) => question,
+        let lookup = match self.cached_or_pending(&key, load) {
+            Ok(value) => return Ok(Some(value)),
+            Err(lookup) => lookup,
         };
-        let waiting = Waiting { all: self, key, question };
-        match waiting.question.clone().await {
+        let waiter = Waiter { cache: self, key, lookup };
+        match waiter.lookup.clone().await {
             Ok(Some(value)) => {
-                self.lock().insert(waiting.key.clone(), State::Known(value.clone()));
+                self.0.lock().insert(waiter.key.clone(), State::Ready(value.clone()));
                 Ok(Some(value))
             }
             Ok(None) => Ok(None),
@@ -49,48 +45,47 @@ impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
         }
     }
 
-    fn known_or_asked<F>(&self, key: &K, ask: impl FnOnce() -> F) -> Result<V, Shared<Question<V>>>
+    fn cached_or_pending<F>(
+        &self,
+        key: &K,
+        load: impl FnOnce() -> F,
+    ) -> Result<V, Shared<Lookup<V>>>
     where
         F: Future<Output = Result<Option<V>>> + Send + 'static,
     {
-        let mut all = self.lock();
-        match all.get(key) {
-            Some(State::Known(value)) => return Ok(value.clone()),
-            Some(State::Asked(question)) => {
-                if let Some(question) = question.upgrade() {
-                    return Err(question);
+        let mut entries = self.0.lock();
+        match entries.get(key) {
+            Some(State::Ready(value)) => return Ok(value.clone()),
+            Some(State::Pending(lookup)) => {
+                if let Some(lookup) = lookup.upgrade() {
+                    return Err(lookup);
                 }
             }
             None => {}
         }
-        let question: Question<V> = Box::pin(ask().map(|answer| answer.map_err(Arc::new)));
-        let question = question.shared();
-        if let Some(asked) = question.downgrade() {
-            all.insert(key.clone(), State::Asked(asked));
+        let lookup: Lookup<V> = Box::pin(load().map(|result| result.map_err(Arc::new)));
+        let lookup = lookup.shared();
+        if let Some(weak) = lookup.downgrade() {
+            entries.insert(key.clone(), State::Pending(weak));
         }
-        Err(question)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<K, State<V>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        Err(lookup)
     }
 }
 
-/// Somebody who waits for an answer. Whatever ends the waiting, a question without an answer is
-/// not kept: a flood of unknown keys would fill the memory.
-struct Waiting<'a, K: Eq + Hash + Clone, V: Clone + Send + 'static> {
-    all: &'a Once<K, V>,
+/// Removes the pending entry on drop. Otherwise a flood of unknown keys would exhaust memory.
+struct Waiter<'a, K: Eq + Hash + Clone, V: Clone + Send + 'static> {
+    cache: &'a Once<K, V>,
     key: K,
-    question: Shared<Question<V>>,
+    lookup: Shared<Lookup<V>>,
 }
 
-impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Drop for Waiting<'_, K, V> {
+impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Drop for Waiter<'_, K, V> {
     fn drop(&mut self) {
-        let mut all = self.all.lock();
-        // Others that wait for it would miss those who ask from now on, and they it: no harm, the
-        // answers are the same.
-        if matches!(all.get(&self.key), Some(State::Asked(_))) {
-            all.remove(&self.key);
+        let mut entries = self.cache.0.lock();
+        // If other waiters remain, a later caller starts a second lookup. That is harmless, because
+        // values are immutable.
+        if matches!(entries.get(&self.key), Some(State::Pending(_))) {
+            entries.remove(&self.key);
         }
     }
 }
@@ -111,7 +106,7 @@ mod tests {
         let failed = once.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
         assert!(failed.unwrap_err().is_transient());
         assert_eq!(once.get(1, || async { Ok(None) }).await.unwrap(), None);
-        assert!(once.lock().is_empty());
+        assert!(once.0.lock().is_empty());
         assert_eq!(once.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
         let kept = once.get(1, || async { Ok(Some(8)) }).await.unwrap();
         assert_eq!(kept, Some(7));
@@ -136,11 +131,11 @@ mod tests {
             let (once, asked, answer) =
                 (Arc::clone(&once), Arc::clone(&asked), Arc::clone(&answer));
             waiting.spawn(async move {
-                let ask = || async move {
+                let load = || async move {
                     answer.notified().await;
                     Ok(Some(asked.fetch_add(1, Ordering::Relaxed)))
                 };
-                once.get(1, ask).await.unwrap()
+                once.get(1, load).await.unwrap()
             });
         }
         tokio::task::yield_now().await;
@@ -154,7 +149,7 @@ mod tests {
         let once = Once::new();
         let forever = once.get(1, std::future::pending);
         assert_eq!(forever.now_or_never().map(Result::unwrap), None);
-        assert!(once.lock().is_empty());
+        assert!(once.0.lock().is_empty());
         assert_eq!(once.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
     }
 }

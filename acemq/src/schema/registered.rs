@@ -7,7 +7,7 @@ use crate::{
     util::sha256_hex,
 };
 
-/// The longest subject and format in characters: the columns of the family's table.
+/// The column widths, in characters, of the table that all AceMQ libraries share.
 const MAX_SUBJECT: usize = 255;
 const MAX_FORMAT: usize = 32;
 
@@ -139,7 +139,8 @@ impl RegisteredSchema {
             } else {
                 continue;
             };
-            let message = format!("register a schema of subject {subject:?}: its {part} {fault}");
+            let message =
+                format!("cannot register a schema of subject {subject:?}: its {part} {fault}");
             return Err(Error::new(kind, message));
         }
         Ok(())
