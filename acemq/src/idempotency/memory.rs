@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -12,15 +12,18 @@ use uuid::Uuid;
 use super::{Claim, DEFAULT_LEASE, DEFAULT_RETENTION, IdempotencyStore, Lease};
 use crate::{
     error::{Error, ErrorKind, Result},
-    util::clock::{CENTURY, Clock},
+    util::{
+        clock::{CENTURY, Clock},
+        sync::Mutex,
+    },
 };
 
 const DEFAULT_CAPACITY: usize = 100_000;
-/// The longest key in bytes: the SQL stores' column is that wide, and a test against this store
-/// must not be kinder than production.
+/// The maximum key length in bytes. It matches the SQL stores, so tests fail where production
+/// would.
 const MAX_KEY: usize = 255;
-/// A lease or retention of nothing would let everybody own everything.
-const SHORTEST: Duration = Duration::from_millis(1);
+/// The minimum lease and retention. With zero, every key would expire as soon as it is claimed.
+const MIN_DURATION: Duration = Duration::from_millis(1);
 
 /// An in-memory idempotency store, for tests and for a single process that may lose its keys on
 /// restart. Cheap to clone; clones share their keys.
@@ -52,15 +55,15 @@ pub struct MemoryIdempotencyStore {
 #[derive(Default)]
 struct Keys {
     entries: HashMap<Arc<str>, Entry>,
-    /// The same keys by when they expire, claims and confirmations apart: the first of each is
-    /// the one to sweep or evict.
+    /// Expiry indexes, one for claims and one for confirmations. Sweeps and evictions start at the
+    /// front.
     claims: BTreeSet<(SystemTime, Arc<str>)>,
     confirmations: BTreeSet<(SystemTime, Arc<str>)>,
     evictions: u64,
 }
 
 struct Entry {
-    /// Whose claim it is; `None` once confirmed.
+    /// The claim's fencing token, or `None` once confirmed.
     token: Option<String>,
     expires_at: SystemTime,
 }
@@ -82,14 +85,14 @@ impl MemoryIdempotencyStore {
     /// least 1 ms, at most the retention.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
-        self.lease = lease.max(SHORTEST);
+        self.lease = lease.max(MIN_DURATION);
         self
     }
 
     /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
-        self.retention = retention.clamp(SHORTEST, CENTURY);
+        self.retention = retention.clamp(MIN_DURATION, CENTURY);
         self
     }
 
@@ -104,11 +107,7 @@ impl MemoryIdempotencyStore {
     /// duplicate through: if this grows, raise the capacity or use another store.
     #[must_use]
     pub fn evictions(&self) -> u64 {
-        self.keys().evictions
-    }
-
-    fn keys(&self) -> MutexGuard<'_, Keys> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock().evictions
     }
 
     fn held_for(&self) -> Duration {
@@ -139,19 +138,19 @@ impl IdempotencyStore for MemoryIdempotencyStore {
 
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         let now = self.clock.now();
-        Ok(self.keys().live(key, now).is_some_and(|entry| entry.token.is_none()))
+        Ok(self.keys.lock().live(key, now).is_some_and(|entry| entry.token.is_none()))
     }
 
     async fn confirm(&self, lease: &Lease) -> Result<()> {
         let now = self.clock.now();
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         keys.make_room(lease.key(), now, self.capacity);
         keys.put(lease.key(), None, now + self.retention);
         Ok(())
     }
 
     async fn release(&self, lease: &Lease) -> Result<()> {
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         if keys.is_held_by(lease) {
             keys.remove(lease.key());
         }
@@ -162,7 +161,7 @@ impl IdempotencyStore for MemoryIdempotencyStore {
         check_key(key)?;
         let now = self.clock.now();
         let token = Uuid::new_v4().to_string();
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         match keys.live(key, now) {
             Some(Entry { token: None, .. }) => return Ok(Claim::AlreadyConfirmed),
             Some(_) => return Ok(Claim::InProgress),
@@ -181,8 +180,8 @@ impl IdempotencyStore for MemoryIdempotencyStore {
 
     async fn renew(&self, lease: &Lease) -> Result<bool> {
         let now = self.clock.now();
-        let mut keys = self.keys();
-        // An expired claim that nobody took over is still its holder's.
+        let mut keys = self.keys.lock();
+        // An expired claim can be renewed until another consumer takes it over.
         let held = keys.is_held_by(lease);
         if held {
             keys.put(lease.key(), Some(lease.token().to_owned()), now + self.held_for());
@@ -200,11 +199,11 @@ impl IdempotencyStore for MemoryIdempotencyStore {
 
     async fn purge_expired(&self) -> Result<u64> {
         let now = self.clock.now();
-        Ok(self.keys().sweep(now))
+        Ok(self.keys.lock().sweep(now))
     }
 
     async fn size(&self) -> Result<u64> {
-        Ok(self.keys().entries.len() as u64)
+        Ok(self.keys.lock().entries.len() as u64)
     }
 }
 
@@ -234,8 +233,8 @@ impl Keys {
         Some(place.1)
     }
 
-    /// Makes sure that one more key fits: expired ones go from half the capacity on, live ones
-    /// only at the limit.
+    /// Makes room for one more key. Sweeps expired keys from half the capacity, and evicts live
+    /// ones only when full.
     fn make_room(&mut self, key: &str, now: SystemTime, capacity: usize) {
         if self.entries.contains_key(key) {
             return;
@@ -244,8 +243,8 @@ impl Keys {
             self.sweep(now);
         }
         while self.entries.len() >= capacity {
-            // Forgetting a confirmation lets a late duplicate through; forgetting a claim lets
-            // two handlers run side by side, which is worse.
+            // Evicting a confirmation lets a late duplicate through. Evicting a claim is worse: two
+            // handlers could run concurrently.
             let oldest = self.confirmations.first().or_else(|| self.claims.first());
             let Some((_, oldest)) = oldest.cloned() else { return };
             self.remove(&oldest);

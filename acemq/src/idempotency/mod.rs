@@ -42,15 +42,15 @@ use std::{future::Future, time::Duration};
 pub use self::{erased::SharedIdempotencyStore, memory::MemoryIdempotencyStore};
 use crate::error::{Error, ErrorKind, Result};
 
-/// How long a claim is held before another consumer may take it over, unless set otherwise.
+/// The default time before another consumer may take over a claim.
 const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
 
-/// How long a confirmation is remembered, unless set otherwise.
+/// The default time for which a confirmed key is kept.
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The result of [`IdempotencyStore::try_claim`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "these three are all there is to a claim")]
+#[expect(clippy::exhaustive_enums, reason = "a claim has no other outcome")]
 pub enum Claim {
     /// The caller owns the key: do the work, then confirm or release with this lease.
     Owned(Lease),
@@ -190,5 +190,8 @@ pub trait IdempotencyStore: Send + Sync + 'static {
 }
 
 fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this idempotency store"))
+    Error::new(
+        ErrorKind::Unsupported,
+        format!("cannot {what}: not supported by this idempotency store"),
+    )
 }

@@ -182,7 +182,7 @@ async fn of_many_who_race_for_new_keys_or_for_expired_claims_exactly_one_owns_ea
     assert_eq!(wins(), KEYS);
 }
 
-/// What a user's store looks like that has only the four required methods.
+/// A custom store with only the four required methods.
 struct Minimal(MemoryIdempotencyStore);
 
 impl IdempotencyStore for Minimal {
