@@ -1,4 +1,4 @@
-//! What an actuator shows, and where.
+//! The actuator builder.
 
 use std::{fmt, net::SocketAddr, sync::Arc};
 

@@ -1,6 +1,6 @@
-//! The answer of `/acemq-health`.
+//! The `/acemq-health` response.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::{
     FutureExt as _,
@@ -13,15 +13,16 @@ use crate::{
     connection::Client,
     health::{HealthComponent, HealthStatus},
     runtime::ComponentKind,
+    util::sync::Mutex,
 };
 
 type Check = BoxFuture<'static, Arc<Report>>;
 
-/// Checks clients. Requests that come during a check share its result, so that a flood of them does
-/// not become one at the broker and the databases.
+/// Runs health checks. Concurrent requests share one check, so a flood does not reach the broker
+/// and the databases.
 pub(super) struct Checker {
     clients: Arc<[Client]>,
-    /// Weak: a check ends when nobody waits for it any more.
+    /// Weak, so a check is cancelled when its last request is dropped.
     running: Mutex<Option<WeakShared<Check>>>,
 }
 
@@ -35,7 +36,7 @@ impl Checker {
     }
 
     pub(super) fn check(&self) -> Shared<Check> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let last = running.as_ref().and_then(WeakShared::upgrade);
         last.filter(|check| check.peek().is_none()).unwrap_or_else(|| {
             let check = Report::of(Arc::clone(&self.clients)).map(Arc::new).boxed().shared();
@@ -59,7 +60,7 @@ pub(super) struct Report {
 #[serde(rename_all = "camelCase")]
 struct Parts {
     consumers: usize,
-    /// Null where it is unknown, since a connection is down.
+    /// Null if unknown because a connection is down.
     blocked: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     blocked_reason: Option<String>,
@@ -116,13 +117,14 @@ impl From<HealthComponent> for Component {
     }
 }
 
-/// Names what is not up. Where everything is, a connection may still have to say that it is blocked.
+/// Lists the components that are not up. If all are up, returns a connection's detail, such as the
+/// reason that it is blocked.
 fn detail(components: &[HealthComponent]) -> Option<String> {
-    let unwell = components.iter().filter(|component| component.status != HealthStatus::Up);
-    let unwell: Vec<_> = unwell.map(ToString::to_string).collect();
-    match unwell.is_empty() {
+    let unhealthy = components.iter().filter(|component| component.status != HealthStatus::Up);
+    let unhealthy: Vec<_> = unhealthy.map(ToString::to_string).collect();
+    match unhealthy.is_empty() {
         true => connections(components).find_map(|connection| connection.detail.clone()),
-        false => Some(unwell.join("; ")),
+        false => Some(unhealthy.join("; ")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The answer of `/acemq-info`.
+//! The `/acemq-info` response.
 
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! A recorder of metrics that renders Prometheus text, and whose memory is bounded.
+//! A Prometheus recorder with bounded memory use.
 
 use std::{
     convert::Infallible,
@@ -19,10 +19,10 @@ use crate::{
     telemetry::describe_metrics,
 };
 
-/// How often samples are sorted into their buckets. Until then each one takes memory.
+/// How often samples are aggregated into buckets. Until then, each one takes memory.
 const UPKEEP: Duration = Duration::from_secs(2);
 
-/// From a confirm on the same host to a record that has waited for an hour.
+/// Bucket bounds from a local publisher confirm to an hour of outbox lag.
 const SECONDS: &[f64] = &[
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0,
     60.0, 300.0, 900.0, 3600.0,
@@ -48,7 +48,7 @@ const ATTEMPTS: &[f64] = &[1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 50.0];
 #[derive(Clone)]
 pub struct Prometheus {
     recorder: Arc<PrometheusRecorder>,
-    /// The thread of the upkeep ends when the last of these is dropped.
+    /// The upkeep thread exits when the last sender is dropped.
     _upkeep: mpsc::Sender<Infallible>,
 }
 
@@ -63,8 +63,8 @@ impl Prometheus {
         metrics::set_global_recorder(prometheus.clone()).map_err(|_| {
             Error::new(
                 ErrorKind::Config,
-                "install the Prometheus recorder: this process has a recorder already; serve that \
-                 one with `ActuatorBuilder::metrics_with`",
+                "cannot install the Prometheus recorder: this process has a recorder already; \
+                 serve that one with `ActuatorBuilder::metrics_with`",
             )
         })?;
         Ok(prometheus)
@@ -79,7 +79,8 @@ impl Prometheus {
             .set_buckets_for_metric(Matcher::Full("acemq.consume.attempts".into()), ATTEMPTS)
             .and_then(|it| it.set_buckets_for_metric(Matcher::Prefix("acemq.".into()), SECONDS))
             .map_err(|error| {
-                Error::new(ErrorKind::Config, "set the buckets of histograms").with_source(error)
+                Error::new(ErrorKind::Config, "cannot set the buckets of histograms")
+                    .with_source(error)
             })?
             .build_recorder();
         metrics::with_local_recorder(&recorder, describe_metrics);
@@ -92,7 +93,7 @@ impl Prometheus {
             }
         };
         thread::Builder::new().name("acemq-metrics".into()).spawn(keep_up).map_err(|error| {
-            let text = format!("start the thread of the Prometheus recorder: {error}");
+            let text = format!("cannot start the thread of the Prometheus recorder: {error}");
             Error::new(ErrorKind::LimitReached, text).with_quoted_source(error)
         })?;
         Ok(Self { recorder: Arc::new(recorder), _upkeep: upkeep })
@@ -155,7 +156,7 @@ mod tests {
         metrics::with_local_recorder(&prometheus, || {
             metrics::histogram!("acemq.outbox.lag", Arc::clone(&labels)).record(1234.5);
         });
-        // Rendering would sort them itself.
+        // Rendering would aggregate the samples itself.
         let is_sorted = async || format!("{:?}", prometheus.recorder).contains("sum: 1234.5");
         eventually("the sample is in its histogram", SOON, is_sorted).await;
 

@@ -1,4 +1,4 @@
-//! The paths, and what each answers.
+//! The routes and their handlers.
 
 use std::{iter::once, sync::Arc};
 
@@ -30,7 +30,7 @@ const INFO: &str = "/acemq-info";
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Makes the Prometheus text.
+/// Renders the Prometheus text.
 pub(super) type Render = Arc<dyn Fn() -> String + Send + Sync>;
 
 struct Endpoints {
@@ -38,7 +38,7 @@ struct Endpoints {
     application: Option<Application>,
     checker: Checker,
     render: Option<Render>,
-    /// One permit: however many ask, rendering takes one thread.
+    /// One permit, so that concurrent scrapes use only one thread.
     rendering: Arc<Semaphore>,
 }
 
@@ -71,7 +71,7 @@ async fn metrics(State(endpoints): State<Arc<Endpoints>>) -> Response {
         return (StatusCode::NOT_FOUND, text).into_response();
     };
     let permit = Arc::clone(&endpoints.rendering).acquire_owned().await;
-    // Thousands of series take longer than a handler of messages should wait for its thread.
+    // Rendering thousands of series would stall message handlers on this worker thread.
     let rendered = spawn_blocking(move || {
         let _permit = permit;
         render()
@@ -104,7 +104,7 @@ async fn info(State(endpoints): State<Arc<Endpoints>>) -> Response {
 }
 
 fn probe(endpoints: &Endpoints, passes: fn(&Client) -> bool) -> Response {
-    // Every client is asked: a lazy one begins to connect then.
+    // Do not short-circuit: the readiness call makes a lazy client connect.
     let failing = endpoints.checker.clients().iter().filter(|client| !passes(client)).count();
     let status = if failing == 0 { HealthStatus::Up } else { HealthStatus::Down };
     (code(status), Json(serde_json::json!({ "status": status.as_str() }))).into_response()

@@ -1,4 +1,4 @@
-//! The actuator's own server, which slow and silent clients can neither fill nor hold.
+//! The standalone HTTP server. Slow or idle clients cannot exhaust its connections.
 
 use std::{
     collections::VecDeque,
@@ -34,16 +34,16 @@ use crate::{
 };
 
 const MAX_CONNECTIONS: usize = 64;
-/// Of a request's line and headers, in bytes.
+/// The size limit of the request line and headers, in bytes.
 const MAX_REQUEST: usize = 32 * 1024;
-/// For a client to send its request.
+/// The timeout for reading a request's headers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// For everything: the request, the check, and a client that reads slowly.
+/// The timeout for a whole connection, including the check and a slow reader.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// For the answers that are under way at the close.
+/// The time that responses in flight get during shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a failed accept, which without file descriptors would fail again at once.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failed accept. Without free file descriptors, a retry would fail immediately.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A small HTTP server for a client's metrics, health and info. If the application already has a
 /// web server, use [`ActuatorBuilder::router`].
@@ -89,7 +89,7 @@ pub struct Actuator {
 }
 
 impl Actuator {
-    /// Where [`ActuatorBuilder::serve`] listens: `127.0.0.1:9464`.
+    /// The address of [`ActuatorBuilder::serve`]: `127.0.0.1:9464`.
     pub const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
 
     /// Creates a builder for this client, including components started later.
@@ -100,8 +100,8 @@ impl Actuator {
     pub(super) async fn start(address: SocketAddr, router: Router) -> Result<Self> {
         let refused = |error: io::Error| {
             let text = format!(
-                "serve metrics and health at {address}: {error}; choose a free port on a local \
-                 address"
+                "cannot serve metrics and health at {address}: {error}; choose a free port on a \
+                 local address"
             );
             Error::new(ErrorKind::Config, text).with_quoted_source(error)
         };
@@ -131,25 +131,25 @@ impl Actuator {
 }
 
 async fn serve(listener: TcpListener, router: Router, closing: CancellationToken) {
-    // The oldest first.
+    // Oldest first.
     let mut open = VecDeque::<Connection>::new();
     while let Some(stream) = closing.run_until_cancelled(accept(&listener)).await {
         open.retain(|connection| !connection.task.is_finished());
         // Waiting for room would let idle sockets lock the liveness probe out.
         if open.len() >= MAX_CONNECTIONS {
-            let silent = open.iter().position(Connection::is_silent);
-            if let Some(evicted) = open.remove(silent.unwrap_or(0)) {
+            let idle = open.iter().position(Connection::is_idle);
+            if let Some(evicted) = open.remove(idle.unwrap_or(0)) {
                 evicted.abort().await;
             }
         }
         open.push_back(Connection::start(stream, router.clone()));
-        // In a flood, a request that is there has to be read before its connection is the oldest.
+        // During a flood, this lets the connection read its request before it can be evicted.
         yield_now().await;
     }
     drop(listener);
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     for mut connection in open {
-        if connection.is_silent() || timeout_at(deadline, &mut connection.task).await.is_err() {
+        if connection.is_idle() || timeout_at(deadline, &mut connection.task).await.is_err() {
             connection.abort().await;
         }
     }
@@ -166,7 +166,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
                     tracing::warn!(%error, "the actuator cannot accept connections; retrying");
                     is_logged = true;
                 }
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -174,15 +174,15 @@ async fn accept(listener: &TcpListener) -> TcpStream {
 
 struct Connection {
     task: AbortOnDropHandle<()>,
-    has_asked: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 }
 
 impl Connection {
     fn start(stream: TcpStream, router: Router) -> Self {
-        let has_asked = Arc::new(AtomicBool::new(false));
-        let (router, asked) = (TowerToHyperService::new(router), Arc::clone(&has_asked));
+        let has_request = Arc::new(AtomicBool::new(false));
+        let (router, received) = (TowerToHyperService::new(router), Arc::clone(&has_request));
         let service = service_fn(move |request| {
-            asked.store(true, Ordering::Relaxed);
+            received.store(true, Ordering::Relaxed);
             router.call(request)
         });
         let served = http1::Builder::new()
@@ -200,12 +200,12 @@ impl Connection {
                 Err(_) => tracing::debug!("a request to the actuator timed out"),
             }
         });
-        Self { task: AbortOnDropHandle::new(task), has_asked }
+        Self { task: AbortOnDropHandle::new(task), has_request }
     }
 
-    /// Whether no whole request has come yet.
-    fn is_silent(&self) -> bool {
-        !self.has_asked.load(Ordering::Relaxed)
+    /// Whether no complete request has arrived yet.
+    fn is_idle(&self) -> bool {
+        !self.has_request.load(Ordering::Relaxed)
     }
 
     async fn abort(self) {
