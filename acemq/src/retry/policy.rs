@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// From this wait on, a message waits in the broker.
+/// The default for the shortest delay that uses a delay queue.
 const BROKER_WAIT_FROM: Duration = Duration::from_secs(30);
-/// The longest time to live that RabbitMQ takes.
-const LONGEST_WAIT: Duration = Duration::from_millis(u32::MAX as u64);
+/// The largest message TTL that RabbitMQ accepts.
+const MAX_DELAY: Duration = Duration::from_millis(u32::MAX as u64);
 const MULTIPLIER: f64 = 2.0;
 const JITTER: f64 = 0.2;
 
@@ -39,7 +39,7 @@ pub struct RetryPolicy {
     quorum_rungs: bool,
 }
 
-/// A waiting queue of one fixed time to live.
+/// A delay queue with a fixed message TTL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rung {
     pub(crate) name: String,
@@ -47,7 +47,7 @@ pub(crate) struct Rung {
     pub(crate) is_quorum: bool,
 }
 
-/// Where a message waits for its next attempt.
+/// The location and length of a retry delay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
     InBroker(Rung),
@@ -138,7 +138,7 @@ impl RetryPolicy {
         (1..self.max_attempts).map(|attempt| self.wait_after(attempt)).collect()
     }
 
-    /// Whether a message that failed at this attempt and age is tried again.
+    /// Whether a message that failed at this attempt and age is retried.
     pub(crate) fn retries(&self, attempt: u32, age: Duration) -> bool {
         attempt < self.max_attempts && !self.is_too_old(age)
     }
@@ -151,24 +151,24 @@ impl RetryPolicy {
         self.give_up_after
     }
 
-    /// Where a message of `queue` waits after its `attempt` failed.
+    /// Returns the delay for a message of `queue` after `attempt` failed.
     pub(crate) fn wait(&self, queue: &str, attempt: u32) -> Wait {
         let wait = self.wait_after(attempt);
         if self.waits_in_broker(wait) {
             Wait::InBroker(self.rung(queue, wait))
         } else {
-            Wait::InConsumer(self.vary(wait))
+            Wait::InConsumer(self.add_jitter(wait))
         }
     }
 
-    /// The policy whose one delay is the `delay` that a handler asked for. See
+    /// Returns a policy with the single `delay` that a handler requested. See
     /// [`HandlerError::retry_after`](crate::HandlerError::retry_after).
     pub(crate) fn with_delay(&self, queue: &str, delay: Duration, may_declare: bool) -> Self {
         const SECONDS: [u64; 18] = [
             1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 14_400, 28_800,
             43_200, 86_400,
         ];
-        const LONGEST_IN_CONSUMER: Duration = Duration::from_secs(900);
+        const MAX_DELAY_IN_CONSUMER: Duration = Duration::from_secs(900);
         let mut delays: Vec<_> = self.rungs(queue).iter().map(|rung| rung.wait).collect();
         if may_declare {
             delays.extend(SECONDS.map(Duration::from_secs));
@@ -176,23 +176,23 @@ impl RetryPolicy {
         let in_broker = delays.into_iter().filter(|it| *it >= delay && self.waits_in_broker(delay));
         let (delay, broker_wait_from) = match in_broker.min() {
             Some(rounded) => (rounded, rounded),
-            None => (delay.min(LONGEST_IN_CONSUMER), Duration::ZERO),
+            None => (delay.min(MAX_DELAY_IN_CONSUMER), Duration::ZERO),
         };
         Self { broker_wait_from, quorum_rungs: self.quorum_rungs, ..Self::fixed(2, delay) }
     }
 
-    /// The policy for a consumer that has no room for more waiting retries. A threshold of zero,
-    /// which rules out delay queues, stays.
+    /// Returns the policy for a consumer that has no room for more delayed retries: every delay
+    /// uses a delay queue. A zero threshold, which disables delay queues, is kept.
     pub(crate) fn overflowing(&self) -> Self {
         self.clone().wait_in_broker_from(self.broker_wait_from.min(Duration::from_nanos(1)))
     }
 
-    /// How long whoever waits in the process does so after `attempt` failed.
+    /// Returns the in-process delay, with jitter, after `attempt` failed.
     pub(crate) fn pause_after(&self, attempt: u32) -> Duration {
-        self.vary(self.wait_after(attempt))
+        self.add_jitter(self.wait_after(attempt))
     }
 
-    /// The waiting queues of this policy, distinct by name.
+    /// Returns the policy's distinct delay queues.
     pub(crate) fn rungs(&self, queue: &str) -> Vec<Rung> {
         let mut rungs: Vec<Rung> = Vec::new();
         for attempt in 1..self.max_attempts {
@@ -210,7 +210,7 @@ impl RetryPolicy {
         rungs
     }
 
-    /// All waits together: how long a message may be on its way at the most.
+    /// Returns the sum of all delays, without jitter.
     pub(crate) fn total_wait(&self) -> Duration {
         let mut total = Duration::ZERO;
         for attempt in 1..self.max_attempts {
@@ -223,20 +223,26 @@ impl RetryPolicy {
         total
     }
 
-    /// Refuses settings that contradict themselves.
+    /// Rejects settings that are out of range.
     pub(crate) fn check(&self) -> Result<()> {
         let refuse = |what: String| Err(Error::new(ErrorKind::Config, what));
         if !self.multiplier.is_finite() || self.multiplier < 1.0 {
-            return refuse(format!("retry policy: multiplier {} is below 1", self.multiplier));
+            return refuse(format!(
+                "invalid retry policy: multiplier {} is below 1",
+                self.multiplier
+            ));
         }
         if !(0.0..=1.0).contains(&self.jitter) {
-            return refuse(format!("retry policy: jitter {} must be from 0 to 1", self.jitter));
+            return refuse(format!(
+                "invalid retry policy: jitter {} must be from 0 to 1",
+                self.jitter
+            ));
         }
         let longest = self.wait_after(self.max_attempts.saturating_sub(1));
-        if self.max_attempts > 1 && longest > LONGEST_WAIT {
+        if self.max_attempts > 1 && longest > MAX_DELAY {
             return refuse(format!(
-                "retry policy: a delay of {longest:?} exceeds the delay queue maximum of \
-                 {LONGEST_WAIT:?}"
+                "invalid retry policy: a delay of {longest:?} exceeds the delay queue maximum of \
+                 {MAX_DELAY:?}"
             ));
         }
         Ok(())
@@ -245,7 +251,7 @@ impl RetryPolicy {
     fn wait_after(&self, attempt: u32) -> Duration {
         let exponent = i32::try_from(attempt.saturating_sub(1)).unwrap_or(i32::MAX);
         let factor = self.multiplier.powi(exponent);
-        // A wait in the broker names a queue: whole milliseconds, the same in every language.
+        // Delays name queues, so every AceMQ library rounds them to whole milliseconds.
         let millis = self.initial.as_secs_f64() * 1_000.0 * factor;
         if millis >= self.max.as_secs_f64() * 1_000.0 {
             return self.max;
@@ -253,7 +259,7 @@ impl RetryPolicy {
         Duration::from_millis(if millis > 0.0 { millis.round().max(1.0) as u64 } else { 0 })
     }
 
-    /// Whether all waits after this one are the same.
+    /// Whether all later delays equal this one.
     fn is_constant_from(&self, wait: Duration) -> bool {
         wait >= self.max || self.multiplier == 1.0 || self.initial.is_zero()
     }
@@ -272,7 +278,7 @@ impl RetryPolicy {
         Rung { name, wait, is_quorum }
     }
 
-    fn vary(&self, wait: Duration) -> Duration {
+    fn add_jitter(&self, wait: Duration) -> Duration {
         if self.jitter == 0.0 || wait.is_zero() {
             return wait;
         }
@@ -287,7 +293,7 @@ impl Default for RetryPolicy {
     }
 }
 
-/// A wait as it stands in a queue's name: the largest unit that says it in whole numbers.
+/// Formats a delay for a queue name, in the largest unit that divides it.
 fn render(wait: Duration) -> String {
     let millis = wait.as_millis();
     [(3_600_000, "h"), (60_000, "m"), (1_000, "s")]
