@@ -1,4 +1,4 @@
-//! Asking: how everything fares, whether to be given work, whether to be restarted.
+//! The health, readiness and liveness checks.
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -12,10 +12,11 @@ use crate::{
     runtime::{ComponentKind, Condition, Report},
 };
 
-/// How long a connection may take to answer.
-const PROBE: Duration = Duration::from_secs(3);
-/// How long all of it may take, and so each of the application's checks.
-const WHOLE: Duration = Duration::from_secs(5);
+/// The timeout of a connection probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of each application check. Checks run concurrently, so it also bounds the whole
+/// call.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Reports the health of each component and the worst status among them.
@@ -53,8 +54,8 @@ impl Client {
     pub async fn health(&self) -> Health {
         let checks = self.checks();
         let (connections, checked) = tokio::join!(
-            self.probe(PROBE),
-            join_all(checks.iter().map(|(name, check)| ask(name, check)))
+            self.probe(PROBE_TIMEOUT),
+            join_all(checks.iter().map(|(name, check)| run_check(name, check)))
         );
         let mut components: Vec<_> = connections.into_iter().map(component::connection).collect();
         components.extend(component::parts(self.reports()));
@@ -128,8 +129,8 @@ impl Client {
         E: Into<BoxError>,
     {
         let check: HealthCheck = Arc::new(move || {
-            let asked = check();
-            Box::pin(async { asked.await.map_err(Into::into) })
+            let running = check();
+            Box::pin(async { running.await.map_err(Into::into) })
         });
         self.add_check(name, check);
     }
@@ -139,16 +140,16 @@ impl Client {
     }
 }
 
-/// Asks a check, which may hang and may panic.
-async fn ask(name: &str, check: &HealthCheck) -> HealthComponent {
-    let asked = AssertUnwindSafe(async { check().await }).catch_unwind();
+/// Runs an application check with a timeout, and catches its panics.
+async fn run_check(name: &str, check: &HealthCheck) -> HealthComponent {
+    let running = AssertUnwindSafe(async { check().await }).catch_unwind();
     let down = |why: String| {
         HealthComponent::new(ComponentKind::Check, name, HealthStatus::Down).detail(why)
     };
-    match timeout(WHOLE, asked).await {
+    match timeout(CHECK_TIMEOUT, running).await {
         Ok(Ok(Ok(()))) => HealthComponent::new(ComponentKind::Check, name, HealthStatus::Up),
         Ok(Ok(Err(error))) => down(error.to_string()),
         Ok(Err(_)) => down("it panicked".to_owned()),
-        Err(_) => down(format!("no answer within {WHOLE:?}")),
+        Err(_) => down(format!("no answer within {CHECK_TIMEOUT:?}")),
     }
 }

@@ -1,4 +1,4 @@
-//! From what parts report to components with a status.
+//! Converts probe results and component reports to health components.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use crate::{
     runtime::{ComponentKind, Condition, Report},
 };
 
-/// The two connections.
+/// Converts a connection's probe result.
 pub(super) fn connection((name, probed): (String, Probed)) -> HealthComponent {
     let of = |status| HealthComponent::new(ComponentKind::Connection, name, status);
     match probed {
@@ -24,31 +24,32 @@ pub(super) fn connection((name, probed): (String, Probed)) -> HealthComponent {
     }
 }
 
-/// What has been started: each by itself, and the members of a group together.
+/// Converts component reports, merging the members of each group into one entry.
 pub(super) fn parts(reports: Vec<Report>) -> Vec<HealthComponent> {
-    let mut one_by_one: Vec<Vec<Report>> = Vec::with_capacity(reports.len());
+    let mut entries: Vec<Vec<Report>> = Vec::with_capacity(reports.len());
     let mut groups = HashMap::new();
     for report in reports {
         match report.group {
             Some(group) => {
-                let place = *groups.entry(group).or_insert_with(|| {
-                    one_by_one.push(Vec::new());
-                    one_by_one.len() - 1
+                let index = *groups.entry(group).or_insert_with(|| {
+                    entries.push(Vec::new());
+                    entries.len() - 1
                 });
-                one_by_one[place].push(report);
+                entries[index].push(report);
             }
-            None => one_by_one.push(vec![report]),
+            None => entries.push(vec![report]),
         }
     }
-    one_by_one.into_iter().filter_map(together).collect()
+    entries.into_iter().filter_map(merge_group).collect()
 }
 
-fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
+fn merge_group(mut members: Vec<Report>) -> Option<HealthComponent> {
     let all = members.len();
-    // The worst first; of equals the first.
-    members.sort_by_key(|member| std::cmp::Reverse(badness(&member.condition)));
-    let worst_are = |member: &&Report| badness(&member.condition) == badness(&members[0].condition);
-    let affected = members.iter().filter(worst_are).count();
+    // Worst first. The sort is stable, so ties keep their order.
+    members.sort_by_key(|member| std::cmp::Reverse(severity(&member.condition)));
+    let is_worst =
+        |member: &&Report| severity(&member.condition) == severity(&members[0].condition);
+    let affected = members.iter().filter(is_worst).count();
     let first = members.into_iter().next()?;
     let (status, detail) = match first.condition {
         Condition::Up(note) => (HealthStatus::Up, note),
@@ -64,7 +65,7 @@ fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
         None => Some(component),
         Some(detail) if all == 1 => Some(component.detail(detail)),
         Some(detail) => {
-            // As long as one of them works, so does the group.
+            // A group is down only if all its members are.
             let status = if affected < all { status.min(HealthStatus::Degraded) } else { status };
             let detail = format!("{affected} of {all} members: {detail}");
             Some(HealthComponent { status, ..component }.detail(detail))
@@ -72,7 +73,7 @@ fn together(mut members: Vec<Report>) -> Option<HealthComponent> {
     }
 }
 
-fn badness(condition: &Condition) -> u8 {
+fn severity(condition: &Condition) -> u8 {
     match condition {
         Condition::Up(None) => 0,
         Condition::Up(Some(_)) => 1,

@@ -1,4 +1,4 @@
-//! What a check of health has found.
+//! Health report types.
 
 use std::{
     fmt,
