@@ -61,8 +61,9 @@ impl MemoryBroker {
             }
             if elapsed >= timeout {
                 let busy = busy.join(", ");
-                let text =
-                    format!("wait for the memory broker: still busy after {timeout:?}: {busy}");
+                let text = format!(
+                    "cannot wait for the memory broker: still busy after {timeout:?}: {busy}"
+                );
                 return Err(Error::new(ErrorKind::Timeout, text));
             }
             // Growing steps keep a wait of virtual hours short.
@@ -79,8 +80,11 @@ impl MemoryBroker {
         AnyFormat: Decode<T>,
     {
         let missing = || {
-            Error::new(ErrorKind::NotFound, format!("read queue {queue:?}: it does not exist"))
-                .with_queue(queue)
+            Error::new(
+                ErrorKind::NotFound,
+                format!("cannot read queue {queue:?}: it does not exist"),
+            )
+            .with_queue(queue)
         };
         let mut messages = Vec::new();
         for message in self.queue(queue).ok_or_else(missing)? {
