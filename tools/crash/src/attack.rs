@@ -1,4 +1,4 @@
-//! What a scenario does to the workers and servers while they work.
+//! Injects a scenario's faults into running workers and servers.
 
 use std::{ops::Range, time::Duration};
 
@@ -6,161 +6,166 @@ use anyhow::Result;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    diary::Diary,
     fleet::Fleet,
-    ledger::{self, Deed, Line, Moment},
+    ledger::{self, Event, Line, Moment},
     role::Role,
+    run_log::RunLog,
     scenario::Scenario,
     servers::{Restarts, Server, Servers},
 };
 
-/// The shortest and the longest time that a server is left to work, in milliseconds. Not less:
-/// RabbitMQ 3.10 writes a new quorum queue down half a second and more after it has said that the
-/// queue is there, and a kill before that takes the queue away for good.
-const SERVER_WORKS: Range<u64> = 1_500..3_500;
-/// And how long it is away.
-const SERVER_IS_AWAY: Range<u64> = 0..500;
-/// How long to wait for the middle of a batch.
-const LONGEST_AIM: Duration = Duration::from_secs(2);
-const A_MOMENT_AGO: Duration = Duration::from_millis(3);
+/// The uptime between two server faults, in milliseconds. RabbitMQ 3.10 persists a new quorum queue
+/// half a second or more after declaring it, and an earlier kill loses the queue.
+const UPTIME_MILLIS: Range<u64> = 1_500..3_500;
+/// The downtime after a server fault, in milliseconds.
+const DOWNTIME_MILLIS: Range<u64> = 0..500;
+/// How long to wait for a batch in flight before killing a server anyway.
+const BATCH_WAIT: Duration = Duration::from_secs(2);
+const FRESH_CLAIM: Duration = Duration::from_millis(3);
 
-/// How much longer than asked it may take until everything was tried.
+/// How far a run may overrun to cover all its faults.
 const OVERTIME: Duration = Duration::from_secs(60);
-/// How many victims are killed at once, at most.
-const AT_ONCE: usize = 2;
-/// How often the driver says how it goes.
+/// The maximum number of workers killed at once.
+const MAX_KILLS: usize = 2;
+/// The interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 
-/// What was done.
+/// The server faults that a run injected, and the faults that it missed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Done {
-    /// How often the broker was away.
+pub(crate) struct Injected {
+    /// The number of broker outages.
     pub(crate) broker: u32,
     pub(crate) database: u32,
-    /// What was to be done and was not, however long it was tried.
+    /// The planned faults that never happened.
     pub(crate) untried: Vec<String>,
 }
 
-/// For how long things are done.
+/// The deadlines of the fault phase.
 #[derive(Clone, Copy)]
-struct Time {
-    /// At least until then.
-    until: Instant,
-    /// And until everything has been tried, but no longer than this.
-    at_last: Instant,
+struct Deadlines {
+    /// The earliest end.
+    earliest: Instant,
+    /// The latest end, if some faults are still untried.
+    latest: Instant,
 }
 
-impl Time {
-    fn goes_on(self, is_tried: bool) -> bool {
-        Instant::now() < if is_tried { self.until } else { self.at_last }
+impl Deadlines {
+    fn continues(self, is_tried: bool) -> bool {
+        Instant::now() < if is_tried { self.earliest } else { self.latest }
     }
 }
 
-/// Does what the scenario says for that long, and until all of it was tried.
+/// Injects the scenario's faults for `length`, or longer until each has happened.
 ///
 /// # Errors
-/// Where a worker ended by itself.
+/// If a worker exits unexpectedly.
 pub(crate) async fn attack(
     scenario: Scenario,
     fleet: &mut Fleet<'_>,
     servers: &mut Servers,
-    diary: &Diary,
+    run_log: &RunLog,
     random: &mut fastrand::Rng,
     mean_pause: Duration,
     length: Duration,
-) -> Result<Done> {
-    let until = Instant::now() + length;
-    let time = Time { until, at_last: until + OVERTIME };
+) -> Result<Injected> {
+    let earliest = Instant::now() + length;
+    let deadlines = Deadlines { earliest, latest: earliest + OVERTIME };
     let (broker, database) = (random.fork(), random.fork());
     let (untried, broker, database) = tokio::try_join!(
-        kill(scenario.victims(), fleet, random, mean_pause, time),
-        take_away(scenario.restarts_broker(), &mut servers.broker, broker, diary, time),
-        take_away(scenario.restarts_database(), &mut servers.database, database, diary, time),
+        kill(scenario.victims(), fleet, random, mean_pause, deadlines),
+        interrupt(scenario.restarts_broker(), &mut servers.broker, broker, run_log, deadlines),
+        interrupt(
+            scenario.restarts_database(),
+            &mut servers.database,
+            database,
+            run_log,
+            deadlines
+        ),
     )?;
-    let mut done = Done { untried, ..Done::default() };
-    for (name, away, count) in
+    let mut done = Injected { untried, ..Injected::default() };
+    for (name, outages, count) in
         [("broker", broker, &mut done.broker), ("database", database, &mut done.database)]
     {
-        *count = away.count;
-        if away.count > 0 && !away.in_a_batch {
+        *count = outages.count;
+        if outages.count > 0 && !outages.in_a_batch {
             done.untried.push(format!("the {name} was not killed in the middle of a batch"));
         }
     }
     Ok(done)
 }
 
-/// Kills a victim now and then, and puts up the next one for each that has gone. Says what was
-/// not tried.
+/// Kills victims at random intervals and replaces each worker that exits. Returns the untried
+/// faults.
 async fn kill(
     victims: &[Role],
     fleet: &mut Fleet<'_>,
     random: &mut fastrand::Rng,
     mean_pause: Duration,
-    time: Time,
+    deadlines: Deadlines,
 ) -> Result<Vec<String>> {
-    let mut next_word = Instant::now() + PROGRESS;
-    while time.goes_on(fleet.untried(victims).is_empty()) {
+    let mut next_progress = Instant::now() + PROGRESS;
+    while deadlines.continues(fleet.untried(victims).is_empty()) {
         sleep(mean_pause.mul_f64(0.5 + random.f64())).await;
         fleet.reap()?;
-        for _ in 0..random.usize(1..=AT_ONCE) {
+        for _ in 0..random.usize(1..=MAX_KILLS) {
             fleet.kill_one(victims).await?;
         }
-        if Instant::now() > next_word {
-            next_word += PROGRESS;
-            let left = time.until.saturating_duration_since(Instant::now()).as_secs();
-            eprintln!("{} lives have ended, {left} s to go", fleet.ended().len());
+        if Instant::now() > next_progress {
+            next_progress += PROGRESS;
+            let left = deadlines.earliest.saturating_duration_since(Instant::now()).as_secs();
+            eprintln!("{} processes have exited, {left} s to go", fleet.ended().len());
         }
     }
     Ok(fleet.untried(victims))
 }
 
-/// How often a server was taken away, and whether that hit a batch.
+/// The number of a server's outages, and whether one interrupted a batch.
 #[derive(Clone, Copy, Default)]
-struct Away {
+struct Outages {
     count: u32,
     in_a_batch: bool,
 }
 
-/// Takes a server away again and again. The first time, and every other time, that is a kill in
-/// the middle of a batch.
-async fn take_away<S: Restarts>(
-    asked: bool,
+/// Kills or stops a server repeatedly. It is killed until that has interrupted a batch, and then
+/// half of the time.
+async fn interrupt<S: Restarts>(
+    enabled: bool,
     server: &mut Server<S>,
     mut random: fastrand::Rng,
-    diary: &Diary,
-    time: Time,
-) -> Result<Away> {
-    let mut away = Away::default();
-    let (true, Server::Own(server)) = (asked, server) else { return Ok(away) };
+    run_log: &RunLog,
+    deadlines: Deadlines,
+) -> Result<Outages> {
+    let mut outages = Outages::default();
+    let (true, Server::Own(server)) = (enabled, server) else { return Ok(outages) };
     let name = S::NAME;
-    while time.goes_on(away.in_a_batch) {
-        sleep(Duration::from_millis(random.u64(SERVER_WORKS))).await;
-        if !away.in_a_batch || random.bool() {
-            let in_a_batch = timeout(LONGEST_AIM, batch_in_hand(diary)).await.is_ok();
+    while deadlines.continues(outages.in_a_batch) {
+        sleep(Duration::from_millis(random.u64(UPTIME_MILLIS))).await;
+        if !outages.in_a_batch || random.bool() {
+            let in_a_batch = timeout(BATCH_WAIT, batch_in_flight(run_log)).await.is_ok();
             server.kill();
-            diary.note(format_args!("kill -9 of the {name}, in a batch: {in_a_batch}"))?;
-            away.in_a_batch |= in_a_batch;
+            run_log.record(format_args!("kill -9 of the {name}, in a batch: {in_a_batch}"))?;
+            outages.in_a_batch |= in_a_batch;
         } else {
-            diary.note(format_args!("shut down the {name}"))?;
+            run_log.record(format_args!("shut down the {name}"))?;
             server.stop().await;
         }
-        away.count += 1;
-        sleep(Duration::from_millis(random.u64(SERVER_IS_AWAY))).await;
+        outages.count += 1;
+        sleep(Duration::from_millis(random.u64(DOWNTIME_MILLIS))).await;
         server.restart().await;
-        diary.note(format_args!("the {name} is up"))?;
+        run_log.record(format_args!("the {name} is up"))?;
     }
-    Ok(away)
+    Ok(outages)
 }
 
-/// Waits until a relay has claimed a batch a moment ago and has not marked it.
-async fn batch_in_hand(diary: &Diary) -> Result<()> {
+/// Waits until a relay has just claimed a batch and has not marked it yet.
+async fn batch_in_flight(run_log: &RunLog) -> Result<()> {
     loop {
-        let last = diary.ledgers()?.into_iter().filter_map(|path| ledger::last(&path));
-        // A consumer claims one at a time.
+        let last = run_log.ledgers()?.into_iter().filter_map(|path| ledger::last(&path));
+        // A consumer's claim lines have one id each.
         let is_fresh_batch = |line: Line| {
-            line.deed == Deed::Claimed
+            line.event == Event::Claimed
                 && line.ids.len() > 1
-                && Moment::now().since(line.to) < A_MOMENT_AGO
+                && Moment::now().since(line.to) < FRESH_CLAIM
         };
         if last.into_iter().any(is_fresh_batch) {
             return Ok(());

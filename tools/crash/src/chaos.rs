@@ -1,4 +1,4 @@
-//! A chaos run: the whole order system under every kind of fault, from the servers to the verdict.
+//! A chaos run: the whole order system under every kind of fault.
 
 mod cluster;
 mod database;
@@ -27,55 +27,56 @@ use self::{
     settle::System,
 };
 use crate::{
-    attack::Done,
-    books::{self, Books},
-    diary::Diary,
-    fleet::{Common, Fleet},
-    ledger::Deed,
+    attack::Injected,
+    fleet::{Fleet, WorkerSettings},
+    history::{self, History},
+    ledger::Event,
     names::Names,
     observer::Observer,
     report::{self, Report, Run},
     role::Role,
     run::{Outcome, conclude},
-    shop::{Effect, Shop, fate::Fate, routes},
+    run_log::RunLog,
+    shop::{Effect, Shop, order_kind::OrderKind, routes},
     tables,
 };
 
-/// The name of the run in those of its tables and queues.
+/// The run's name, used in table and queue names.
 const RUN: &str = "chaos";
 
-/// What a chaos run is to be.
+/// The settings of a chaos run.
 #[derive(Args, Clone, Debug)]
 #[group(skip)]
 pub(crate) struct Settings {
-    /// How long faults go on; longer if one kind has not had its turn by then.
+    /// How long to inject faults. The run continues until every kind has happened.
     #[arg(long, default_value_t = 180)]
     seconds: u64,
-    /// How many nodes the broker has.
+    /// The number of broker nodes.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
     nodes: u8,
-    /// RabbitMQ 4.x instead of the distribution's.
+    /// Use RabbitMQ 4.x instead of the distribution's version.
     #[arg(long)]
     rabbitmq4: bool,
-    /// Decides the faults, their order, victims and lengths. Unless set, a new one, which is printed.
+    /// Seeds the order, victims and durations of the faults. Default: a random seed, which is
+    /// printed.
     #[arg(long)]
     seed: Option<u64>,
-    /// Orders a second.
+    /// Orders per second.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     rate: u32,
-    /// The longest that a fault lasts, in milliseconds. The time between faults grows with it.
+    /// The maximum duration of a fault, in milliseconds. The time between faults grows with it.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u64).range(100..=20_000))]
     outage: u64,
     /// The lease of claims, in milliseconds.
     #[arg(long, default_value_t = 4_000)]
     lease: u64,
-    /// Faults to leave out, with commas between them.
+    /// Faults to skip, separated by commas.
     #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
     without: Vec<Fault>,
-    /// Keep the run's evidence in this new folder, also when the books add up.
+    /// Keep the run's evidence in this new folder, even if the run passes.
     #[arg(long, value_name = "FOLDER")]
     pub(crate) keep: Option<PathBuf>,
-    /// Print the ledger as JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub(crate) json: bool,
     /// The run's folder, given to the process inside the namespaces.
@@ -83,22 +84,22 @@ pub(crate) struct Settings {
     pub(crate) sandbox: Option<PathBuf>,
 }
 
-/// The run itself, inside the sandbox.
+/// Performs the run inside the sandbox.
 pub(crate) async fn run(
     settings: &Settings,
     folder: PathBuf,
     faketime: PathBuf,
 ) -> Result<Outcome> {
-    sandbox::furnish().await?;
+    sandbox::prepare().await?;
     let (cluster, database) =
         tokio::join!(Cluster::start(settings.nodes, settings.rabbitmq4), Database::start());
     let (Some(mut cluster), Some(mut database)) = (cluster?, database) else {
-        return Ok(Outcome::LeftOut);
+        return Ok(Outcome::Skipped);
     };
-    let diary = Diary::open(folder)?;
-    let report = run_on(&mut cluster, &mut database, settings, faketime, &diary).await;
-    cluster.keep_logs(&diary)?;
-    conclude(report.map(Outcome::Finished), &diary, settings.keep.is_some())
+    let run_log = RunLog::open(folder)?;
+    let report = run_on(&mut cluster, &mut database, settings, faketime, &run_log).await;
+    cluster.keep_logs(&run_log)?;
+    conclude(report.map(Outcome::Finished), &run_log, settings.keep.is_some())
 }
 
 async fn run_on(
@@ -106,11 +107,11 @@ async fn run_on(
     database: &mut Database,
     settings: &Settings,
     faketime: PathBuf,
-    diary: &Diary,
+    run_log: &RunLog,
 ) -> Result<Report> {
     let seed = settings.seed.unwrap_or_else(|| fastrand::u64(..));
-    eprintln!("chaos, --seed {seed}, in {}", diary.folder().display());
-    diary.note(format_args!("seed {seed}, {settings:?}"))?;
+    eprintln!("chaos, --seed {seed}, in {}", run_log.folder().display());
+    run_log.record(format_args!("seed {seed}, {settings:?}"))?;
     let (names, lease) = (Names::of(RUN), Duration::from_millis(settings.lease));
     let tables = tables::open(&database.url(), RUN, lease)?;
     let shop = Shop::open(&database.url(), lease, None)?;
@@ -122,7 +123,7 @@ async fn run_on(
 
     let started = Instant::now();
     let mut random = fastrand::Rng::with_seed(seed);
-    let common = Common {
+    let common = WorkerSettings {
         program: std::env::current_exe().context("find this program")?,
         run: RUN.to_owned(),
         broker: cluster.urls_for_workers(),
@@ -133,9 +134,9 @@ async fn run_on(
         rate: Some(settings.rate),
         faketime: Some(faketime),
     };
-    let mut fleet = Fleet::new(common, diary, random.fork());
+    let mut fleet = Fleet::new(common, run_log, random.fork());
     for role in Role::value_variants() {
-        fleet.start_crew(*role, &[])?;
+        fleet.start_replicas(*role, &[])?;
     }
     settle::warm_up(&mut fleet, &shop).await?;
     let deploys = match settings.without.contains(&Fault::WorkerDeploy) {
@@ -149,8 +150,8 @@ async fn run_on(
     let servers = async {
         let _done = servers_are_done.drop_guard_ref();
         tokio::try_join!(
-            inject::into_server(for_broker, diary, async |step| cluster.suffer(step).await),
-            inject::into_server(for_database, diary, async |step| database.suffer(step).await),
+            inject::into_server(for_broker, run_log, async |step| cluster.inject(step).await),
+            inject::into_server(for_database, run_log, async |step| database.inject(step).await),
         )
     };
     let workers = inject::into_workers(for_workers, &mut fleet, &servers_are_done);
@@ -159,29 +160,32 @@ async fn run_on(
     eprintln!("settling");
     let observer = Observer::connect(&cluster.url()).await?;
     let system = System { tables: &*tables, shop: &shop, observer: &observer, names: &names };
-    let untried = system.settle(&mut fleet, diary).await?;
+    let untried = system.settle(&mut fleet, run_log).await?;
     let took = started.elapsed();
 
-    let books = Books::gather(fleet.into_lives(), &*tables, &observer, &names, diary).await?;
+    let history =
+        History::gather(fleet.into_processes(), &*tables, &observer, &names, run_log).await?;
     let mut evidence = Evidence { deploys, ..Evidence::of_database(&shop).await? };
     evidence.add_broker(&observer).await?;
-    evidence.keep(diary)?;
-    let wrong = [books::check(&books, lease), rules::check(&books, &evidence, lease)].concat();
-    let done = Done {
+    evidence.keep(run_log)?;
+    let violations =
+        [history::check(&history, lease), rules::check(&history, &evidence, lease)].concat();
+    let done = Injected {
         broker: at_broker.len().try_into()?,
         database: at_database.len().try_into()?,
         untried,
     };
     let scenario = RUN.to_owned();
-    let mut report = Report::of(Run { scenario, seed, took, lease, done, books: &books, wrong });
+    let mut report =
+        Report::of(Run { scenario, seed, took, lease, done, history: &history, violations });
     report.add("nodes", settings.nodes.into());
-    add_faults(&mut report, &[at_workers, at_broker, at_database].concat(), &books);
-    add_effects(&mut report, &books, &evidence);
-    diary.keep("report.json", [report.json()])?;
+    add_faults(&mut report, &[at_workers, at_broker, at_database].concat(), &history);
+    add_effects(&mut report, &history, &evidence);
+    run_log.keep("report.json", [report.json()])?;
     Ok(report)
 }
 
-fn add_faults(report: &mut Report, faults: &[Fault], books: &Books) {
+fn add_faults(report: &mut Report, faults: &[Fault], history: &History) {
     let mut counts: BTreeMap<Fault, usize> = BTreeMap::new();
     for fault in faults {
         *counts.entry(*fault).or_default() += 1;
@@ -190,18 +194,18 @@ fn add_faults(report: &mut Report, faults: &[Fault], books: &Books) {
         report.add(format!("fault: {}", fault.name()), count);
     }
     for role in Role::SHOP {
-        report.add(format!("{}s killed", role.name()), report::killed(books, role));
+        report.add(format!("{}s killed", role.name()), report::killed(history, role));
     }
-    report.add("messages redelivered", books.count(Deed::Redelivered));
-    report.add("messages doubled by the proxy", books.count(Deed::Doubled));
-    report.add("messages reordered by the proxy", books.count(Deed::Delayed));
+    report.add("messages redelivered", history.count(Event::Redelivered));
+    report.add("messages doubled by the proxy", history.count(Event::Doubled));
+    report.add("messages reordered by the proxy", history.count(Event::Delayed));
 }
 
-fn add_effects(report: &mut Report, books: &Books, evidence: &Evidence) {
+fn add_effects(report: &mut Report, history: &History, evidence: &Evidence) {
     let entries = || evidence.journal.values().flatten();
     for effect in Effect::value_variants() {
         let name = format!("{effect:?}").to_lowercase();
-        let orders = books.orders.iter().filter(|order| evidence.has(order, *effect)).count();
+        let orders = history.orders.iter().filter(|order| evidence.has(order, *effect)).count();
         let all = entries().filter(|entry| entry.effect == *effect).count();
         report.add(format!("orders {name}"), orders);
         report.add(format!("  {name} again"), all - orders);
@@ -211,8 +215,8 @@ fn add_effects(report: &mut Report, books: &Books, evidence: &Evidence) {
         let sagas = evidence.sagas.values().filter(|found| *found == status);
         report.add(format!("sagas {}", status.to_lowercase()), sagas.count());
     }
-    report.add("poison planted", rules::planted(&books.orders).len());
-    let lethal = books.orders.iter().filter(|order| Fate::of(order) == Fate::Lethal);
+    report.add("poison planted", rules::planted(&history.orders).len());
+    let lethal = history.orders.iter().filter(|order| OrderKind::of(order) == OrderKind::Lethal);
     report.add("  of which crash the process", lethal.count());
     report.add("dead letters, without their copies", evidence.dead_letters.len());
 }

@@ -1,4 +1,4 @@
-//! The worker processes, as the driver sees them.
+//! Starts, kills and tracks the worker processes.
 
 use std::{
     collections::BTreeMap,
@@ -16,20 +16,21 @@ use tokio::{
 };
 
 use crate::{
-    diary::Diary,
-    role::{Point, Role},
+    role::{CrashPoint, Role},
+    run_log::RunLog,
 };
 
-/// How long a worker may take to end in an orderly way.
-pub(crate) const CLOSING: Duration = Duration::from_secs(40);
-/// How long a worker with a point has to get there before it may be killed like any other.
-const TIME_TO_ITS_POINT: Duration = Duration::from_secs(2);
-/// At which time that it comes to its point a worker ends, at most.
-const LAST_TIME: u32 = 8;
+/// The timeout of a worker's graceful shutdown.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long a worker with a crash point is spared from random kills, so that it can reach the
+/// point.
+const CRASH_POINT_GRACE: Duration = Duration::from_secs(2);
+/// A worker aborts on a random visit to its crash point, up to this one.
+const MAX_VISITS: u32 = 8;
 const SIGABRT: i32 = 6;
 
-/// What all workers of a run are told.
-pub(crate) struct Common {
+/// The settings shared by all workers of a run.
+pub(crate) struct WorkerSettings {
     pub(crate) program: PathBuf,
     pub(crate) run: String,
     pub(crate) broker: String,
@@ -37,52 +38,52 @@ pub(crate) struct Common {
     pub(crate) lease: Duration,
     pub(crate) transactional: bool,
     pub(crate) batch: bool,
-    /// Orders a second; without one, as many as there can be.
+    /// Orders per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,
-    /// libfaketime, where clocks are to be shifted.
+    /// The path of libfaketime, if clocks will be shifted.
     pub(crate) faketime: Option<PathBuf>,
 }
 
-/// How a worker's life ended.
+/// The cause of a worker process's exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// It was asked to end, and did.
+pub(crate) enum Exit {
+    /// It shut down gracefully.
     Closed,
-    /// It was killed from outside.
+    /// It was killed, or its shutdown timed out.
     Killed,
-    /// It ended itself at its point.
-    Died(Point),
+    /// It aborted at a crash point.
+    Died(CrashPoint),
 }
 
-/// A life that has ended.
+/// A worker process that has exited.
 #[derive(Clone, Debug)]
-pub(crate) struct Life {
+pub(crate) struct Process {
     pub(crate) name: String,
     pub(crate) role: Role,
-    pub(crate) ending: Ending,
+    pub(crate) ending: Exit,
 }
 
 pub(crate) struct Fleet<'a> {
-    common: Common,
-    diary: &'a Diary,
+    common: WorkerSettings,
+    run_log: &'a RunLog,
     random: fastrand::Rng,
     workers: Vec<Worker>,
-    /// How many lives each place of a crew has had.
-    begun: BTreeMap<(Role, usize), u32>,
-    /// How many lives of a role were to end by violence: they take its points in turn.
+    /// The number of processes started in each slot of a role.
+    generations: BTreeMap<(Role, usize), u32>,
+    /// The number of victims started per role, which selects the next crash point.
     armed: BTreeMap<Role, usize>,
-    ended: Vec<Life>,
+    ended: Vec<Process>,
 }
 
 struct Worker {
     role: Role,
-    place: usize,
-    life: String,
-    point: Option<Point>,
+    slot: usize,
+    process: String,
+    point: Option<CrashPoint>,
     started: Instant,
     paused_until: Option<Instant>,
     child: Child,
-    /// The worker ends when this does.
+    /// Closing it asks the worker to shut down.
     input: Option<ChildStdin>,
 }
 
@@ -95,48 +96,48 @@ impl Worker {
 }
 
 impl<'a> Fleet<'a> {
-    pub(crate) fn new(common: Common, diary: &'a Diary, random: fastrand::Rng) -> Self {
+    pub(crate) fn new(common: WorkerSettings, run_log: &'a RunLog, random: fastrand::Rng) -> Self {
         Self {
             common,
-            diary,
+            run_log,
             random,
             workers: Vec::new(),
-            begun: BTreeMap::new(),
+            generations: BTreeMap::new(),
             armed: BTreeMap::new(),
             ended: Vec::new(),
         }
     }
 
-    /// Starts a role's whole crew. Every other life of a victim ends itself at a point; the rest
-    /// wait to be killed.
-    pub(crate) fn start_crew(&mut self, role: Role, victims: &[Role]) -> Result<()> {
-        (1..=role.crew()).try_for_each(|place| self.start(role, place, victims.contains(&role)))
+    /// Starts all replicas of a role. Every second victim process aborts at a crash point, and the
+    /// others wait to be killed.
+    pub(crate) fn start_replicas(&mut self, role: Role, victims: &[Role]) -> Result<()> {
+        (1..=role.replicas()).try_for_each(|slot| self.start(role, slot, victims.contains(&role)))
     }
 
-    /// Starts one worker that nobody disturbs.
+    /// Starts one extra worker without a crash point.
     pub(crate) fn start_undisturbed(&mut self, role: Role) -> Result<()> {
-        self.start(role, role.crew() + 1, false)
+        self.start(role, role.replicas() + 1, false)
     }
 
-    fn start(&mut self, role: Role, place: usize, is_victim: bool) -> Result<()> {
-        let begun = self.begun.entry((role, place)).or_default();
-        *begun += 1;
-        let life = format!("{}-{place}.{begun}", role.name());
+    fn start(&mut self, role: Role, slot: usize, is_victim: bool) -> Result<()> {
+        let generation = self.generations.entry((role, slot)).or_default();
+        *generation += 1;
+        let process = format!("{}-{slot}.{generation}", role.name());
         let point = if is_victim { self.next_point(role) } else { None };
-        let folder = self.diary.folder();
+        let folder = self.run_log.folder();
         let log = std::fs::File::options()
             .create(true)
             .append(true)
-            .open(folder.join(format!("{}-{place}.log", role.name())))
+            .open(folder.join(format!("{}-{slot}.log", role.name())))
             .context("open a worker's log")?;
         let mut command = Command::new(&self.common.program);
         command
-            .args(["work", "--role", role.name(), "--life", &life, "--run", &self.common.run])
+            .args(["work", "--role", role.name(), "--life", &process, "--run", &self.common.run])
             .args(["--broker", &self.common.broker, "--database", &self.common.database])
             .args(["--lease", &self.common.lease.as_millis().to_string()])
             .args(["--seed", &self.random.u64(..).to_string()])
             .arg("--ledger")
-            .arg(self.diary.ledger_of(&life));
+            .arg(self.run_log.ledger_of(&process));
         if self.common.batch {
             command.arg("--batch");
         }
@@ -149,12 +150,12 @@ impl<'a> Fleet<'a> {
         if let Some(library) = self.common.faketime.as_ref().filter(|_| !role.needs_true_clock()) {
             command
                 .env("LD_PRELOAD", library)
-                .env("FAKETIME_TIMESTAMP_FILE", self.clock_of(role, place))
+                .env("FAKETIME_TIMESTAMP_FILE", self.clock_of(role, slot))
                 .env("FAKETIME_CACHE_DURATION", "1")
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
         if let Some(point) = point {
-            let nth = self.random.u32(1..=LAST_TIME).to_string();
+            let nth = self.random.u32(1..=MAX_VISITS).to_string();
             command.args(["--point", &point.name(), "--nth", &nth]);
         }
         command
@@ -162,15 +163,15 @@ impl<'a> Fleet<'a> {
             .stdout(log.try_clone().context("share a worker's log")?)
             .stderr(log)
             .kill_on_drop(true);
-        let mut child = command.spawn().with_context(|| format!("start {life}"))?;
+        let mut child = command.spawn().with_context(|| format!("start {process}"))?;
         let plan = point.map(|point| format!(", to die at {}", point.name())).unwrap_or_default();
-        self.diary.note(format_args!("start {life}{plan}"))?;
+        self.run_log.record(format_args!("start {process}{plan}"))?;
         let input = child.stdin.take();
         let started = Instant::now();
         self.workers.push(Worker {
             role,
-            place,
-            life,
+            slot,
+            process,
             point,
             started,
             paused_until: None,
@@ -180,7 +181,7 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    fn next_point(&mut self, role: Role) -> Option<Point> {
+    fn next_point(&mut self, role: Role) -> Option<CrashPoint> {
         let armed = self.armed.entry(role).or_default();
         let turn = *armed;
         *armed += 1;
@@ -188,87 +189,88 @@ impl<'a> Fleet<'a> {
         points.iter().copied().cycle().nth(turn / 2).filter(|_| turn.is_multiple_of(2))
     }
 
-    /// Kills one of the victims, chosen at random, and starts its next life.
+    /// Kills a random victim and starts its replacement.
     pub(crate) async fn kill_one(&mut self, victims: &[Role]) -> Result<()> {
         let candidates: Vec<usize> = (0..self.workers.len())
             .filter(|index| {
                 let worker = &self.workers[*index];
                 let has_time =
-                    worker.point.is_some() && worker.started.elapsed() < TIME_TO_ITS_POINT;
+                    worker.point.is_some() && worker.started.elapsed() < CRASH_POINT_GRACE;
                 victims.contains(&worker.role) && !has_time
             })
             .collect();
         let Some(index) = self.random.choice(candidates) else { return Ok(()) };
-        let (role, place) = self.kill(index).await?;
-        self.start(role, place, true)
+        let (role, slot) = self.kill(index).await?;
+        self.start(role, slot, true)
     }
 
-    /// Kills whoever is in that place, and starts its next life.
-    pub(crate) async fn kill_at(&mut self, role: Role, place: usize) -> Result<()> {
-        self.kill(self.index_of(role, place)?).await?;
-        self.start(role, place, true)
+    /// Kills the worker in this slot and starts its replacement.
+    pub(crate) async fn kill_at(&mut self, role: Role, slot: usize) -> Result<()> {
+        self.kill(self.index_of(role, slot)?).await?;
+        self.start(role, slot, true)
     }
 
-    /// Asks the worker in that place to shut down. [`reap`](Self::reap) starts its replacement.
-    pub(crate) fn replace(&mut self, role: Role, place: usize) -> Result<()> {
-        let index = self.index_of(role, place)?;
+    /// Starts a graceful shutdown of the worker in this slot. [`reap`](Self::reap) replaces it.
+    pub(crate) fn replace(&mut self, role: Role, slot: usize) -> Result<()> {
+        let index = self.index_of(role, slot)?;
         self.workers[index].input = None;
-        self.diary.note(format_args!("deploy over {}", self.workers[index].life))
+        self.run_log.record(format_args!("deploy over {}", self.workers[index].process))
     }
 
-    /// A worker that was asked to end and has not.
+    /// Returns a worker that is still shutting down, if any.
     pub(crate) fn closing(&self) -> Option<&str> {
-        self.workers.iter().find(|worker| worker.input.is_none()).map(|worker| &*worker.life)
+        self.workers.iter().find(|worker| worker.input.is_none()).map(|worker| &*worker.process)
     }
 
-    /// Stops whoever is in that place. The first [`reap`](Self::reap) after that long resumes it.
-    pub(crate) fn pause(&mut self, role: Role, place: usize, length: Duration) -> Result<()> {
-        let index = self.index_of(role, place)?;
+    /// Sends `SIGSTOP` to the worker in this slot. The first [`reap`](Self::reap) after `length`
+    /// resumes it.
+    pub(crate) fn pause(&mut self, role: Role, slot: usize, length: Duration) -> Result<()> {
+        let index = self.index_of(role, slot)?;
         let worker = &mut self.workers[index];
         worker.signal(Signal::STOP);
         worker.paused_until = Some(Instant::now() + length);
-        self.diary.note(format_args!("pause {} for {length:?}", worker.life))
+        self.run_log.record(format_args!("pause {} for {length:?}", worker.process))
     }
 
     pub(crate) fn has_paused(&self) -> bool {
         self.workers.iter().any(|worker| worker.paused_until.is_some())
     }
 
-    /// Sets the clock of that place so many seconds off, for this life and the next ones.
-    pub(crate) fn shift_clock(&self, role: Role, place: usize, seconds: i32) -> Result<()> {
-        let file = self.clock_of(role, place);
-        // The worker must never read half of it.
+    /// Offsets the clock of this slot's current and future processes.
+    pub(crate) fn shift_clock(&self, role: Role, slot: usize, seconds: i32) -> Result<()> {
+        let file = self.clock_of(role, slot);
+        // The rename keeps the worker from reading a partial file.
         let new = file.with_extension("new");
         std::fs::write(&new, format!("{seconds:+}\n")).context("write a worker's clock")?;
         std::fs::rename(new, file).context("set a worker's clock")?;
-        self.diary.note(format_args!("the clock of {}-{place} is {seconds:+} s off", role.name()))
+        self.run_log
+            .record(format_args!("the clock of {}-{slot} is {seconds:+} s off", role.name()))
     }
 
-    fn clock_of(&self, role: Role, place: usize) -> PathBuf {
-        self.diary.folder().join(format!("{}-{place}.clock", role.name()))
+    fn clock_of(&self, role: Role, slot: usize) -> PathBuf {
+        self.run_log.folder().join(format!("{}-{slot}.clock", role.name()))
     }
 
-    fn index_of(&self, role: Role, place: usize) -> Result<usize> {
-        let is_meant = |worker: &Worker| (worker.role, worker.place) == (role, place);
+    fn index_of(&self, role: Role, slot: usize) -> Result<usize> {
+        let is_meant = |worker: &Worker| (worker.role, worker.slot) == (role, slot);
         self.workers.iter().position(is_meant).context("a place of the crew is empty")
     }
 
     async fn kill(&mut self, index: usize) -> Result<(Role, usize)> {
         let mut worker = self.workers.swap_remove(index);
-        self.diary.note(format_args!("kill -9 of {}", worker.life))?;
-        // One that has just ended by itself is no error here.
+        self.run_log.record(format_args!("kill -9 of {}", worker.process))?;
+        // The process may have just exited.
         let _ = worker.child.start_kill();
         let status = worker.child.wait().await.context("wait for a worker")?;
-        let place = (worker.role, worker.place);
-        self.note_end(worker, status, true)?;
-        Ok(place)
+        let slot = (worker.role, worker.slot);
+        self.record_exit(worker, status, true)?;
+        Ok(slot)
     }
 
-    /// Starts the next life of those that have ended themselves at their points, and ends the pauses
-    /// that are over.
+    /// Replaces workers that aborted or shut down, and resumes those whose pause has ended.
     ///
     /// # Errors
-    /// Where one has ended in another way: nothing that is done to it is a reason to.
+    /// If a worker exited in any other way, which no fault should cause.
     pub(crate) fn reap(&mut self) -> Result<()> {
         for index in (0..self.workers.len()).rev() {
             let worker = &mut self.workers[index];
@@ -277,31 +279,31 @@ impl<'a> Fleet<'a> {
             }
             let Some(status) = worker.child.try_wait()? else { continue };
             let worker = self.workers.swap_remove(index);
-            let (role, place, is_deployed) = (worker.role, worker.place, worker.input.is_none());
-            self.note_end(worker, status, false)?;
-            self.start(role, place, !is_deployed)?;
+            let (role, slot, is_deployed) = (worker.role, worker.slot, worker.input.is_none());
+            self.record_exit(worker, status, false)?;
+            self.start(role, slot, !is_deployed)?;
         }
         Ok(())
     }
 
-    fn note_end(&mut self, worker: Worker, status: ExitStatus, killed: bool) -> Result<()> {
-        let Worker { role, place, life, point, input, .. } = worker;
+    fn record_exit(&mut self, worker: Worker, status: ExitStatus, killed: bool) -> Result<()> {
+        let Worker { role, slot, process, point, input, .. } = worker;
         let ending = match (status.signal(), point) {
-            (Some(SIGABRT), Some(point)) => Ending::Died(point),
+            (Some(SIGABRT), Some(point)) => Exit::Died(point),
             // A lethal order.
-            (Some(SIGABRT), None) if role == Role::Inspector => Ending::Died(Point::InHandler),
-            (Some(_), _) if killed => Ending::Killed,
-            _ if input.is_none() && status.success() => Ending::Closed,
+            (Some(SIGABRT), None) if role == Role::Inspector => Exit::Died(CrashPoint::InHandler),
+            (Some(_), _) if killed => Exit::Killed,
+            _ if input.is_none() && status.success() => Exit::Closed,
             // Its shutdown timed out, as it may while a server is unavailable.
-            _ if input.is_none() && status.code() == Some(1) => Ending::Killed,
-            _ => bail!("{life} ended by itself ({status}); see {}-{place}.log", role.name()),
+            _ if input.is_none() && status.code() == Some(1) => Exit::Killed,
+            _ => bail!("{process} ended by itself ({status}); see {}-{slot}.log", role.name()),
         };
-        self.diary.note(format_args!("{life} has ended: {ending:?}"))?;
-        self.ended.push(Life { name: life, role, ending });
+        self.run_log.record(format_args!("{process} has ended: {ending:?}"))?;
+        self.ended.push(Process { name: process, role, ending });
         Ok(())
     }
 
-    /// Kills all of a role that are left.
+    /// Kills all workers of a role.
     pub(crate) async fn kill_all(&mut self, role: Role) -> Result<()> {
         while let Some(index) = self.workers.iter().position(|worker| worker.role == role) {
             self.kill(index).await?;
@@ -309,40 +311,41 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    /// Asks all of a role to end, and waits for that.
+    /// Shuts down all workers of a role gracefully and waits for them.
     pub(crate) async fn close(&mut self, role: Role) -> Result<()> {
         let (closing, others) = self.workers.drain(..).partition(|worker| worker.role == role);
         self.workers = others;
         let mut closing: Vec<Worker> = closing;
         for worker in &mut closing {
-            self.diary.note(format_args!("close {}", worker.life))?;
+            self.run_log.record(format_args!("close {}", worker.process))?;
             worker.input = None;
         }
         for mut worker in closing {
-            let life = worker.life.clone();
-            let ended = timeout(CLOSING, worker.child.wait()).await;
-            let status = ended.with_context(|| format!("{life} did not end in {CLOSING:?}"))??;
+            let process = worker.process.clone();
+            let ended = timeout(CLOSE_TIMEOUT, worker.child.wait()).await;
+            let status =
+                ended.with_context(|| format!("{process} did not end in {CLOSE_TIMEOUT:?}"))??;
             if status.signal() == Some(SIGABRT) {
-                self.note_end(worker, status, false)?;
+                self.record_exit(worker, status, false)?;
                 continue;
             }
-            ensure!(status.success(), "{life} did not end in an orderly way ({status})");
-            self.ended.push(Life { name: life, role, ending: Ending::Closed });
+            ensure!(status.success(), "{process} did not end in an orderly way ({status})");
+            self.ended.push(Process { name: process, role, ending: Exit::Closed });
         }
         Ok(())
     }
 
-    /// The ways to end that no victim has ended in yet.
+    /// Lists the kills and crash points that have not happened yet.
     pub(crate) fn untried(&self, victims: &[Role]) -> Vec<String> {
         let mut untried = Vec::new();
         for role in victims {
-            let lives = self.ended.iter().filter(|life| life.role == *role);
-            let tried: Vec<Ending> = lives.map(|life| life.ending).collect();
-            if !tried.contains(&Ending::Killed) {
+            let processes = self.ended.iter().filter(|process| process.role == *role);
+            let tried: Vec<Exit> = processes.map(|process| process.ending).collect();
+            if !tried.contains(&Exit::Killed) {
                 untried.push(format!("no {} was killed", role.name()));
             }
             for point in role.points() {
-                if !tried.contains(&Ending::Died(*point)) {
+                if !tried.contains(&Exit::Died(*point)) {
                     untried.push(format!("no {} died at {}", role.name(), point.name()));
                 }
             }
@@ -350,12 +353,12 @@ impl<'a> Fleet<'a> {
         untried
     }
 
-    /// Every life there was.
-    pub(crate) fn into_lives(self) -> Vec<Life> {
+    /// Returns every process that has exited.
+    pub(crate) fn into_processes(self) -> Vec<Process> {
         self.ended
     }
 
-    pub(crate) fn ended(&self) -> &[Life] {
+    pub(crate) fn ended(&self) -> &[Process] {
         &self.ended
     }
 }

@@ -1,9 +1,8 @@
-//! A worker's own book: a line for everything it has done, and for what it is about to do where
-//! that cannot be told afterwards.
+//! A worker's event log. It has a line for each completed action, and for each intent whose outcome
+//! a crash could hide.
 //!
-//! A line is one write to a file opened for appending, made before the worker goes on. What a
-//! process has written outlives its kill; only the end of the machine would take it back. A line
-//! without its end was cut off and does not count.
+//! Each line is one append, finished before the worker continues. It survives a killed process,
+//! though not a power loss. A line without its newline is incomplete and ignored.
 
 use std::{
     fmt,
@@ -18,16 +17,16 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use rustix::time::{ClockId, clock_gettime};
 
-/// More bytes than a line has.
-const LONGEST_LINE: u64 = 4_096;
+/// An upper bound on the length of a line, in bytes.
+const MAX_LINE_BYTES: u64 = 4_096;
 
-/// Microseconds since 1970. All workers run on one machine, so that their moments compare.
+/// Unix microseconds. All workers run on one machine, so their timestamps are comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(pub(crate) u64);
 
 impl Moment {
     pub(crate) fn now() -> Self {
-        // On Linux rustix asks the kernel, past libc: true also where libfaketime shifts the clock.
+        // On Linux, rustix bypasses libc, so libfaketime does not affect this.
         let since = Duration::try_from(clock_gettime(ClockId::Realtime)).unwrap_or_default();
         Self(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
     }
@@ -41,53 +40,53 @@ impl Moment {
     }
 }
 
-/// What a line says was done to the orders it names.
+/// An action on the orders that a line names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Deed {
-    /// A transaction with these orders begins, and is meant to commit.
+pub(crate) enum Event {
+    /// A transaction that should commit is starting.
     Began,
-    /// A transaction with these orders begins, and is meant to roll back.
+    /// A transaction that should roll back is starting.
     Doomed,
     /// The transaction has committed. Where this is missing after `Began`, the table decides.
     Committed,
-    /// The store handed these out under a lease.
+    /// The store granted a lease.
     Claimed,
-    /// The lease on these was renewed.
+    /// The lease was renewed.
     Renewed,
-    /// These are about to be given back.
-    GivingBack,
-    /// An attempt at these is about to be counted as their own failure.
+    /// The lease is about to be released.
+    Releasing,
+    /// A failed attempt is about to be recorded.
     Failing,
     /// Marked as published, or confirmed as handled.
     Done,
-    /// To mark or confirm these has failed, or nobody knows.
+    /// Marking or confirming returned an error, so the outcome is unknown.
     Unsure,
     /// These reached the handler in one call.
     Batched,
-    /// The handler begins.
+    /// The handler has started.
     Handling,
-    /// The handler has had its effect and is about to say so.
+    /// The handler has applied its effect and is about to return.
     Handled,
-    /// The handler has failed; whether its effect is there, nobody knows.
+    /// The handler failed. Its effect may have been applied.
     HandlerFailed,
-    /// The worker is about to end itself at a named point.
+    /// The worker is about to abort at a crash point.
     Dying,
-    /// The proxy has passed these on twice.
+    /// The proxy forwarded these twice.
     Doubled,
-    /// The proxy has passed these on behind others that came later.
+    /// The proxy forwarded these out of order.
     Delayed,
     /// The broker had delivered this message before. It is named `queue/id/attempt`.
     Redelivered,
 }
 
-impl Deed {
+impl Event {
     const NAMES: [(Self, &'static str); 17] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
         (Self::Claimed, "claimed"),
         (Self::Renewed, "renewed"),
-        (Self::GivingBack, "giving-back"),
+        (Self::Releasing, "giving-back"),
         (Self::Failing, "failing"),
         (Self::Done, "done"),
         (Self::Unsure, "unsure"),
@@ -102,34 +101,34 @@ impl Deed {
     ];
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = Self::NAMES.iter().find(|(deed, _)| deed == self).map(|(_, name)| *name);
+        let name = Self::NAMES.iter().find(|(event, _)| event == self).map(|(_, name)| *name);
         f.write_str(name.unwrap_or_default())
     }
 }
 
-impl FromStr for Deed {
+impl FromStr for Event {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let deed = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(deed, _)| *deed);
-        deed.with_context(|| format!("a ledger names the deed {text:?}, which there is not"))
+        let event = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(event, _)| *event);
+        event.with_context(|| format!("unknown event {text:?} in a ledger"))
     }
 }
 
-/// One line: when it began and ended, what it was, and the orders it was about.
+/// An event with its start and end times and its order ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
     pub(crate) from: Moment,
     pub(crate) to: Moment,
-    pub(crate) deed: Deed,
+    pub(crate) event: Event,
     pub(crate) ids: Vec<String>,
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.from.0, self.to.0, self.deed)?;
+        write!(f, "{} {} {}", self.from.0, self.to.0, self.event)?;
         self.ids.iter().try_for_each(|id| write!(f, " {id}"))
     }
 }
@@ -139,19 +138,19 @@ impl FromStr for Line {
 
     fn from_str(text: &str) -> Result<Self> {
         let mut words = text.split(' ');
-        let (Some(from), Some(to), Some(deed)) = (words.next(), words.next(), words.next()) else {
+        let (Some(from), Some(to), Some(event)) = (words.next(), words.next(), words.next()) else {
             bail!("a line of a ledger has too few words: {text:?}");
         };
         Ok(Self {
             from: Moment(from.parse()?),
             to: Moment(to.parse()?),
-            deed: deed.parse()?,
+            event: event.parse()?,
             ids: words.map(str::to_owned).collect(),
         })
     }
 }
 
-/// The ledger of the process that writes it.
+/// The writing side of a ledger.
 #[derive(Debug)]
 pub(crate) struct Ledger(File);
 
@@ -161,21 +160,21 @@ impl Ledger {
         Ok(Self(file.with_context(|| format!("create the ledger {}", path.display()))?))
     }
 
-    /// Notes something that takes no time.
-    pub(crate) fn note<S: AsRef<str>>(&self, deed: Deed, ids: impl IntoIterator<Item = S>) {
-        self.note_since(Moment::now(), deed, ids);
+    /// Records an instantaneous event.
+    pub(crate) fn record<S: AsRef<str>>(&self, event: Event, ids: impl IntoIterator<Item = S>) {
+        self.record_since(Moment::now(), event, ids);
     }
 
-    /// Notes something that began then and has ended now. A worker that cannot keep its book
-    /// ends: nothing it went on to do could be accounted for.
-    pub(crate) fn note_since<S: AsRef<str>>(
+    /// Records an event that lasted from `from` until now. Exits if the write fails, because later
+    /// actions could not be checked.
+    pub(crate) fn record_since<S: AsRef<str>>(
         &self,
         from: Moment,
-        deed: Deed,
+        event: Event,
         ids: impl IntoIterator<Item = S>,
     ) {
         let ids = ids.into_iter().map(|id| id.as_ref().to_owned()).collect();
-        let line = format!("{}\n", Line { from, to: Moment::now(), deed, ids });
+        let line = format!("{}\n", Line { from, to: Moment::now(), event, ids });
         if let Err(error) = (&self.0).write_all(line.as_bytes()) {
             eprintln!("write to the ledger: {error}");
             process::exit(1);
@@ -183,9 +182,9 @@ impl Ledger {
     }
 }
 
-/// Reads what a process has written, up to a line that was cut off.
+/// Reads a ledger, ignoring an incomplete last line.
 pub(crate) fn read(path: &Path) -> Result<Vec<Line>> {
-    // A process that was killed at its start has made none.
+    // A process that was killed at startup has no ledger.
     if !path.exists() {
         return Ok(Vec::new());
     }
@@ -195,11 +194,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Line>> {
     whole.lines().map(|line| line.parse().with_context(reading)).collect()
 }
 
-/// The last line that a process has written. Does not read a long ledger from its beginning.
+/// Reads a ledger's last complete line from the end of the file.
 pub(crate) fn last(path: &Path) -> Option<Line> {
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LONGEST_LINE))).ok()?;
+    file.seek(SeekFrom::Start(length.saturating_sub(MAX_LINE_BYTES))).ok()?;
     let mut end = String::new();
     file.read_to_string(&mut end).ok()?;
     let whole = &end[..end.rfind('\n')?];
@@ -216,17 +215,17 @@ mod tests {
         fs::create_dir_all(&folder).unwrap();
         let path = folder.join("book");
         let ledger = Ledger::create(&path).unwrap();
-        ledger.note(Deed::Began, ["a", "b"]);
-        ledger.note_since(Moment(7), Deed::HandlerFailed, ["c"]);
+        ledger.record(Event::Began, ["a", "b"]);
+        ledger.record_since(Moment(7), Event::HandlerFailed, ["c"]);
         (&ledger.0).write_all(b"12 13 commi").unwrap();
 
         let (lines, last) = (read(&path).unwrap(), last(&path).unwrap());
         fs::remove_dir_all(&folder).unwrap();
         assert_eq!(lines.len(), 2);
-        assert_eq!((lines[0].deed, lines[0].ids.len()), (Deed::Began, 2));
+        assert_eq!((lines[0].event, lines[0].ids.len()), (Event::Began, 2));
         assert_eq!(
-            (lines[1].from, lines[1].deed, &*lines[1].ids[0]),
-            (Moment(7), Deed::HandlerFailed, "c")
+            (lines[1].from, lines[1].event, &*lines[1].ids[0]),
+            (Moment(7), Event::HandlerFailed, "c")
         );
         assert_eq!(last, lines[1]);
     }

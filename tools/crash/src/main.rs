@@ -1,22 +1,23 @@
-//! Kills processes and servers while messages flow, and checks that the books add up.
+//! Kills processes and servers while messages flow, then checks that none was lost or wrongly
+//! duplicated.
 //!
-//! The driver (`run`) starts worker processes of this same program (`role`), does to them what
-//! the scenario says (`attack`), lets what is left finish (`settle`) and compares what the workers
-//! wrote down, what the database holds and what the broker got (`books`).
+//! The driver (`run`) starts workers from this same program (`role`), injects the scenario's faults
+//! (`attack`) and lets the remaining work finish (`settle`). It then compares the workers' ledgers
+//! with the database and the broker (`history`).
 //!
 //! `chaos` adds the rest of an order system (`shop`), a cluster, and more kinds of faults.
 
 mod attack;
-mod books;
 mod chaos;
-mod diary;
 mod fleet;
+mod history;
 mod ledger;
 mod names;
 mod observer;
 mod report;
 mod role;
 mod run;
+mod run_log;
 mod scenario;
 mod servers;
 mod settle;
@@ -33,13 +34,14 @@ use self::{
     run::{Outcome, Settings},
 };
 
-/// The code of a run that was left out, since a server that it needs is not installed.
-const LEFT_OUT: u8 = 3;
+/// The exit code of a run that was skipped because a server is not installed.
+const SKIPPED: u8 = 3;
 
-/// Kills processes and servers while messages flow, and checks that the books add up.
+/// Kills processes and servers while messages flow, then checks that none was lost or wrongly
+/// duplicated.
 ///
-/// Ends with 0 where they do, 1 where they do not or the run failed, 3 where a server that is to
-/// be the run's own is not installed.
+/// Exits with 0 if all rules hold, 1 if one is broken or the run fails, and 3 if a private server
+/// is not installed.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -51,9 +53,9 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs a whole order system under every kind of fault, in namespaces of its own. Needs root.
+    /// Runs a whole order system under every kind of fault, in private namespaces. Needs root.
     Chaos(chaos::Settings),
-    /// What the driver starts: one worker process.
+    /// Runs one worker process. Used by the driver.
     #[command(hide = true)]
     Work(Task),
 }
@@ -74,7 +76,7 @@ async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
         Some(Command::Work(task)) => return role::work(task).await.map(|()| ExitCode::SUCCESS),
         Some(Command::Chaos(settings)) => {
             let Some(faketime) = testkit::namespaces_and_faketime() else {
-                return Ok(ExitCode::from(LEFT_OUT));
+                return Ok(ExitCode::from(SKIPPED));
             };
             match settings.sandbox.clone() {
                 Some(folder) => (settings.json, chaos::run(&settings, folder, faketime).await?),
@@ -87,7 +89,7 @@ async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
         }
     };
     let report = match outcome {
-        Outcome::LeftOut => return Ok(ExitCode::from(LEFT_OUT)),
+        Outcome::Skipped => return Ok(ExitCode::from(SKIPPED)),
         Outcome::Finished(report) => report,
     };
     if as_json {
@@ -95,5 +97,5 @@ async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
     } else {
         print!("{report}");
     }
-    Ok(if report.is_right() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,13 +1,13 @@
-//! What a run has on the broker.
+//! Broker object names.
 
 /// The names of a run's exchange and queues.
 #[derive(Clone, Debug)]
 pub(crate) struct Names {
-    /// Where the outbox's records go.
+    /// The exchange that outbox records are published to.
     pub(crate) exchange: String,
-    /// What the consumers consume.
+    /// The consumers' queue.
     pub(crate) work: String,
-    /// A copy of all that was published, which nobody touches until the end.
+    /// A queue with a copy of every published message. It is read only at the end.
     pub(crate) audit: String,
 }
 
@@ -22,8 +22,8 @@ impl Names {
         }
     }
 
-    /// What the consumers could not handle; empty when all is well.
-    pub(crate) fn set_aside(&self) -> [String; 2] {
+    /// The dead-letter and parking queues, which are empty after a correct run.
+    pub(crate) fn dead_letter_queues(&self) -> [String; 2] {
         [format!("{}.dlq", self.work), format!("{}.parked", self.work)]
     }
 }

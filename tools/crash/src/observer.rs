@@ -1,4 +1,4 @@
-//! The broker as the raw client sees it: what is tested does not report on itself.
+//! Inspects the broker with lapin, so that the checks do not rely on the code under test.
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::StreamExt as _;
@@ -14,10 +14,10 @@ use tokio::time::{Duration, timeout};
 
 use crate::{names::Names, role::Order};
 
-/// How long the next message of a queue may take to come.
-const NEXT: Duration = Duration::from_secs(20);
+/// The timeout for the audit queue's next delivery.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 const ACK_EVERY: usize = 500;
-/// Tells the end of the audit queue: all that was published before it comes before it.
+/// The id of the sentinel message that marks the end of the audit queue.
 const END: &str = "the end";
 
 pub(crate) struct Observer {
@@ -30,9 +30,9 @@ impl Observer {
         Ok(Self { connection: connection.context("connect to the broker to observe it")? })
     }
 
-    /// How many messages of a queue wait to be delivered; none for one that does not exist.
+    /// Returns a queue's ready messages, or 0 if it does not exist.
     pub(crate) async fn waiting(&self, queue: &str) -> Result<u32> {
-        // Its own channel, which the broker closes where there is no such queue.
+        // Uses a new channel, because the broker closes it if the queue does not exist.
         let channel = self.connection.create_channel().await?;
         let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
         let declared = channel.queue_declare(queue.into(), passive, FieldTable::default()).await;
@@ -41,7 +41,7 @@ impl Observer {
         Ok(declared.message_count())
     }
 
-    /// Takes everything out of the audit queue: the ids, in order.
+    /// Consumes the audit queue and returns the ids in order.
     pub(crate) async fn copies(&self, names: &Names) -> Result<Vec<String>> {
         let channel = self.connection.create_channel().await?;
         mark_the_end(&channel, &names.audit).await?;
@@ -55,7 +55,7 @@ impl Observer {
         let mut deliveries = consuming.await?;
         let mut ids = Vec::new();
         loop {
-            let delivery = timeout(NEXT, deliveries.next()).await;
+            let delivery = timeout(DELIVERY_TIMEOUT, deliveries.next()).await;
             let delivery = delivery.with_context(|| {
                 format!("the audit queue goes silent after {} messages, before its end", ids.len())
             })?;
@@ -67,7 +67,7 @@ impl Observer {
             let order: Order = serde_json::from_slice(&delivery.data)?;
             ensure!(id.as_str() == order.order, "message {id} is about order {}", order.order);
             ids.push(order.order);
-            // A quorum queue gives a consumer 2,000 at once and no more, whatever it asks for.
+            // A quorum queue caps an unlimited prefetch at 2,000.
             if ids.len() % ACK_EVERY == 0 {
                 delivery.ack(BasicAckOptions { multiple: true }).await?;
             }
@@ -76,7 +76,7 @@ impl Observer {
         Ok(ids)
     }
 
-    /// Takes everything out of a queue of dead letters: each one's id, and why it is there.
+    /// Consumes a dead-letter queue and returns each message's id and reason.
     pub(crate) async fn dead_letters(&self, queue: &str) -> Result<Vec<(String, String)>> {
         let channel = self.connection.create_channel().await?;
         let mut letters = Vec::new();
@@ -94,11 +94,11 @@ impl Observer {
         Ok(letters)
     }
 
-    /// Removes what the run has on the broker.
+    /// Deletes the run's queues and exchange.
     pub(crate) async fn remove(&self, names: &Names) -> Result<()> {
         let channel = self.connection.create_channel().await?;
-        let set_aside = names.set_aside();
-        for queue in [&names.work, &names.audit].into_iter().chain(&set_aside) {
+        let dead_letter_queues = names.dead_letter_queues();
+        for queue in [&names.work, &names.audit].into_iter().chain(&dead_letter_queues) {
             channel.queue_delete((&**queue).into(), QueueDeleteOptions::default()).await?;
         }
         let options = ExchangeDeleteOptions::default();

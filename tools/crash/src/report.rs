@@ -1,73 +1,77 @@
-//! What a run came to, for people and for programs.
+//! The result of a run, as text or JSON.
 
 use std::{fmt, time::Duration};
 
 use serde_json::{Value, json};
 
 use crate::{
-    attack::Done,
-    books::{Books, Hold, Holds, Wrong},
-    fleet::Ending,
-    ledger::Deed,
+    attack::Injected,
+    fleet::Exit,
+    history::{History, Hold, Holds, Violation},
+    ledger::Event,
     role::{RELAY_BATCH, Role},
 };
 
-/// The most cases of a broken rule that are printed; the run's folder has all of them.
+/// The number of cases printed per broken rule. `report.json` has them all.
 const PRINTED_CASES: usize = 10;
 
-/// A run that did less shows less than it says.
+/// A run fails if it did not inject all its faults.
 const UNTRIED: &str = "everything that was to be done was done";
 
-/// What the driver knows beside the books.
+/// The input of a [`Report`].
 pub(crate) struct Run<'a> {
     pub(crate) scenario: String,
     pub(crate) seed: u64,
     pub(crate) took: Duration,
     pub(crate) lease: Duration,
-    pub(crate) done: Done,
-    pub(crate) books: &'a Books,
-    pub(crate) wrong: Vec<Wrong>,
+    pub(crate) done: Injected,
+    pub(crate) history: &'a History,
+    pub(crate) violations: Vec<Violation>,
 }
 
-/// The numbers of a run, all of them counted from the books, and the rules it broke.
+/// A run's figures and violations.
 pub(crate) struct Report {
     scenario: String,
     seed: u64,
     numbers: Vec<(String, Value)>,
-    wrong: Vec<Wrong>,
+    violations: Vec<Violation>,
 }
 
 impl Report {
     pub(crate) fn of(run: Run<'_>) -> Self {
-        let books = run.books;
-        let (relays, consumers) = (Holds::of(books, Role::Relay), Holds::of(books, Role::Consumer));
-        let ids = |deed| books.count(deed);
-        let copies: usize = books.copies.values().sum();
-        let effects: usize = books.effects.values().sum();
+        let history = run.history;
+        let (relays, consumers) =
+            (Holds::of(history, Role::Relay), Holds::of(history, Role::Consumer));
+        let ids = |event| history.count(event);
+        let copies: usize = history.copies.values().sum();
+        let effects: usize = history.effects.values().sum();
         let numbers = [
             ("seconds", rounded(run.took)),
-            ("writers killed", killed(books, Role::Writer).into()),
-            ("relays killed", killed(books, Role::Relay).into()),
-            ("consumers killed", killed(books, Role::Consumer).into()),
-            ("of these at a named point", died_at_a_point(books).into()),
+            ("writers killed", killed(history, Role::Writer).into()),
+            ("relays killed", killed(history, Role::Relay).into()),
+            ("consumers killed", killed(history, Role::Consumer).into()),
+            ("of these at a named point", died_at_a_point(history).into()),
             ("broker interrupted", run.done.broker.into()),
             ("database interrupted", run.done.database.into()),
-            ("orders", books.orders.len().into()),
-            ("orders rolled back", ids(Deed::Doomed).into()),
+            ("orders", history.orders.len().into()),
+            ("orders rolled back", ids(Event::Doomed).into()),
             (
                 "orders whose commit the table decided",
-                (ids(Deed::Began) - ids(Deed::Committed)).into(),
+                (ids(Event::Began) - ids(Event::Committed)).into(),
             ),
             ("copies at the broker", copies.into()),
-            ("duplicates at the broker", (copies - books.copies.len()).into()),
-            ("explained by claims cut off", count(&relays, |hold| hold.was_cut_off()).into()),
-            ("killed relays times their batch", (killed(books, Role::Relay) * RELAY_BATCH).into()),
-            ("orders handled in batches", ids(Deed::Batched).into()),
+            ("duplicates at the broker", (copies - history.copies.len()).into()),
+            ("explained by claims cut off", count(&relays, |hold| hold.was_interrupted()).into()),
+            (
+                "killed relays times their batch",
+                (killed(history, Role::Relay) * RELAY_BATCH).into(),
+            ),
+            ("orders handled in batches", ids(Event::Batched).into()),
             ("effects", effects.into()),
-            ("effects doubled", (effects - books.effects.len()).into()),
+            ("effects doubled", (effects - history.effects.len()).into()),
             (
                 "explained by handlers cut off",
-                count(&consumers, |hold| hold.was_cut_off_in_handler()).into(),
+                count(&consumers, |hold| hold.was_interrupted_in_handler()).into(),
             ),
             ("effect to confirmation, median", rounded(consumers.window())),
             ("longest wait for a killed relay's records", waited(&relays, run.lease)),
@@ -75,20 +79,20 @@ impl Report {
             ("leases lapsed in living hands", (relays.lapses() + consumers.lapses()).into()),
         ];
         let numbers = numbers.map(|(name, value)| (name.to_owned(), value)).into();
-        let mut wrong = run.wrong;
+        let mut violations = run.violations;
         if !run.done.untried.is_empty() {
-            wrong.push(Wrong { rule: UNTRIED, cases: run.done.untried });
+            violations.push(Violation { rule: UNTRIED, cases: run.done.untried });
         }
-        Self { scenario: run.scenario, seed: run.seed, numbers, wrong }
+        Self { scenario: run.scenario, seed: run.seed, numbers, violations }
     }
 
-    /// Adds a line to the numbers.
+    /// Appends a figure.
     pub(crate) fn add(&mut self, name: impl Into<String>, number: usize) {
         self.numbers.push((name.into(), number.into()));
     }
 
-    pub(crate) fn is_right(&self) -> bool {
-        self.wrong.is_empty()
+    pub(crate) fn passed(&self) -> bool {
+        self.violations.is_empty()
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -97,25 +101,25 @@ impl Report {
             "scenario": self.scenario,
             "seed": self.seed,
             "numbers": numbers,
-            "wrong": self.wrong,
+            "wrong": self.violations,
         })
     }
 }
 
-pub(crate) fn killed(books: &Books, role: Role) -> usize {
-    let lives = books.lives.iter().map(|(life, _)| life);
-    lives.filter(|life| life.role == role && life.ending != Ending::Closed).count()
+pub(crate) fn killed(history: &History, role: Role) -> usize {
+    let processes = history.processes.iter().map(|(process, _)| process);
+    processes.filter(|process| process.role == role && process.ending != Exit::Closed).count()
 }
 
-fn died_at_a_point(books: &Books) -> usize {
-    books.lives.iter().filter(|(life, _)| matches!(life.ending, Ending::Died(_))).count()
+fn died_at_a_point(history: &History) -> usize {
+    history.processes.iter().filter(|(process, _)| matches!(process.ending, Exit::Died(_))).count()
 }
 
 fn count(holds: &Holds<'_>, is_meant: impl Fn(&Hold<'_>) -> bool) -> usize {
     holds.0.values().flatten().filter(|hold| is_meant(hold)).count()
 }
 
-/// In seconds, beside the lease.
+/// The longest takeover delay after a lease expired, in seconds.
 fn waited(holds: &Holds<'_>, lease: Duration) -> Value {
     rounded(holds.longest_wait_after_kill(lease))
 }
@@ -131,7 +135,7 @@ impl fmt::Display for Report {
         for (name, value) in &self.numbers {
             writeln!(f, "{name:45} {value}")?;
         }
-        for Wrong { rule, cases } in &self.wrong {
+        for Violation { rule, cases } in &self.violations {
             writeln!(f, "WRONG: {rule}")?;
             for case in cases.iter().take(PRINTED_CASES) {
                 writeln!(f, "  {case}")?;

@@ -1,4 +1,4 @@
-//! What a worker process does, and the points at which it may end itself.
+//! The worker roles and their crash points.
 
 mod biller;
 mod bookkeeper;
@@ -25,36 +25,36 @@ use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::{
     consumer::Batches,
-    fuse::{Fuse, Point},
+    fuse::{CrashPoint, Fuse},
     relay::BATCH as RELAY_BATCH,
     transaction::Fused,
 };
 use crate::{
-    ledger::{Deed, Ledger},
+    ledger::{Event, Ledger},
     names::Names,
     shop::Shop,
     tables::{self, Tables},
 };
 
-/// How long to wait before a broker is tried again.
-const REDIAL: Duration = Duration::from_millis(250);
+/// The delay before retrying a connection or a start.
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
-/// What a worker process is.
+/// The job of a worker process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Role {
-    /// Saves orders and adds their records to the outbox, several to a transaction.
+    /// Saves orders and their outbox records, several per transaction.
     Writer,
     /// Publishes the outbox.
     Relay,
-    /// Handles each message once in effect, with an idempotency store or in a transaction.
+    /// Applies each order's effect once, with an idempotency store or in a transaction.
     Consumer,
-    /// Charges an order, begins its saga and adds its posting to an outbox, in one transaction.
+    /// Charges an order, starts its saga and adds its posting to an outbox, in one transaction.
     Biller,
     /// Publishes that outbox, in order for each key.
     Courier,
     /// Consumes the partitions of postings, in order for each customer.
     Bookkeeper,
-    /// Drives the sagas, and answers for the bank.
+    /// Runs the sagas and simulates the bank.
     Payer,
     /// Runs the pipeline.
     Packer,
@@ -67,9 +67,9 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The roles of every run.
+    /// The roles in every run.
     pub(crate) const CORE: [Self; 3] = [Self::Writer, Self::Relay, Self::Consumer];
-    /// The roles that a chaos run adds, beside its proxy.
+    /// The roles that a chaos run adds, apart from the proxy.
     pub(crate) const SHOP: [Self; 7] = [
         Self::Biller,
         Self::Courier,
@@ -96,8 +96,8 @@ impl Role {
         }
     }
 
-    /// How many processes of it run at once.
-    pub(crate) fn crew(self) -> usize {
+    /// The number of concurrent processes with this role.
+    pub(crate) fn replicas(self) -> usize {
         match self {
             Self::Proxy => 1,
             Self::Relay => 3,
@@ -105,40 +105,46 @@ impl Role {
         }
     }
 
-    /// Whether a promise rests on its clock: due times do, and the order of several hosts' records.
+    /// Whether a guarantee depends on its clock, as due times and the order of several hosts'
+    /// records do.
     pub(crate) fn needs_true_clock(self) -> bool {
         matches!(self, Self::Biller | Self::Reminder | Self::Proxy)
     }
 
-    /// Where it may end itself.
-    pub(crate) fn points(self) -> &'static [Point] {
+    /// The crash points that this role can reach.
+    pub(crate) fn points(self) -> &'static [CrashPoint] {
         match self {
-            Self::Writer => &[Point::BeforeCommit, Point::InCommit, Point::AfterCommit],
-            Self::Payer => &[Point::InHandler],
-            Self::Inspector | Self::Proxy => &[],
-            Self::Relay | Self::Courier => {
-                &[Point::AfterClaim, Point::BeforeMark, Point::InMark, Point::AfterMark]
+            Self::Writer => {
+                &[CrashPoint::BeforeCommit, CrashPoint::InCommit, CrashPoint::AfterCommit]
             }
+            Self::Payer => &[CrashPoint::InHandler],
+            Self::Inspector | Self::Proxy => &[],
+            Self::Relay | Self::Courier => &[
+                CrashPoint::AfterClaim,
+                CrashPoint::BeforeMark,
+                CrashPoint::InMark,
+                CrashPoint::AfterMark,
+            ],
             Self::Consumer | Self::Biller | Self::Bookkeeper | Self::Packer | Self::Reminder => &[
-                Point::AfterClaim,
-                Point::InHandler,
-                Point::BeforeConfirm,
-                Point::InConfirm,
-                Point::AfterConfirm,
+                CrashPoint::AfterClaim,
+                CrashPoint::InHandler,
+                CrashPoint::BeforeConfirm,
+                CrashPoint::InConfirm,
+                CrashPoint::AfterConfirm,
             ],
         }
     }
 }
 
-/// What a worker process is told.
+/// A worker's command-line arguments.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Task {
     #[arg(long)]
     pub(crate) role: Role,
-    /// This process's own name: its role, its place in the crew and which life of that it is.
-    #[arg(long)]
-    pub(crate) life: String,
-    /// The run's name, which is in those of its tables and queues.
+    /// The process's name: `{role}-{slot}.{generation}`.
+    #[arg(long = "life")]
+    pub(crate) process: String,
+    /// The run's name, used in table and queue names.
     #[arg(long)]
     pub(crate) run: String,
     #[arg(long)]
@@ -148,31 +154,31 @@ pub(crate) struct Task {
     /// The lease of claims, in milliseconds.
     #[arg(long)]
     pub(crate) lease: u64,
-    /// Whether a consumer's effects are in the transaction of its claims.
+    /// Whether a consumer applies each effect in its claim's transaction.
     #[arg(long)]
     pub(crate) transactional: bool,
     /// Whether a consumer handles batches.
     #[arg(long)]
     pub(crate) batch: bool,
-    /// Orders a second, of all writers together.
+    /// Orders per second, across all writers.
     #[arg(long)]
     pub(crate) rate: Option<u32>,
     #[arg(long)]
     pub(crate) seed: u64,
-    /// The file to write down in what was done.
+    /// The ledger file to create.
     #[arg(long)]
     pub(crate) ledger: PathBuf,
-    /// Where to end itself.
+    /// The crash point at which to abort.
     #[arg(long, requires = "nth")]
-    pub(crate) point: Option<Point>,
-    /// And at which time that it comes there.
+    pub(crate) point: Option<CrashPoint>,
+    /// The visit to that point on which to abort, from 1.
     #[arg(long)]
     pub(crate) nth: Option<u32>,
 }
 
-/// What every worker has.
+/// The state common to all roles.
 struct Worker {
-    life: String,
+    process: String,
     names: Names,
     broker: String,
     lease: Duration,
@@ -183,11 +189,11 @@ struct Worker {
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
     random: fastrand::Rng,
-    /// Cancelled when this process is asked to end in an orderly way.
+    /// Cancelled to request a graceful shutdown.
     stop: CancellationToken,
 }
 
-/// Does a worker's work until standard input ends.
+/// Runs a worker until standard input is closed.
 pub(crate) async fn work(task: Task) -> Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| "acemq=info".into());
     tracing_subscriber::fmt()
@@ -198,14 +204,14 @@ pub(crate) async fn work(task: Task) -> Result<()> {
     let lease = Duration::from_millis(task.lease);
     let ledger = Arc::new(Ledger::create(&task.ledger)?);
     let mut random = fastrand::Rng::with_seed(task.seed);
-    // Each life prefers another node of a cluster.
+    // Each process prefers a random node of the cluster.
     let mut nodes: Vec<&str> = task.broker.split(',').collect();
     random.shuffle(&mut nodes);
     let worker = Worker {
         tables: tables::open(&task.database, &task.run, lease)?,
         names: Names::of(&task.run),
         fuse: Arc::new(Fuse::new(task.point.zip(task.nth), Arc::clone(&ledger), random.fork())),
-        life: task.life,
+        process: task.process,
         broker: nodes.join(","),
         rate: task.rate,
         lease,
@@ -234,7 +240,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
     }
 }
 
-/// Cancelled when standard input ends: the driver has closed it, or is gone itself.
+/// Returns a token that is cancelled when the driver closes standard input or exits.
 fn stop_with_input() -> CancellationToken {
     let stop = CancellationToken::new();
     let stopping = stop.clone();
@@ -246,22 +252,22 @@ fn stop_with_input() -> CancellationToken {
 }
 
 impl Worker {
-    /// A connection to the broker, which may be down just now; none when asked to end meanwhile.
+    /// Connects, retrying while the broker is down. Returns `None` on shutdown.
     async fn connect(&self) -> Option<Client> {
         loop {
-            let connect = acemq::connect(&*self.broker).client_name(&*self.life);
+            let connect = acemq::connect(&*self.broker).client_name(&*self.process);
             match connect.intercept_consume(Redeliveries(Arc::clone(&self.ledger))).await {
                 Ok(client) => return Some(client),
                 Err(error) => eprintln!("{error}"),
             }
-            if !self.goes_on_after(REDIAL).await {
+            if !self.sleep_unless_stopping(RECONNECT_DELAY).await {
                 return None;
             }
         }
     }
 
-    /// Connects, starts something and keeps it until this process is asked to end. A server may go
-    /// away during the start, which is then tried again.
+    /// Connects, calls `start` and keeps its result alive until shutdown. Transient start errors
+    /// are retried.
     async fn serve<T>(&self, start: impl AsyncFn(&Client) -> acemq::Result<T>) -> Result<()> {
         let Some(mq) = self.connect().await else { return Ok(()) };
         loop {
@@ -273,14 +279,14 @@ impl Worker {
                 Err(error) if error.is_transient() => eprintln!("{error}"),
                 Err(error) => return Err(error.into()),
             }
-            if !self.goes_on_after(REDIAL).await {
+            if !self.sleep_unless_stopping(RECONNECT_DELAY).await {
                 return Ok(());
             }
         }
     }
 
-    /// Waits that long; `false` when asked to end meanwhile.
-    async fn goes_on_after(&self, pause: Duration) -> bool {
+    /// Sleeps. Returns `false` if shutdown is requested first.
+    async fn sleep_unless_stopping(&self, pause: Duration) -> bool {
         tokio::select! {
             () = self.stop.cancelled() => false,
             () = tokio::time::sleep(pause) => true,
@@ -296,7 +302,7 @@ impl ConsumeInterceptor for Redeliveries {
         if context.redelivered {
             let envelope = &context.envelope;
             let name = format!("{}/{}/{}", context.queue, envelope.id(), envelope.attempt());
-            self.0.note(Deed::Redelivered, std::iter::once(&*name));
+            self.0.record(Event::Redelivered, std::iter::once(&*name));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! One run, from the servers to the verdict.
+//! A scenario run: start the servers, inject faults, settle and check.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,39 +9,36 @@ use tokio::time::Instant;
 
 use crate::{
     attack::attack,
-    books::{self, Books},
-    diary::Diary,
-    fleet::{Common, Fleet},
+    fleet::{Fleet, WorkerSettings},
+    history::{self, History},
     names::Names,
     observer::Observer,
     report::{Report, Run},
     role::Role,
+    run_log::RunLog,
     scenario::Scenario,
     servers::Servers,
     settle::settle,
     tables::{self, Tables},
 };
 
-/// Beyond what a run could reach.
+/// High enough that no run reaches it.
 pub(crate) const DELIVERY_LIMIT: i64 = 1_000_000;
 
-/// What a run is to be.
+/// The settings of a scenario run.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Settings {
     scenario: Scenario,
-    /// How long to go on killing.
+    /// How long to inject faults.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// amqp://user:password@host:port/vhost, or `own` or `own4`: a RabbitMQ 3.x or 4.x that is
-    /// started for this run.
+    /// amqp://user:password@host:port/vhost, or `own` or `own4` for a private RabbitMQ 3.x or 4.x.
     #[arg(long, default_value = "own")]
     broker: String,
-    /// A URL, or `own`: a PostgreSQL that is started for this run, or `sqlite`: a file in the
-    /// run's folder.
+    /// A URL, `own` for a private PostgreSQL, or `sqlite` for a file in the run's folder.
     #[arg(long, default_value = "own")]
     database: String,
-    /// Drives the choices of what to kill and when, and of what the workers do. Unless set, a
-    /// new one, which is printed.
+    /// Seeds the faults and the workers' choices. Default: a random seed, which is printed.
     #[arg(long)]
     seed: Option<u64>,
     /// The mean time between two kills, in milliseconds.
@@ -50,15 +47,14 @@ pub(crate) struct Settings {
     /// The lease of claims, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     lease: u64,
-    /// Consumers have their effects in the transaction of their claims, and then each has exactly
-    /// one.
+    /// Apply each effect in its claim's transaction. Every order must then have exactly one.
     #[arg(long)]
     transactional: bool,
     /// Consumers handle their orders in batches.
     #[arg(long)]
     batch: bool,
-    /// Keep the run's evidence in this folder, which must be new. Unless set, a folder for
-    /// temporary files has it, and it is removed when the books add up.
+    /// Keep the run's evidence in this new folder. Default: a temporary folder, which is removed if
+    /// the run passes.
     #[arg(long, value_name = "FOLDER")]
     keep: Option<PathBuf>,
     /// Print the result as JSON.
@@ -68,7 +64,7 @@ pub(crate) struct Settings {
 
 pub(crate) enum Outcome {
     /// A server that the run needs is not installed.
-    LeftOut,
+    Skipped,
     Finished(Report),
 }
 
@@ -76,32 +72,32 @@ pub(crate) async fn run(settings: Settings) -> Result<Outcome> {
     let run = testkit::unique("").trim_start_matches('_')[..12].to_owned();
     let folder = settings.keep.clone();
     let folder = folder.unwrap_or_else(|| std::env::temp_dir().join(format!("acemq-crash-{run}")));
-    let diary = Diary::open(std::path::absolute(folder)?)?;
-    let finished = run_in(&settings, &run, &diary).await;
-    conclude(finished, &diary, settings.keep.is_some())
+    let run_log = RunLog::open(std::path::absolute(folder)?)?;
+    let finished = run_in(&settings, &run, &run_log).await;
+    conclude(finished, &run_log, settings.keep.is_some())
 }
 
-/// Removes the run's folder, or says where it is.
-pub(crate) fn conclude(finished: Result<Outcome>, diary: &Diary, keep: bool) -> Result<Outcome> {
-    let is_right = matches!(&finished, Ok(Outcome::Finished(report)) if report.is_right());
-    // Where no worker has begun there is nothing to read.
-    if !keep && (is_right || diary.ledgers()?.is_empty()) {
-        std::fs::remove_dir_all(diary.folder()).context("remove the run's folder")?;
+/// Removes the run's folder, or prints its path.
+pub(crate) fn conclude(finished: Result<Outcome>, run_log: &RunLog, keep: bool) -> Result<Outcome> {
+    let passed = matches!(&finished, Ok(Outcome::Finished(report)) if report.passed());
+    // If no worker started, there is no evidence to keep.
+    if !keep && (passed || run_log.ledgers()?.is_empty()) {
+        std::fs::remove_dir_all(run_log.folder()).context("remove the run's folder")?;
     } else {
-        eprintln!("the run's books are in {}", diary.folder().display());
+        eprintln!("the run's evidence is in {}", run_log.folder().display());
     }
     finished
 }
 
-async fn run_in(settings: &Settings, run: &str, diary: &Diary) -> Result<Outcome> {
+async fn run_in(settings: &Settings, run: &str, run_log: &RunLog) -> Result<Outcome> {
     let scenario = settings.scenario;
     let seed = settings.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("{}, --seed {seed}", scenario.name());
-    diary.note(format_args!("scenario {}, seed {seed}, run {run}", scenario.name()))?;
-    let servers = Servers::start(scenario, &settings.broker, &settings.database, diary).await?;
-    let Some(mut servers) = servers else { return Ok(Outcome::LeftOut) };
-    let finished = run_on(&mut servers, settings, seed, run, diary).await;
-    servers.keep_logs(diary)?;
+    run_log.record(format_args!("scenario {}, seed {seed}, run {run}", scenario.name()))?;
+    let servers = Servers::start(scenario, &settings.broker, &settings.database, run_log).await?;
+    let Some(mut servers) = servers else { return Ok(Outcome::Skipped) };
+    let finished = run_on(&mut servers, settings, seed, run, run_log).await;
+    servers.keep_logs(run_log)?;
     Ok(Outcome::Finished(finished?))
 }
 
@@ -110,7 +106,7 @@ async fn run_on(
     settings: &Settings,
     seed: u64,
     run: &str,
-    diary: &Diary,
+    run_log: &RunLog,
 ) -> Result<Report> {
     let scenario = settings.scenario;
     let lease = Duration::from_millis(settings.lease);
@@ -120,7 +116,7 @@ async fn run_on(
 
     let started = Instant::now();
     let mut random = fastrand::Rng::with_seed(seed);
-    let common = Common {
+    let common = WorkerSettings {
         program: std::env::current_exe().context("find this program")?,
         run: run.to_owned(),
         broker: servers.broker_url(),
@@ -131,37 +127,39 @@ async fn run_on(
         rate: None,
         faketime: None,
     };
-    let mut fleet = Fleet::new(common, diary, random.fork());
+    let mut fleet = Fleet::new(common, run_log, random.fork());
     for role in Role::CORE {
-        fleet.start_crew(role, scenario.victims())?;
+        fleet.start_replicas(role, scenario.victims())?;
     }
     let pause = Duration::from_millis(settings.every);
     let length = Duration::from_secs(settings.seconds);
-    let done = attack(scenario, &mut fleet, servers, diary, &mut random, pause, length).await?;
+    let done = attack(scenario, &mut fleet, servers, run_log, &mut random, pause, length).await?;
     eprintln!("settling");
     let observer = Observer::connect(&servers.broker_url()).await?;
-    settle(scenario, &mut fleet, &*tables, &observer, &names, diary).await?;
+    settle(scenario, &mut fleet, &*tables, &observer, &names, run_log).await?;
     let took = started.elapsed();
 
-    let mut books = Books::gather(fleet.into_lives(), &*tables, &observer, &names, diary).await?;
-    books.transactional = settings.transactional;
-    let wrong = books::check(&books, lease);
+    let mut history =
+        History::gather(fleet.into_processes(), &*tables, &observer, &names, run_log).await?;
+    history.transactional = settings.transactional;
+    let violations = history::check(&history, lease);
     let scenario = scenario.name();
-    let report = Report::of(Run { scenario, seed, took, lease, done, books: &books, wrong });
-    diary.keep("report.json", [report.json()])?;
-    if report.is_right() {
+    let report =
+        Report::of(Run { scenario, seed, took, lease, done, history: &history, violations });
+    run_log.keep("report.json", [report.json()])?;
+    if report.passed() {
         observer.remove(&names).await?;
         tables.remove().await?;
     }
     Ok(report)
 }
 
-/// Makes the tables, the exchange and the queues.
+/// Creates the tables, the exchange and the queues.
 async fn prepare(servers: &Servers, tables: &dyn Tables, names: &Names) -> Result<()> {
     tables.create().await.context("make the run's tables")?;
     let mq = acemq::connect(servers.broker_url()).client_name("crash").await?;
-    // RabbitMQ 4 dead-letters what has come back 20 times, and consumers here are killed far more
-    // often while they hold the same messages.
+    // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while they
+    // hold the same messages.
     let work = Queue::new(&names.work).dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT);
     let topology = Topology::new()
         .exchange(Exchange::topic(&names.exchange))

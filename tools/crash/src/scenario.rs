@@ -1,23 +1,23 @@
-//! Who is killed and what is restarted.
+//! The fault scenarios.
 
 use clap::ValueEnum;
 
 use crate::role::Role;
 
-/// What is done to a system of two writers, three relays and two consumers while it works.
+/// The faults to inject into a system of two writers, three relays and two consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// The writers are killed: no half of a transaction is ever seen.
+    /// Kills writers. No partial transaction may be visible.
     Writers,
-    /// The relays are killed, several at once: what has committed is published all the same.
+    /// Kills relays, several at once. Every committed record must be published.
     Relays,
-    /// The consumers are killed: every order has its effect.
+    /// Kills consumers. Every order must have its effect.
     Consumers,
-    /// The broker is killed and shut down. Needs `--broker own` or `own4`.
+    /// Kills and stops the broker. Needs `--broker own` or `own4`.
     Broker,
-    /// The database is killed and shut down. Needs `--database own`.
+    /// Kills and stops the database. Needs `--database own`.
     Database,
-    /// All of it at once, as far as the servers are the run's own.
+    /// All of these at once. Only private servers are interrupted.
     Everything,
 }
 

@@ -1,29 +1,29 @@
-//! The broker and the database: shared ones by URL, or the run's own, which may be restarted.
+//! The broker and the database: shared servers, or private ones that can be restarted.
 
 use anyhow::{Result, ensure};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, OwnPostgres};
 
-use crate::{diary::Diary, scenario::Scenario};
+use crate::{run_log::RunLog, scenario::Scenario};
 
 pub(crate) struct Servers {
     pub(crate) broker: Server<OwnBroker>,
     pub(crate) database: Server<OwnPostgres>,
 }
 
-/// A server of the run's own, or the URL of one that is everybody's.
+/// A private server, or the URL of a shared one.
 pub(crate) enum Server<S> {
     Own(Box<S>),
     Shared(String),
 }
 
 impl Servers {
-    /// Starts what is to be the run's own; `None` where that is not installed, which has been
-    /// said then.
+    /// Starts the private servers. Returns `None`, after printing the reason, if one is not
+    /// installed.
     pub(crate) async fn start(
         scenario: Scenario,
         broker: &str,
         database: &str,
-        diary: &Diary,
+        run_log: &RunLog,
     ) -> Result<Option<Self>> {
         let versions = [("own", BrokerVersion::V3), ("own4", BrokerVersion::V4)];
         let version = versions.into_iter().find(|(name, _)| *name == broker);
@@ -49,7 +49,7 @@ impl Servers {
                 Server::Own(Box::new(own))
             }
             "sqlite" => {
-                let file = diary.folder().join("crash.db");
+                let file = run_log.folder().join("crash.db");
                 Server::Shared(format!("sqlite://{}?mode=rwc", file.display()))
             }
             url => Server::Shared(url.to_owned()),
@@ -73,16 +73,16 @@ impl Servers {
 }
 
 impl Servers {
-    /// Keeps what the run's own broker had to say, which goes with the broker.
-    pub(crate) fn keep_logs(&self, diary: &Diary) -> Result<()> {
+    /// Saves a private broker's log, which is deleted with the broker.
+    pub(crate) fn keep_logs(&self, run_log: &RunLog) -> Result<()> {
         match &self.broker {
-            Server::Own(own) => diary.keep("rabbitmq.log", [own.log()]),
+            Server::Own(own) => run_log.keep("rabbitmq.log", [own.log()]),
             Server::Shared(_) => Ok(()),
         }
     }
 }
 
-/// What can be killed, shut down and started again.
+/// A server that can be killed, stopped and restarted.
 pub(crate) trait Restarts {
     const NAME: &'static str;
     fn kill(&mut self);

@@ -1,4 +1,4 @@
-//! The end of a run: what is left is finished by workers that nobody disturbs.
+//! The end of a run, in which undisturbed workers finish the remaining work.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -6,30 +6,30 @@ use anyhow::Result;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    diary::Diary,
     fleet::Fleet,
-    ledger::{self, Deed, Line},
+    ledger::{self, Event, Line},
     names::Names,
     observer::Observer,
     role::Role,
+    run_log::RunLog,
     scenario::Scenario,
     tables::{Table, Tables},
 };
 
-const LOOK: Duration = Duration::from_millis(100);
-/// How long nothing may move before the rest counts as stuck; the books then say what it is.
-const PATIENCE: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time without progress after which the work counts as stuck. The checks then report it.
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Lets the writers stop, the relays publish what is there and the consumers handle it.
+/// Stops the writers, then lets the relays and consumers drain the backlog.
 pub(crate) async fn settle(
     scenario: Scenario,
     fleet: &mut Fleet<'_>,
     tables: &dyn Tables,
     observer: &Observer,
     names: &Names,
-    diary: &Diary,
+    run_log: &RunLog,
 ) -> Result<()> {
-    diary.note("settle")?;
+    run_log.record("settle")?;
     for role in Role::CORE {
         if scenario.victims().contains(&role) {
             fleet.kill_all(role).await?;
@@ -39,43 +39,44 @@ pub(crate) async fn settle(
         }
     }
     fleet.close(Role::Writer).await?;
-    tables.decide(&undecided(fleet, diary)?).await?;
+    tables.decide(&undecided(fleet, run_log)?).await?;
 
     if !until_zero(async || tables.backlog().await).await? {
-        diary.note("the relays are stuck")?;
+        run_log.record("the relays are stuck")?;
     }
     fleet.close(Role::Relay).await?;
 
-    // What a consumer holds unacknowledged is not seen in the queue until it has closed.
+    // Unacknowledged messages become visible only after their consumer closes.
     loop {
-        let at_work = until_zero(async || at_work(tables, observer, names).await).await?;
+        let unfinished = until_zero(async || unfinished(tables, observer, names).await).await?;
         fleet.close(Role::Consumer).await?;
-        if !at_work {
-            return diary.note("the consumers are stuck");
+        if !unfinished {
+            return run_log.record("the consumers are stuck");
         }
         if observer.waiting(&names.work).await? == 0 {
-            return diary.note("settled");
+            return run_log.record("settled");
         }
         fleet.start_undisturbed(Role::Consumer)?;
     }
 }
 
-/// Transactions whose commit the writer did not live to note, by their first orders: a server may
-/// still be at work on the last word of a client that is dead.
-pub(crate) fn undecided(fleet: &Fleet<'_>, diary: &Diary) -> Result<Vec<String>> {
+/// Returns the first order of each transaction whose commit is not in the ledger. The server may
+/// still be processing a dead client's commit.
+pub(crate) fn undecided(fleet: &Fleet<'_>, run_log: &RunLog) -> Result<Vec<String>> {
     let mut undecided = Vec::new();
-    for life in fleet.ended().iter().filter(|life| life.role == Role::Writer) {
-        let lines = ledger::read(&diary.ledger_of(&life.name))?;
+    for process in fleet.ended().iter().filter(|process| process.role == Role::Writer) {
+        let lines = ledger::read(&run_log.ledger_of(&process.name))?;
         let first = |line: &Line| line.ids.first().cloned();
-        let of = |deed: Deed| lines.iter().filter(move |line| line.deed == deed).filter_map(first);
-        let committed: HashSet<String> = of(Deed::Committed).collect();
-        undecided.extend(of(Deed::Began).filter(|id| !committed.contains(id)));
+        let of =
+            |event: Event| lines.iter().filter(move |line| line.event == event).filter_map(first);
+        let committed: HashSet<String> = of(Event::Committed).collect();
+        undecided.extend(of(Event::Began).filter(|id| !committed.contains(id)));
     }
     Ok(undecided)
 }
 
-/// How many messages wait, and how many orders somebody has claimed or nobody has yet.
-pub(crate) async fn at_work(
+/// Counts the ready messages or, if there are none, the unconfirmed orders.
+pub(crate) async fn unfinished(
     tables: &dyn Tables,
     observer: &Observer,
     names: &Names,
@@ -89,7 +90,7 @@ pub(crate) async fn at_work(
     Ok(tables.rows(Table::Orders).await?.len().saturating_sub(confirmed))
 }
 
-/// Waits until nothing is left: `false` where the rest has stopped moving.
+/// Waits for a count to reach zero. Returns `false` if it stops changing.
 async fn until_zero(mut left: impl AsyncFnMut() -> Result<usize>) -> Result<bool> {
     let (mut last, mut moved) = (usize::MAX, Instant::now());
     loop {
@@ -99,9 +100,9 @@ async fn until_zero(mut left: impl AsyncFnMut() -> Result<usize>) -> Result<bool
         }
         if now != last {
             (last, moved) = (now, Instant::now());
-        } else if moved.elapsed() > PATIENCE {
+        } else if moved.elapsed() > STALL_TIMEOUT {
             return Ok(false);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,6 +1,6 @@
-//! The rest of the order system of a chaos run: its tables, and what its handlers do to them.
+//! The rest of a chaos run's order system: its tables and the handlers' effects.
 
-pub(crate) mod fate;
+pub(crate) mod order_kind;
 pub(crate) mod payment;
 pub(crate) mod routes;
 
@@ -19,16 +19,16 @@ use sqlx::{PgExecutor, PgPool, Postgres, postgres::PgPoolOptions};
 
 use crate::{
     ledger::Moment,
-    role::{Fuse, Point},
+    role::{CrashPoint, Fuse},
 };
 
-/// How long after it was scheduled a reminder is due: more than one hop.
+/// The delay of a reminder, which takes more than one scheduler hop.
 pub(crate) const REMIND_AFTER: Duration = Duration::from_secs(3);
 /// No outage may use up the attempts of a message or a step.
 pub(crate) const ATTEMPTS: u32 = 1_000;
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// The journal has no unique key: what happens twice has two rows.
+/// The journal has no unique key, so a duplicated effect has two rows.
 const TABLES: &str = "
     CREATE TABLE journal (
         position BIGSERIAL, order_id TEXT NOT NULL, effect TEXT NOT NULL, number BIGINT NOT NULL,
@@ -37,11 +37,11 @@ const TABLES: &str = "
 
 pub(crate) type Transaction = HandlerTransaction<Postgres>;
 
-/// What a handler has done to an order: a row of the journal.
+/// A handler's effect on an order, recorded as a journal row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Effect {
     Charged,
-    /// Its number says which of its customer's postings it is.
+    /// Its number is the posting's sequence number for the customer.
     Posted,
     Reserved,
     Captured,
@@ -50,13 +50,13 @@ pub(crate) enum Effect {
     Shipped,
     /// The broker has confirmed its reminder.
     Scheduled,
-    /// Its number is the moment at which it was due.
+    /// Its number is the due time.
     Reminded,
     Inspected,
     Dispatched,
 }
 
-/// A message about an order, and the number that its effect is to have.
+/// A message with an order and the number to record with its effect.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Numbered {
     pub(crate) order: String,
@@ -67,7 +67,7 @@ pub(crate) struct Numbered {
 pub(crate) struct Shop {
     pub(crate) pool: PgPool,
     pub(crate) outbox: PostgresOutbox,
-    /// One table for the consumers of all queues, which see the same ids.
+    /// One table serves the consumers of all queues, which see the same ids.
     pub(crate) idempotency: PostgresIdempotency,
     sagas: PostgresSagaStore,
     lease: Duration,
@@ -75,7 +75,7 @@ pub(crate) struct Shop {
 }
 
 impl Shop {
-    /// Nothing is connected yet.
+    /// Creates a lazy pool without connecting.
     pub(crate) fn open(url: &str, lease: Duration, fuse: Option<Arc<Fuse>>) -> Result<Self> {
         let pool = PgPoolOptions::new()
             .max_connections(4)
@@ -108,7 +108,7 @@ impl Shop {
         number: i64,
     ) -> sqlx::Result<()> {
         if let Some(fuse) = &self.fuse {
-            fuse.reached(Point::InHandler, iter::once(order));
+            fuse.reached(CrashPoint::InHandler, iter::once(order));
         }
         let now = Moment::now();
         let skew = UNIX_EPOCH.elapsed().unwrap_or_default().abs_diff(now.since(Moment(0)));
@@ -123,7 +123,7 @@ impl Shop {
             .map(drop)
     }
 
-    /// A transactional handler that does nothing but have that effect.
+    /// A transactional handler that only records `effect`.
     pub(crate) async fn apply(
         self,
         effect: Effect,
@@ -135,6 +135,6 @@ impl Shop {
     }
 }
 
-pub(crate) fn patiently() -> RetryPolicy {
+pub(crate) fn retry_policy() -> RetryPolicy {
     RetryPolicy::fixed(ATTEMPTS, RETRY_AFTER)
 }

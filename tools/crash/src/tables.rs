@@ -1,4 +1,4 @@
-//! The tables of a run, in whichever database it uses: the application's own, and acemq's.
+//! A run's application and acemq tables, on any supported database.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +11,12 @@ use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 
-use crate::role::{Batches, Fuse, Fused, Order, Point};
+use crate::role::{Batches, CrashPoint, Fuse, Fused, Order};
 
 /// A row of text; nulls are empty.
 pub(crate) type Row = Vec<String>;
 
-/// What a run does with its database, whichever it is.
+/// A run's database operations, independent of the dialect.
 pub(crate) trait Tables: Send + Sync {
     fn create(&self) -> BoxFuture<'_, Result<()>>;
 
@@ -34,17 +34,17 @@ pub(crate) trait Tables: Send + Sync {
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>>;
 
-    /// Waits until it is decided, for each of these orders, whether its transaction committed.
+    /// Waits until each order's transaction has committed or rolled back.
     fn decide<'a>(&'a self, orders: &'a [String]) -> BoxFuture<'a, Result<()>>;
 
-    /// A handler's effect: one more row each time.
-    fn act<'a>(&'a self, order: &'a str, life: &'a str) -> BoxFuture<'a, Result<()>>;
+    /// Applies a handler's effect. Every call inserts a row.
+    fn act<'a>(&'a self, order: &'a str, process: &'a str) -> BoxFuture<'a, Result<()>>;
 
     /// Starts a consumer whose handler has the same effect in the transaction of the claim.
     fn act_in_transactions(
         &self,
         consumer: ConsumerBuilder<Order>,
-        life: String,
+        process: String,
         fuse: Arc<Fuse>,
         batches: Option<Batches>,
     ) -> StartConsumer;
@@ -52,28 +52,28 @@ pub(crate) trait Tables: Send + Sync {
     /// The rows of a table, as text.
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>>;
 
-    /// How many records the outbox has not marked.
+    /// Counts the unpublished outbox records.
     fn backlog(&self) -> BoxFuture<'_, Result<usize>>;
 }
 
-/// How a transaction is meant to end.
+/// The intended outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
     Commit,
     RollBack,
 }
 
-/// One of a run's tables. The checks read all of them with plain SQL, acemq's as well: what is
-/// tested does not report on itself.
+/// A run's table and the columns that are read. The checks use plain SQL, so that they do not rely
+/// on the code under test.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Table {
     /// The order's id.
     Orders,
-    /// The record's id, when it was published, how many attempts failed, why the last one did.
+    /// The record's id, publication time, failed attempts and last error.
     Outbox,
     /// The key, and its state.
     Idempotency,
-    /// The order's id, and which life of which consumer had the effect.
+    /// The order's id and the consumer process that applied the effect.
     Effects,
 }
 
@@ -104,14 +104,14 @@ impl Table {
     }
 }
 
-/// A database by its URL's scheme. All that a further one needs is its line here, where sqlx's
-/// bounds can only be met one database at a time.
+/// Selects a database by URL scheme. A macro, because sqlx's bounds can be met only for one
+/// concrete database at a time.
 macro_rules! databases {
     ($($($scheme:literal)|+ => $database:ty,)+) => {
-        /// Opens the tables of a run. Nothing is connected yet.
+        /// Opens a run's tables with a lazy pool.
         ///
         /// # Errors
-        /// For a URL that no database here reads.
+        /// If the URL is invalid or its scheme is unsupported.
         pub(crate) fn open(url: &str, run: &str, lease: Duration) -> Result<Arc<dyn Tables>> {
             let (scheme, _) = url.split_once(':').unwrap_or_default();
             match scheme {
@@ -152,7 +152,7 @@ databases! {
     "mysql" | "mariadb" => sqlx::MySql,
 }
 
-/// Statements without values: the harness makes every word of them itself.
+/// Runs statements without bind parameters. The harness generates all their text itself.
 trait Database: SqlDatabase {
     fn execute(
         connection: &mut Self::Connection,
@@ -175,7 +175,7 @@ struct Sql<DB: SqlDatabase> {
 
 impl<DB: Database> Sql<DB> {
     fn open(url: &str, run: &str, lease: Duration) -> Result<Self> {
-        // SQLite has one writer, and connections that wait for each other by polling.
+        // SQLite has one writer, and further connections would poll for its lock.
         let connections = if DB::NAME == sqlx::Sqlite::NAME { 1 } else { 8 };
         let pool = PoolOptions::new()
             .max_connections(connections)
@@ -197,7 +197,7 @@ impl<DB: Database> Sql<DB> {
     }
 
     async fn select(&self, table: Table, columns: &[&str], only: &str) -> Result<Vec<Row>> {
-        // Text, on every database.
+        // `CONCAT` converts to text on every database.
         let texts: Vec<String> =
             columns.iter().map(|column| format!("CONCAT({column}, '')")).collect();
         let sql = format!("SELECT {} FROM {} {only}", texts.join(", "), table.of(&self.run));
@@ -256,10 +256,10 @@ impl<DB: Database> Tables for Sql<DB> {
                 [one] => self.outbox.add(&mut transaction, one).await?,
                 several => self.outbox.add_all(&mut transaction, several).await?,
             }
-            fuse.reached(Point::BeforeCommit, ids());
+            fuse.reached(CrashPoint::BeforeCommit, ids());
             match intent {
                 Intent::Commit => {
-                    fuse.during(Point::InCommit, ids(), transaction.commit()).await?;
+                    fuse.during(CrashPoint::InCommit, ids(), transaction.commit()).await?;
                 }
                 Intent::RollBack => transaction.rollback().await?,
             }
@@ -271,7 +271,7 @@ impl<DB: Database> Tables for Sql<DB> {
         let table = Table::Orders.of(&self.run);
         Box::pin(async move {
             for id in orders {
-                // Another row of that key waits for the transaction that has the first one.
+                // An insert of the same key waits for the transaction that holds it.
                 let mut transaction = self.pool.begin().await?;
                 let sql = format!("INSERT INTO {table} (id) VALUES ('{id}')");
                 match DB::execute(&mut transaction, sql).await {
@@ -284,29 +284,29 @@ impl<DB: Database> Tables for Sql<DB> {
         })
     }
 
-    fn act<'a>(&'a self, order: &'a str, life: &'a str) -> BoxFuture<'a, Result<()>> {
+    fn act<'a>(&'a self, order: &'a str, process: &'a str) -> BoxFuture<'a, Result<()>> {
         let effects = Table::Effects.of(&self.run);
-        let sql = format!("INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{life}')");
+        let sql = format!("INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')");
         Box::pin(self.execute(sql))
     }
 
     fn act_in_transactions(
         &self,
         consumer: ConsumerBuilder<Order>,
-        life: String,
+        process: String,
         fuse: Arc<Fuse>,
         batches: Option<Batches>,
     ) -> StartConsumer {
         let store = Fused::new(self.idempotency.clone(), Arc::clone(&fuse));
         let effects = Table::Effects.of(&self.run);
         let act = move |messages: Vec<Message<Order>>, mut transaction: HandlerTransaction<DB>| {
-            let (fuse, effects, life) = (Arc::clone(&fuse), effects.clone(), life.clone());
+            let (fuse, effects, process) = (Arc::clone(&fuse), effects.clone(), process.clone());
             async move {
                 for message in messages {
                     let order = message.into_payload().order;
-                    fuse.reached(Point::InHandler, std::iter::once(&*order));
+                    fuse.reached(CrashPoint::InHandler, std::iter::once(&*order));
                     let insert = format!(
-                        "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{life}')"
+                        "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')"
                     );
                     DB::execute(&mut transaction, insert).await?;
                 }
@@ -317,7 +317,7 @@ impl<DB: Database> Tables for Sql<DB> {
             return consumer.start_in_transaction(store, move |one, open| act(vec![one], open));
         };
         batches.of(consumer).start_in_transaction(store, move |messages, open| {
-            batches.note(&messages);
+            batches.record(&messages);
             act(messages, open)
         })
     }

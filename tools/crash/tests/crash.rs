@@ -10,10 +10,10 @@ use std::{
 use serde_json::Value;
 use testkit::PostgresDatabase;
 
-/// The program's code for a run whose servers are not installed, which it has said then.
+/// The exit code of a run that was skipped because a server is not installed.
 const LEFT_OUT: i32 = 3;
 
-/// Runs a scenario. The program checks the books; what comes back is its numbers.
+/// Runs a scenario, which checks its own invariants, and returns its figures.
 fn crash(scenario: &str, broker: &str, database: &str, more: &[&str]) -> Option<Numbers> {
     run(&[&[scenario, "--broker", broker, "--database", database], more].concat())
 }
@@ -52,7 +52,7 @@ impl Numbers {
     }
 }
 
-/// Runs a test on the shared broker and an empty database, where there are such.
+/// Runs a test on the shared broker and an empty database, if those are available.
 fn on_postgres(test: impl Fn(&str, &str)) {
     let runtime = tokio::runtime::Runtime::new().expect("start a runtime");
     let (Some(broker), Some(database)) =
@@ -66,13 +66,13 @@ fn on_postgres(test: impl Fn(&str, &str)) {
 fn relays_are_killed(broker: &str, database: &str) {
     let Some(numbers) = crash("relays", broker, database, &["--seconds", "2"]) else { return };
     assert!(numbers.of("relays killed") >= 8);
-    // A relay died after publishing and before marking: that its records went out again is what
-    // keeps them from being lost where it died before.
+    // A relay that died between publishing and marking causes duplicates. The same republishing
+    // prevents loss if it dies earlier.
     assert!(numbers.of("duplicates at the broker") > 0);
     assert!(
         numbers.of("duplicates at the broker") <= numbers.of("killed relays times their batch")
     );
-    // And an idempotent consumer keeps every duplicate from having an effect.
+    // The idempotent consumer suppresses every duplicate.
     assert_eq!(numbers.of("effects doubled"), 0);
 }
 
@@ -153,7 +153,7 @@ fn idempotent_batches_that_are_killed_anywhere_lose_no_message() {
 #[test]
 fn writers_that_are_killed_leave_whole_transactions_and_three_relays_double_none_of_them() {
     on_postgres(|broker, database| {
-        // Nobody who holds a lease is killed, and no lease is to run out on a busy machine.
+        // No lease holder is killed, and no lease should expire on a busy machine.
         let more = ["--seconds", "2", "--lease", "30000"];
         let Some(numbers) = crash("writers", broker, database, &more) else { return };
         assert!(numbers.of("orders whose commit the table decided") > 0);
@@ -181,7 +181,7 @@ fn a_database_that_is_killed_in_a_batch_costs_no_record() {
 // promise: BX-8, BX-9, OR-3, SC-6, SG-5
 #[test]
 fn an_order_system_keeps_its_books_through_a_short_run_of_chaos() {
-    // A node takes too long to start again, and to look at its disk.
+    // Restarting a node and waiting for its disk check take too long.
     let line = "chaos --seed 3 --seconds 8 --rate 4 --outage 400 --lease 1000 \
         --without node-kill,node-restart,node-disk";
     let Some(numbers) = run(&line.split(' ').collect::<Vec<_>>()) else { return };

@@ -1,4 +1,4 @@
-//! The broker's nodes, each in a network namespace on one bridge, and what is done to them.
+//! The broker's nodes, each in a network namespace on one bridge, and their faults.
 
 use std::{net::Ipv4Addr, time::Duration};
 
@@ -11,15 +11,15 @@ use super::{
     plan::{Fault, Step},
     sandbox::ip,
 };
-use crate::diary::Diary;
+use crate::run_log::RunLog;
 
 /// A shrunk disk is below the limit. The disks are memory, so the write-ahead log is kept short.
 const CONFIGURATION: &str = "disk_free_limit.absolute = 64MB\nraft.wal_max_size_bytes = 16000000";
-/// Seconds. The longer outages cost the connections, the shorter ones do not.
+/// In seconds. Longer outages close the connections, and shorter ones do not.
 const HEARTBEAT: u8 = 3;
-/// How long a node may take to notice something.
-const NOTICE: Duration = Duration::from_secs(120);
-/// The last byte of the address that the driver and the workers have.
+/// The timeout for an expected line in a node's log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(120);
+/// The last octet of the bridge's address, which the driver and the workers use.
 const BRIDGE: usize = 254;
 
 pub(super) struct Cluster {
@@ -32,7 +32,7 @@ fn address(number: usize) -> Ipv4Addr {
 }
 
 impl Cluster {
-    /// `None` where RabbitMQ is not installed, which has been said then.
+    /// Returns `None`, after printing the reason, if RabbitMQ is not installed.
     pub(super) async fn start(count: u8, rabbitmq4: bool) -> Result<Option<Self>> {
         ip("link add name hub address 02:00:00:00:00:01 up type bridge").await?;
         ip(&format!("address add {}/24 dev hub", address(BRIDGE))).await?;
@@ -46,7 +46,7 @@ impl Cluster {
                 ..BrokerOptions::default()
             };
             let Some(node) = OwnBroker::start_with(options).await else { return Ok(None) };
-            // A node that cannot join starts all the same, alone.
+            // A node that fails to join starts standalone, so check that it joined.
             if let Some(first) = nodes.first() {
                 logged(first, &format!("@{}' up", address(number)), 0).await?;
             }
@@ -55,7 +55,7 @@ impl Cluster {
         Ok(Some(Self { nodes }))
     }
 
-    /// The first node, where the driver declares, and so the home of the classic queues.
+    /// The first node's URL. The driver declares there, so it hosts the classic queues.
     pub(super) fn url(&self) -> String {
         self.nodes[0].url()
     }
@@ -65,8 +65,8 @@ impl Cluster {
         self.nodes.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
-    /// Does that to one node and undoes it. Says to which.
-    pub(super) async fn suffer(&mut self, step: Step) -> Result<String> {
+    /// Injects the fault into a random node and reverts it. Returns the node's name.
+    pub(super) async fn inject(&mut self, step: Step) -> Result<String> {
         let count = self.nodes.len();
         let number = fastrand::Rng::with_seed(step.seed).usize(1..=count);
         let node = &mut self.nodes[number - 1];
@@ -111,14 +111,14 @@ impl Cluster {
         Ok(format!("node {number}"))
     }
 
-    pub(super) fn keep_logs(&self, diary: &Diary) -> Result<()> {
+    pub(super) fn keep_logs(&self, run_log: &RunLog) -> Result<()> {
         (1..).zip(&self.nodes).try_for_each(|(number, node)| {
-            diary.keep(&format!("rabbitmq-{number}.log"), [node.log()])
+            run_log.keep(&format!("rabbitmq-{number}.log"), [node.log()])
         })
     }
 }
 
-/// Makes a node's namespace and plugs it into the bridge.
+/// Creates a node's namespace and connects it to the bridge.
 async fn host(number: usize) -> Result<Host> {
     let name = format!("node{number}");
     ip(&format!("netns add {name}")).await?;
@@ -140,11 +140,11 @@ async fn black_holes(verb: &str, number: usize, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Waits for a text in a node's log, behind that many bytes.
+/// Waits for `text` in a node's log, after byte offset `from`.
 async fn logged(node: &OwnBroker, text: &str, from: usize) -> Result<()> {
-    let end = Instant::now() + NOTICE;
+    let end = Instant::now() + LOG_TIMEOUT;
     while !node.log().get(from..).is_some_and(|new| new.contains(text)) {
-        ensure!(Instant::now() < end, "a node has not logged {text:?} in {NOTICE:?}");
+        ensure!(Instant::now() < end, "a node has not logged {text:?} in {LOG_TIMEOUT:?}");
         sleep(Duration::from_millis(250)).await;
     }
     Ok(())

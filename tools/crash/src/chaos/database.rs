@@ -1,4 +1,4 @@
-//! The run's PostgreSQL, the line that the workers reach it by, and what is done to both.
+//! The run's PostgreSQL server, the workers' proxy to it, and their faults.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// `None` where PostgreSQL is not installed, which has been said then.
+    /// Returns `None`, after printing the reason, if PostgreSQL is not installed.
     pub(super) async fn start() -> Option<Self> {
         let server = OwnPostgres::start().await?;
         Some(Self { line: Proxy::in_front_of(&server.url()).await, server })
@@ -34,8 +34,8 @@ impl Database {
         self.line.url_for(&self.url())
     }
 
-    /// Does that and undoes it. Says to whom.
-    pub(super) async fn suffer(&mut self, step: Step) -> Result<String> {
+    /// Injects the fault and reverts it. Returns the target's name.
+    pub(super) async fn inject(&mut self, step: Step) -> Result<String> {
         match step.fault {
             Fault::DatabaseKill => {
                 let processes = self.processes().await?;
@@ -72,7 +72,7 @@ impl Database {
                 disk::fill(Path::new(TEMPORARY)).await?;
                 sleep(step.lasts).await;
                 disk::free(Path::new(TEMPORARY)).await?;
-                // It ends itself where it was the write-ahead log that found no room.
+                // PostgreSQL exits if it cannot write its write-ahead log.
                 if self.processes().await.is_err() {
                     self.server.restart().await;
                 }
@@ -82,7 +82,7 @@ impl Database {
         Ok("the database".to_owned())
     }
 
-    /// The server's sessions and background workers, which are processes of their own.
+    /// Returns the process ids of the server's sessions and background workers.
     async fn processes(&self) -> Result<Vec<i32>> {
         let mut connection = PgConnection::connect(&self.url()).await?;
         let query = sqlx::query_scalar("SELECT pid FROM pg_stat_activity");

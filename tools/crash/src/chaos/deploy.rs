@@ -5,18 +5,18 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tokio::time::Instant;
 
-use super::{evidence::Evidence, inject::tend, rules};
+use super::{evidence::Evidence, inject::supervise, rules};
 use crate::{
-    fleet::{CLOSING, Fleet},
+    fleet::{CLOSE_TIMEOUT, Fleet},
     ledger::Moment,
     role::Role,
     shop::Shop,
     tables::{Table, Tables},
 };
 
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const ROUNDS: usize = 2;
-/// How long after a deploy the orders from before it may take.
+/// How long earlier orders may take to complete after a deploy.
 const STALL: Duration = Duration::from_secs(15);
 
 /// The deploys before the first fault.
@@ -28,7 +28,7 @@ pub(super) struct Deploys {
     pub(super) stalled: Vec<String>,
 }
 
-/// Deploys every role of the library, and waits until the orders so far are through.
+/// Redeploys every role that uses the library, and waits for the orders so far to complete.
 pub(super) async fn before_faults(
     fleet: &mut Fleet<'_>,
     tables: &dyn Tables,
@@ -45,22 +45,22 @@ pub(super) async fn before_faults(
         if stalled.is_empty() || Instant::now() > end {
             return Ok(Deploys { from, to: Moment::now(), stalled });
         }
-        tend(fleet, LOOK).await?;
+        supervise(fleet, POLL_INTERVAL).await?;
     }
 }
 
 /// Gracefully replaces the workers of these roles, one of each crew at a time.
 pub(super) async fn roll(fleet: &mut Fleet<'_>, roles: &[Role]) -> Result<()> {
-    for place in 1..=roles.iter().map(|role| role.crew()).max().unwrap_or(0) {
-        for role in roles.iter().filter(|role| place <= role.crew()) {
-            fleet.replace(*role, place)?;
+    for slot in 1..=roles.iter().map(|role| role.replicas()).max().unwrap_or(0) {
+        for role in roles.iter().filter(|role| slot <= role.replicas()) {
+            fleet.replace(*role, slot)?;
         }
-        let end = Instant::now() + CLOSING;
-        while let Some(life) = fleet.closing() {
-            ensure!(Instant::now() < end, "{life} did not end in {CLOSING:?}");
-            tend(fleet, LOOK).await?;
+        let end = Instant::now() + CLOSE_TIMEOUT;
+        while let Some(process) = fleet.closing() {
+            ensure!(Instant::now() < end, "{process} did not end in {CLOSE_TIMEOUT:?}");
+            supervise(fleet, POLL_INTERVAL).await?;
         }
-        tend(fleet, LOOK).await?;
+        supervise(fleet, POLL_INTERVAL).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A server's `tmpfs`, made small and filled.
+//! Shrinks and fills a server's `tmpfs`.
 
 use std::{io::ErrorKind, path::Path};
 
@@ -7,18 +7,18 @@ use tokio::{fs, io};
 
 use super::sandbox::run_on;
 
-/// What a small disk has free, in KiB.
+/// The free space of a shrunk disk, in KiB.
 const FREE: u64 = 32 * 1_024;
 const BALLAST: &str = "ballast";
 
-/// Leaves the disk 32 MiB beyond what is on it.
+/// Shrinks the disk to leave [`FREE`] KiB.
 pub(super) async fn shrink(disk: &Path) -> Result<()> {
     let table = run_on("df -k --output=used", [disk]).await?;
     let used: u64 = table.split_whitespace().last().context("read what df says")?.parse()?;
     run_on(&format!("mount -o remount,size={}k", used + FREE), [disk]).await.map(drop)
 }
 
-/// Leaves it nothing: writes fail with `ENOSPC`.
+/// Fills the disk, so that writes fail with `ENOSPC`.
 pub(super) async fn fill(disk: &Path) -> Result<()> {
     shrink(disk).await?;
     let mut ballast = fs::File::create(disk.join(BALLAST)).await?;
@@ -29,7 +29,7 @@ pub(super) async fn fill(disk: &Path) -> Result<()> {
     }
 }
 
-/// Undoes either.
+/// Reverts [`shrink`] or [`fill`].
 pub(super) async fn free(disk: &Path) -> Result<()> {
     run_on("mount -o remount,size=50%", [disk]).await?;
     fs::write(disk.join(BALLAST), "").await.context("empty the ballast")

@@ -1,4 +1,4 @@
-//! What became of the orders in the shop, read with plain SQL and the raw client.
+//! The final state of the shop, read with plain SQL and the raw client.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use clap::ValueEnum as _;
 
 use super::deploy::Deploys;
 use crate::{
-    diary::Diary,
     ledger::Moment,
     observer::Observer,
+    run_log::RunLog,
     shop::{Effect, Shop, routes},
 };
 
@@ -19,10 +19,10 @@ pub(super) struct Evidence {
     pub(super) journal: BTreeMap<String, Vec<Entry>>,
     /// The status of each order's saga.
     pub(super) sagas: BTreeMap<String, String>,
-    /// Records of the ordered outbox that are not marked.
+    /// Unpublished records of the ordered outbox.
     pub(super) unpublished: Vec<String>,
-    /// Records of it against which an attempt was counted, with the reason.
-    pub(super) blamed: Vec<String>,
+    /// Its records that have a failed attempt, with the reason.
+    pub(super) failed: Vec<String>,
     /// The reason of each dead letter, by its queue and id.
     pub(super) dead_letters: BTreeMap<(String, String), String>,
     /// Queues that still hold messages.
@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) effect: Effect,
     pub(super) number: u64,
     pub(super) moment: Moment,
-    /// Whether the clock of the process that wrote it was off.
+    /// Whether the writing process had a shifted clock.
     pub(super) shifted: bool,
 }
 
@@ -48,11 +48,11 @@ impl Evidence {
         };
         let sagas = "SELECT split_part(instance, '/', 2), status::text FROM acemq_saga";
         let sagas: Vec<(String, String)> = sqlx::query_as(sagas).fetch_all(&shop.pool).await?;
-        let blamed = "SELECT concat(id, ': ', last_error) FROM acemq_outbox WHERE attempts > 0";
+        let failed = "SELECT concat(id, ': ', last_error) FROM acemq_outbox WHERE attempts > 0";
         let mut evidence = Self {
             sagas: sagas.into_iter().collect(),
             unpublished: texts("SELECT id FROM acemq_outbox WHERE published_at IS NULL").await?,
-            blamed: texts(blamed).await?,
+            failed: texts(failed).await?,
             ..Self::default()
         };
         let rows: Vec<(i64, String, String, i64, i64, bool)> =
@@ -66,9 +66,9 @@ impl Evidence {
         Ok(evidence)
     }
 
-    /// Counts what is left in the queues, and takes the dead letters.
+    /// Counts the remaining messages and consumes the dead letters.
     pub(super) async fn add_broker(&mut self, observer: &Observer) -> Result<()> {
-        for queue in routes::CONSUMED.into_iter().chain(routes::ON_THE_WAY) {
+        for queue in routes::CONSUMED.into_iter().chain(routes::IN_TRANSIT) {
             let waiting = observer.waiting(queue).await?;
             self.left_over.extend((waiting > 0).then(|| format!("{queue}: {waiting}")));
         }
@@ -82,14 +82,15 @@ impl Evidence {
         Ok(())
     }
 
-    pub(super) fn keep(&self, diary: &Diary) -> Result<()> {
+    pub(super) fn keep(&self, run_log: &RunLog) -> Result<()> {
         let journal = self.journal.iter().flat_map(|(order, entries)| {
             entries.iter().map(move |entry| format!("{order} {entry:?}"))
         });
-        diary.keep("journal.txt", journal)?;
-        diary.keep("sagas.txt", self.sagas.iter().map(|(id, status)| format!("{id} {status}")))?;
+        run_log.keep("journal.txt", journal)?;
+        run_log
+            .keep("sagas.txt", self.sagas.iter().map(|(id, status)| format!("{id} {status}")))?;
         let letters = self.dead_letters.iter();
-        diary.keep(
+        run_log.keep(
             "dead-letters.txt",
             letters.map(|((queue, id), why)| format!("{id} {queue} {why}")),
         )

@@ -1,4 +1,4 @@
-//! Carries out plans, and says which faults there were.
+//! Executes fault plans and returns the faults that were injected.
 
 use std::time::Duration;
 
@@ -10,33 +10,33 @@ use super::{
     deploy,
     plan::{Fault, Plan, Step},
 };
-use crate::{diary::Diary, fleet::Fleet, role::Role};
+use crate::{fleet::Fleet, role::Role, run_log::RunLog};
 
-/// How often the workers are looked after.
-const LOOK: Duration = Duration::from_millis(100);
-/// How far a clock is set off, in seconds: beyond a lease, and beyond the retention of keys.
+/// The interval between checks for exited or paused workers.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Clock offsets in seconds, large enough to exceed a lease and the key retention.
 const SHIFTS: [i32; 6] = [-172_800, -3_600, -90, 90, 3_600, 172_800];
 
-/// One fault after the other; `suffer` returns when the server is well again.
+/// Injects one fault at a time. `inject` returns once the server has recovered.
 pub(super) async fn into_server(
     mut plan: Plan,
-    diary: &Diary,
-    mut suffer: impl AsyncFnMut(Step) -> Result<String>,
+    run_log: &RunLog,
+    mut inject: impl AsyncFnMut(Step) -> Result<String>,
 ) -> Result<Vec<Fault>> {
     let (started, mut done) = (Instant::now(), Vec::new());
     while let Some(step) = plan.next(started.elapsed()) {
         sleep(step.after).await;
         let name = step.fault.name();
         eprintln!("{:5} s  {name} for {:.1?}", started.elapsed().as_secs(), step.lasts);
-        diary.note(format_args!("{name} for {:.1?}", step.lasts))?;
-        let victim = suffer(step).await.with_context(|| name.clone())?;
-        diary.note(format_args!("{name} of {victim} is over"))?;
+        run_log.record(format_args!("{name} for {:.1?}", step.lasts))?;
+        let victim = inject(step).await.with_context(|| name.clone())?;
+        run_log.record(format_args!("{name} of {victim} is over"))?;
         done.push(step.fault);
     }
     Ok(done)
 }
 
-/// Keeps the crews whole beyond its own plan, until the servers' plans are done as well.
+/// After its own plan, keeps replacing workers until the servers' plans are done too.
 pub(super) async fn into_workers(
     mut plan: Plan,
     fleet: &mut Fleet<'_>,
@@ -44,18 +44,18 @@ pub(super) async fn into_workers(
 ) -> Result<Vec<Fault>> {
     let (started, mut done) = (Instant::now(), Vec::new());
     while let Some(step) = plan.next(started.elapsed()) {
-        tend(fleet, step.after).await?;
+        supervise(fleet, step.after).await?;
         let mut random = fastrand::Rng::with_seed(step.seed);
         let mut roles = [&Role::CORE[..], &Role::SHOP[..]].concat();
         roles.retain(|role| step.fault != Fault::ClockShift || !role.needs_true_clock());
         let role = roles[random.usize(..roles.len())];
-        let place = random.usize(1..=role.crew());
+        let slot = random.usize(1..=role.replicas());
         match step.fault {
-            Fault::WorkerKill => fleet.kill_at(role, place).await?,
-            Fault::WorkerPause => fleet.pause(role, place, step.lasts)?,
+            Fault::WorkerKill => fleet.kill_at(role, slot).await?,
+            Fault::WorkerPause => fleet.pause(role, slot, step.lasts)?,
             Fault::WorkerDeploy => deploy::roll(fleet, &[role]).await?,
             Fault::ClockShift => {
-                fleet.shift_clock(role, place, SHIFTS[random.usize(..SHIFTS.len())])?
+                fleet.shift_clock(role, slot, SHIFTS[random.usize(..SHIFTS.len())])?
             }
             other => bail!("{} is no fault of a worker", other.name()),
         }
@@ -65,16 +65,17 @@ pub(super) async fn into_workers(
         || !servers_are_done.is_cancelled()
         || started.elapsed() < plan.length()
     {
-        tend(fleet, LOOK).await?;
+        supervise(fleet, POLL_INTERVAL).await?;
     }
     Ok(done)
 }
 
-/// For that long, replaces workers that die at their points and resumes those whose pause is over.
-pub(super) async fn tend(fleet: &mut Fleet<'_>, length: Duration) -> Result<()> {
+/// For `length`, replaces workers that abort at their crash points and resumes those whose pause
+/// has ended.
+pub(super) async fn supervise(fleet: &mut Fleet<'_>, length: Duration) -> Result<()> {
     let end = Instant::now() + length;
     while Instant::now() < end {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         fleet.reap()?;
     }
     Ok(())

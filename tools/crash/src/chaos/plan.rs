@@ -1,4 +1,4 @@
-//! Which fault comes next, for whom and for how long: a function of the seed and the settings.
+//! The sequence of faults, determined by the seed and the settings.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use super::Settings;
 
-/// Something that is done to the system.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum Fault {
     WorkerKill,
@@ -33,7 +33,7 @@ impl Fault {
     }
 }
 
-/// Each has a plan of its own, and the three run side by side.
+/// Each target has a separate plan, and the three run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     Workers,
@@ -74,7 +74,7 @@ impl Target {
 /// One fault of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Step {
-    /// The calm before it.
+    /// The quiet period before the fault.
     pub(super) after: Duration,
     pub(super) fault: Fault,
     pub(super) lasts: Duration,
@@ -82,7 +82,7 @@ pub(super) struct Step {
     pub(super) seed: u64,
 }
 
-/// Deals faults from a deck that is shuffled anew when it is used up, so that each has its turn.
+/// Deals faults from a deck that is reshuffled when empty, so that every kind occurs.
 pub(super) struct Plan {
     kinds: Vec<Fault>,
     deck: Vec<Fault>,
@@ -104,12 +104,12 @@ impl Plan {
         Self { kinds, deck: Vec::new(), dealt: 0, length, outage, calm, random }
     }
 
-    /// How long the faults go on at least.
+    /// The minimum duration of the plan.
     pub(super) fn length(&self) -> Duration {
         self.length
     }
 
-    /// The next step; none once the time is over and every kind has been dealt.
+    /// Returns the next step, or `None` once the time is up and every kind has been dealt.
     pub(super) fn next(&mut self, elapsed: Duration) -> Option<Step> {
         if elapsed >= self.length && self.dealt >= self.kinds.len() {
             return None;

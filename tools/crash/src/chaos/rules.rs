@@ -1,4 +1,4 @@
-//! What has to be true of the shop after a chaos run, beside the rules of every run.
+//! The shop's invariants, checked after a chaos run in addition to the common ones.
 
 #[cfg(test)]
 mod tests;
@@ -15,12 +15,12 @@ use super::{
     evidence::{Entry, Evidence},
 };
 use crate::{
-    books::{Books, Holds, Wrong, allowed, broken, holding},
-    ledger::{Deed, Moment},
+    history::{History, Holds, Violation, allowed, broken, lease_violations},
+    ledger::{Event, Moment},
     role::Role,
     shop::{
         Effect,
-        fate::{self, Fate},
+        order_kind::{self, OrderKind},
         routes,
     },
 };
@@ -32,59 +32,63 @@ const EARLY: Duration = Duration::from_millis(2);
 
 type Orders = BTreeSet<String>;
 
-/// Checks the shop. Nothing wrong is an empty list.
-pub(super) fn check(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<Wrong> {
-    broken(rules(books, evidence, lease))
+/// Returns the violations of the shop's invariants.
+pub(super) fn check(history: &History, evidence: &Evidence, lease: Duration) -> Vec<Violation> {
+    broken(rules(history, evidence, lease))
 }
 
-fn rules(books: &Books, evidence: &Evidence, lease: Duration) -> Vec<(&'static str, Vec<String>)> {
-    let orders = &books.orders;
-    let (packers, couriers) = (Holds::of(books, Role::Packer), Holds::of(books, Role::Courier));
+fn rules(
+    history: &History,
+    evidence: &Evidence,
+    lease: Duration,
+) -> Vec<(&'static str, Vec<String>)> {
+    let orders = &history.orders;
+    let (packers, couriers) = (Holds::of(history, Role::Packer), Holds::of(history, Role::Courier));
     let deploys = evidence.deploys.iter();
     vec![
         ("a committed order has all its effects", missing(orders, evidence)),
         ("what was rolled back or refused has no effect", undue(orders, evidence)),
         ("no effect is there twice", doubled(evidence, &packers)),
-        ("steps take effect in their order", out_of_turn(evidence)),
+        ("steps take effect in their order", out_of_order(evidence)),
         ("each customer's postings are in order", overtaken(evidence)),
         ("no reminder is early", early(evidence)),
         ("every saga is done, or undone if it was declined", sagas(orders, evidence)),
         ("the ordered outbox is empty", evidence.unpublished.clone()),
-        ("no ordered record has failed by its own fault", evidence.blamed.clone()),
-        ("no two couriers hold one record", holding(&couriers, lease)),
-        ("no two packers hold one order", holding(&packers, lease)),
+        ("no ordered record has failed by its own fault", evidence.failed.clone()),
+        ("no two couriers hold one record", lease_violations(&couriers, lease)),
+        ("no two packers hold one order", lease_violations(&packers, lease)),
         ("the dead letters are the planted poison", dead_letters(orders, evidence)),
         ("the shop's queues are empty", evidence.left_over.clone()),
         (
             "only a deploy or a fault redelivers",
-            deploys.clone().flat_map(|it| redelivered(books, it)).collect(),
+            deploys.clone().flat_map(|it| redelivered(history, it)).collect(),
         ),
         ("a deploy stalls no order", deploys.flat_map(|it| it.stalled.clone()).collect()),
     ]
 }
 
-/// Whether a committed order is to have that effect.
+/// Whether a committed order must have this effect.
 fn is_due(order: &str, effect: Effect) -> bool {
-    let fate = Fate::of(order);
+    let kind = OrderKind::of(order);
     match effect {
-        Effect::Charged | Effect::Posted | Effect::Reserved => fate != Fate::Unbillable,
-        Effect::Captured => !matches!(fate, Fate::Unbillable | Fate::Declined),
-        Effect::Released => fate == Fate::Declined,
-        Effect::Picked | Effect::Shipped => fate != Fate::Unpickable,
-        Effect::Inspected => fate != Fate::Lethal,
+        Effect::Charged | Effect::Posted | Effect::Reserved => kind != OrderKind::Unbillable,
+        Effect::Captured => !matches!(kind, OrderKind::Unbillable | OrderKind::Declined),
+        Effect::Released => kind == OrderKind::Declined,
+        Effect::Picked | Effect::Shipped => kind != OrderKind::Unpickable,
+        Effect::Inspected => kind != OrderKind::Lethal,
         Effect::Scheduled | Effect::Reminded | Effect::Dispatched => true,
     }
 }
 
-/// The effects of these orders of which something is true.
+/// Lists the order and effect pairs for which `is_wrong` holds.
 fn effects_where<'a>(
     orders: impl IntoIterator<Item = &'a String>,
     is_wrong: impl Fn(&str, Effect) -> bool,
 ) -> Vec<String> {
     let mut cases = Vec::new();
     for order in orders {
-        let wrong = Effect::value_variants().iter().filter(|effect| is_wrong(order, **effect));
-        cases.extend(wrong.map(|effect| format!("{order}: {effect:?}")));
+        let violations = Effect::value_variants().iter().filter(|effect| is_wrong(order, **effect));
+        cases.extend(violations.map(|effect| format!("{order}: {effect:?}")));
     }
     cases
 }
@@ -103,15 +107,22 @@ pub(super) fn stalled(orders: &Orders, evidence: &Evidence) -> Vec<String> {
 
 /// Nothing is redelivered before the deploys, and during them at most once per replaced worker.
 /// Inspectors are left out, because planted orders crash them.
-fn redelivered(books: &Books, deploys: &Deploys) -> Vec<String> {
+fn redelivered(history: &History, deploys: &Deploys) -> Vec<String> {
     let (mut counts, mut cases) = (BTreeMap::new(), Vec::new());
-    for (life, lines) in books.lives.iter().filter(|(life, _)| life.role != Role::Inspector) {
-        for line in lines.iter().filter(|it| it.deed == Deed::Redelivered && it.from < deploys.to) {
+    for (process, lines) in
+        history.processes.iter().filter(|(process, _)| process.role != Role::Inspector)
+    {
+        for line in lines.iter().filter(|it| it.event == Event::Redelivered && it.from < deploys.to)
+        {
             let count: &mut usize = counts.entry(&line.ids).or_default();
             *count += 1;
             // The proxy may have doubled the message.
-            if line.from < deploys.from || *count > 2 * deploy::ROUNDS * life.role.crew() {
-                cases.push(format!("{}: redelivery {count}, to {}", line.ids.concat(), life.name));
+            if line.from < deploys.from || *count > 2 * deploy::ROUNDS * process.role.replicas() {
+                cases.push(format!(
+                    "{}: redelivery {count}, to {}",
+                    line.ids.concat(),
+                    process.name
+                ));
             }
         }
     }
@@ -127,18 +138,18 @@ fn undue(orders: &Orders, evidence: &Evidence) -> Vec<String> {
 fn doubled(evidence: &Evidence, packers: &Holds<'_>) -> Vec<String> {
     effects_where(evidence.journal.keys(), |order, effect| {
         let most = match effect {
-            // At least once: the step behind each has to drop the copies.
+            // These are at least once. Any later step must deduplicate.
             Effect::Picked | Effect::Scheduled => usize::MAX,
             Effect::Inspected | Effect::Dispatched => usize::MAX,
             // Idempotent, outside of a transaction.
-            Effect::Shipped => allowed(packers.on(order), |hold| hold.was_cut_off_in_handler()),
+            Effect::Shipped => allowed(packers.on(order), |hold| hold.was_interrupted_in_handler()),
             _ => 1,
         };
         evidence.entries(order, effect).count() > most
     })
 }
 
-fn out_of_turn(evidence: &Evidence) -> Vec<String> {
+fn out_of_order(evidence: &Evidence) -> Vec<String> {
     effects_where(evidence.journal.keys(), |order, effect| {
         let before = match effect {
             Effect::Posted | Effect::Reserved => Effect::Charged,
@@ -158,11 +169,11 @@ fn overtaken(evidence: &Evidence) -> Vec<String> {
         postings.extend(posted.map(|entry| (entry.position, (order, entry.number))));
     }
     let mut last = BTreeMap::new();
-    let wrong = postings.into_values().filter_map(|(order, number)| {
-        let before = last.insert(fate::customer(order), number).unwrap_or(0);
+    let violations = postings.into_values().filter_map(|(order, number)| {
+        let before = last.insert(order_kind::customer(order), number).unwrap_or(0);
         (number != before + 1).then(|| format!("{order}: number {number} after {before}"))
     });
-    wrong.collect()
+    violations.collect()
 }
 
 fn early(evidence: &Evidence) -> Vec<String> {
@@ -176,27 +187,27 @@ fn early(evidence: &Evidence) -> Vec<String> {
 
 fn sagas(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     let all: BTreeSet<&String> = orders.iter().chain(evidence.sagas.keys()).collect();
-    let wrong = all.into_iter().filter_map(|order| {
-        let due = match orders.contains(order).then(|| Fate::of(order)) {
-            None | Some(Fate::Unbillable) => "none",
-            Some(Fate::Declined) => COMPENSATED,
+    let violations = all.into_iter().filter_map(|order| {
+        let due = match orders.contains(order).then(|| OrderKind::of(order)) {
+            None | Some(OrderKind::Unbillable) => "none",
+            Some(OrderKind::Declined) => COMPENSATED,
             Some(_) => COMPLETED,
         };
         let found = evidence.sagas.get(order).map_or("none", String::as_str);
         (found != due).then(|| format!("{order}: {found} instead of {due}"))
     });
-    wrong.collect()
+    violations.collect()
 }
 
-/// The ids of the poison, each with the queues of which one has to have it.
+/// Returns the id of each poison message, and the queues in one of which it must end.
 pub(super) fn planted(orders: &Orders) -> BTreeMap<String, Vec<String>> {
     let parked = routes::POSTINGS.map(|queue| format!("{queue}.parked"));
-    let poison = orders.iter().filter_map(|order| match Fate::of(order) {
-        Fate::Unbillable => Some((order.clone(), vec![format!("{}.dlq", routes::BILLING)])),
-        Fate::Unpickable => Some((order.clone(), vec![format!("{}.dlq", routes::PICK)])),
-        Fate::Garbled => Some((fate::garbled(order), parked.to_vec())),
-        Fate::Lethal => Some((order.clone(), vec![format!("{}.dlq", routes::INSPECTION)])),
-        Fate::Plain | Fate::Declined | Fate::Flaky => None,
+    let poison = orders.iter().filter_map(|order| match OrderKind::of(order) {
+        OrderKind::Unbillable => Some((order.clone(), vec![format!("{}.dlq", routes::BILLING)])),
+        OrderKind::Unpickable => Some((order.clone(), vec![format!("{}.dlq", routes::PICK)])),
+        OrderKind::Garbled => Some((order_kind::garbled(order), parked.to_vec())),
+        OrderKind::Lethal => Some((order.clone(), vec![format!("{}.dlq", routes::INSPECTION)])),
+        OrderKind::Plain | OrderKind::Declined | OrderKind::Flaky => None,
     });
     poison.collect()
 }

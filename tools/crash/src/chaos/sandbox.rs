@@ -10,10 +10,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
-/// The folder for temporary files inside: a file system that has the database's data.
+/// The temporary folder inside the sandbox. This file system holds the database's data.
 pub(super) const TEMPORARY: &str = "/run/chaos";
 
-/// Runs this program again in new namespaces, and gives its exit code.
+/// Re-executes this program in new namespaces and returns its exit code.
 pub(crate) fn enter(folder: Option<PathBuf>) -> Result<ExitCode> {
     let folder =
         folder.unwrap_or_else(|| std::env::temp_dir().join(testkit::unique("acemq-chaos")));
@@ -21,7 +21,7 @@ pub(crate) fn enter(folder: Option<PathBuf>) -> Result<ExitCode> {
         // Each dies with its parent, and the namespace with its first process.
         .args(["--pdeathsig", "KILL", "unshare", "--kill-child"])
         .args(["--ipc", "--net", "--pid", "--mount-proc"])
-        // That one is a shell, which reaps the orphans of killed servers.
+        // PID 1 is a shell, which reaps the orphans of killed servers.
         .args(["sh", "-c", r#"ulimit -c 0; "$@"; exit $?"#, "init"])
         .arg(std::env::current_exe().context("find this program")?)
         .args(std::env::args_os().skip(1))
@@ -34,8 +34,8 @@ pub(crate) fn enter(folder: Option<PathBuf>) -> Result<ExitCode> {
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Covers the folders that servers write to, and brings up the loopback interface.
-pub(super) async fn furnish() -> Result<()> {
+/// Mounts a `tmpfs` over each folder that servers write to, and brings up the loopback interface.
+pub(super) async fn prepare() -> Result<()> {
     let is_inside =
         std::os::unix::process::parent_id() == 1 && std::env::temp_dir() == Path::new(TEMPORARY);
     ensure!(is_inside, "--sandbox is for the program itself; leave it out");
@@ -50,7 +50,7 @@ pub(super) async fn ip(arguments: &str) -> Result<()> {
     run_on("ip", arguments.split(' ')).await.map(drop)
 }
 
-/// Runs the words of `line` with further arguments, and gives what it printed.
+/// Runs the command `line` with further arguments and returns its standard output.
 pub(super) async fn run_on(
     line: &str,
     more: impl IntoIterator<Item: AsRef<OsStr>>,

@@ -1,4 +1,4 @@
-//! The calm at both ends of a chaos run.
+//! The fault-free phases at the start and end of a chaos run.
 
 use std::time::Duration;
 
@@ -6,31 +6,32 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
 use tokio::time::Instant;
 
-use super::{evidence::Evidence, inject::tend, rules};
+use super::{evidence::Evidence, inject::supervise, rules};
 use crate::{
-    diary::Diary,
     fleet::Fleet,
     names::Names,
     observer::Observer,
     role::Role,
-    settle::{at_work, undecided},
+    run_log::RunLog,
+    settle::{undecided, unfinished},
     shop::{Shop, routes},
     tables::{Table, Tables},
 };
 
-const LOOK: Duration = Duration::from_millis(500);
-/// How long the rest may not shrink before it counts as stuck: RabbitMQ repeats the move out of a
-/// quorum waiting queue after three minutes, and the library's longest pause is one.
-const PATIENCE: Duration = Duration::from_secs(240);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the backlog may fail to shrink before it counts as stuck. RabbitMQ retries
+/// dead-lettering from a quorum delay queue after three minutes, and the library's longest backoff
+/// is one.
+const STALL_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Waits until an order has come to the end of each way, so that the faults hit a system at work.
+/// Waits until an order has completed each route, so that faults hit a busy system.
 pub(super) async fn warm_up(fleet: &mut Fleet<'_>, shop: &Shop) -> Result<()> {
     const IS_WARM: &str = "SELECT count(DISTINCT effect) = 4 FROM journal \
         WHERE effect IN ('Posted', 'Captured', 'Shipped', 'Reminded')";
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + STALL_TIMEOUT;
     while !sqlx::query_scalar::<_, bool>(IS_WARM).fetch_one(&shop.pool).await? {
         ensure!(Instant::now() < end, "no order gets through, even without faults");
-        tend(fleet, LOOK).await?;
+        supervise(fleet, POLL_INTERVAL).await?;
     }
     Ok(())
 }
@@ -44,23 +45,28 @@ pub(super) struct System<'a> {
 }
 
 impl System<'_> {
-    /// Stops the writers and lets the workers that have lived through the faults finish: fresh ones
-    /// would hide one that has not recovered. Says what did not come about.
-    pub(super) async fn settle(&self, fleet: &mut Fleet<'_>, diary: &Diary) -> Result<Vec<String>> {
-        diary.note("settle")?;
+    /// Stops the writers and lets the surviving workers finish. Fresh workers would hide one that
+    /// has not recovered. Returns the failures to settle.
+    pub(super) async fn settle(
+        &self,
+        fleet: &mut Fleet<'_>,
+        run_log: &RunLog,
+    ) -> Result<Vec<String>> {
+        run_log.record("settle")?;
         fleet.kill_all(Role::Writer).await?;
-        self.tables.decide(&undecided(fleet, diary)?).await?;
+        self.tables.decide(&undecided(fleet, run_log)?).await?;
         let roles = || Role::value_variants().iter().copied().filter(|role| *role != Role::Writer);
         let mut undone = Vec::new();
         loop {
-            let left = self.drain(fleet, diary).await?;
-            undone
-                .extend((left > 0).then(|| format!("{left} things stood still for {PATIENCE:?}")));
+            let left = self.drain(fleet, run_log).await?;
+            undone.extend(
+                (left > 0).then(|| format!("{left} things stood still for {STALL_TIMEOUT:?}")),
+            );
             for role in roles() {
-                // The books are read all the same.
+                // The history is still checked.
                 undone.extend(fleet.close(role).await.err().map(|error| format!("{error:#}")));
             }
-            // Poison and copies that a consumer held are seen only now that it has closed.
+            // Unacknowledged messages become visible only after their consumer closes.
             if !undone.is_empty() || self.left().await? == 0 {
                 return Ok(undone);
             }
@@ -68,35 +74,35 @@ impl System<'_> {
         }
     }
 
-    /// Waits until nothing is left or the rest is stuck, and says how much that is.
-    async fn drain(&self, fleet: &mut Fleet<'_>, diary: &Diary) -> Result<usize> {
+    /// Waits until the backlog is empty or stuck, and returns its size.
+    async fn drain(&self, fleet: &mut Fleet<'_>, run_log: &RunLog) -> Result<usize> {
         let (mut least, mut shrunk) = (usize::MAX, Instant::now());
-        let mut pause = LOOK;
+        let mut pause = POLL_INTERVAL;
         loop {
-            tend(fleet, pause).await?;
+            supervise(fleet, pause).await?;
             let looking = Instant::now();
             let left = self.left().await?;
-            // Reading a long run's journal is not to take the machine from the workers.
-            pause = LOOK.max(2 * looking.elapsed());
+            // Reading a long journal must not starve the workers of CPU time.
+            pause = POLL_INTERVAL.max(2 * looking.elapsed());
             if left < least {
                 (least, shrunk) = (left, Instant::now());
-                diary.note(format_args!("{left} things are left"))?;
+                run_log.record(format_args!("{left} things are left"))?;
             }
-            if left == 0 || shrunk.elapsed() > PATIENCE {
+            if left == 0 || shrunk.elapsed() > STALL_TIMEOUT {
                 return Ok(left);
             }
         }
     }
 
-    /// How many effects, records and messages are still to come.
+    /// Counts the outstanding effects, records and messages.
     async fn left(&self) -> Result<usize> {
         let orders = self.tables.rows(Table::Orders).await?.into_iter().flatten().collect();
         let evidence = Evidence::of_database(self.shop).await?;
         let mut left = rules::missing(&orders, &evidence).len()
             + evidence.unpublished.len()
             + self.tables.backlog().await?
-            + at_work(self.tables, self.observer, self.names).await?;
-        for queue in routes::CONSUMED.into_iter().chain(routes::ON_THE_WAY) {
+            + unfinished(self.tables, self.observer, self.names).await?;
+        for queue in routes::CONSUMED.into_iter().chain(routes::IN_TRANSIT) {
             left += self.observer.waiting(queue).await? as usize;
         }
         Ok(left)

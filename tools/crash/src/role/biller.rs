@@ -8,13 +8,13 @@ use anyhow::Result;
 use super::{Fused, Order, Worker};
 use crate::shop::{
     Effect, Numbered, Shop, Transaction,
-    fate::{self, Fate},
-    patiently,
+    order_kind::{self, OrderKind},
     payment::{self, Payment},
-    routes,
+    retry_policy, routes,
 };
 
-/// Locks the customer's row, so that its records are made and committed in the order of their numbers.
+/// Locks the customer's row, so that postings are added and committed in the order of their
+/// numbers.
 const NEXT_POSTING: &str = "INSERT INTO customers VALUES ($1, 1) ON CONFLICT (name) \
     DO UPDATE SET postings = customers.postings + 1 RETURNING postings";
 
@@ -29,7 +29,7 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
             let store = Fused::new(shop.idempotency.clone(), Arc::clone(&worker.fuse));
             mq.consumer::<Order>(routes::BILLING)
                 .concurrency(3)
-                .retry(patiently())
+                .retry(retry_policy())
                 .start_in_transaction(store, move |message, transaction| {
                     biller.clone().bill(message, transaction)
                 })
@@ -52,7 +52,7 @@ impl Biller {
         mut transaction: Transaction,
     ) -> Result<Transaction, HandlerError> {
         let order = &message.payload().order;
-        let customer = fate::customer(order);
+        let customer = order_kind::customer(order);
         self.shop.record(&mut *transaction, order, Effect::Charged, 0).await?;
         let _begun = self.payment.begin(&mut transaction, order, &()).await?;
         let number: i64 =
@@ -60,14 +60,15 @@ impl Biller {
         let body = serde_json::to_string(&Numbered { order: order.clone(), number })?;
         let posting = self.posting(&customer, order, body)?;
         self.shop.outbox.add(&mut transaction, &posting).await?;
-        // Failures come last, where there is most to roll back.
-        match Fate::of(order) {
-            Fate::Unbillable => return Err(HandlerError::fatal(fate::POISON)),
-            Fate::Flaky if message.attempt() == 1 => {
+        // Failing last leaves the most work to roll back.
+        match OrderKind::of(order) {
+            OrderKind::Unbillable => return Err(HandlerError::fatal(order_kind::POISON)),
+            OrderKind::Flaky if message.attempt() == 1 => {
                 return Err(HandlerError::transient("not yet"));
             }
-            Fate::Garbled => {
-                let garbled = self.posting(&customer, &fate::garbled(order), "{".to_owned())?;
+            OrderKind::Garbled => {
+                let garbled =
+                    self.posting(&customer, &order_kind::garbled(order), "{".to_owned())?;
                 self.shop.outbox.add(&mut transaction, &garbled).await?;
             }
             _ => {}

@@ -1,5 +1,5 @@
-//! A consumer of the run's queue, over a store that writes down what the consumer does. Its effects in
-//! the transaction of its claims need no such book: there is one of each, or the run has failed.
+//! A consumer of the run's queue, with a store wrapper that writes the ledger. Transactional
+//! consumers record no leases, because each order must have exactly one effect.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -12,9 +12,9 @@ use acemq::{
 };
 use anyhow::Result;
 
-use super::{Fuse, Order, Point, Worker};
+use super::{CrashPoint, Fuse, Order, Worker};
 use crate::{
-    ledger::{Deed, Ledger, Moment},
+    ledger::{Event, Ledger, Moment},
     tables::Tables,
 };
 
@@ -22,16 +22,16 @@ const PREFETCH: u16 = 20;
 const CONCURRENCY: usize = 8;
 const BATCH: u16 = 8;
 const BATCH_WAIT: Duration = Duration::from_millis(20);
-/// How long the longest handler works, in milliseconds.
-const LONGEST_WORK: u64 = 8;
-/// A database that is away for a while must not dead-letter anything.
+/// The maximum simulated work per handler call, in milliseconds.
+const MAX_WORK_MILLIS: u64 = 8;
+/// Enough that a database outage dead-letters nothing.
 const ATTEMPTS: u32 = 1_000;
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
-    let store = watched(worker.tables.idempotency(), &worker);
+    let store = recording(worker.tables.idempotency(), &worker);
     let handler = Arc::new(Handler {
         random: Mutex::new(worker.random.fork()),
-        life: worker.life.clone(),
+        process: worker.process.clone(),
         tables: Arc::clone(&worker.tables),
         ledger: Arc::clone(&worker.ledger),
         fuse: Arc::clone(&worker.fuse),
@@ -49,15 +49,15 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
                 ));
             let batches = worker.batch.then(|| Batches(Arc::clone(&worker.ledger)));
             let starting = if worker.transactional {
-                let (life, fuse) = (worker.life.clone(), Arc::clone(&worker.fuse));
-                worker.tables.act_in_transactions(consumer, life, fuse, batches)
+                let (process, fuse) = (worker.process.clone(), Arc::clone(&worker.fuse));
+                worker.tables.act_in_transactions(consumer, process, fuse, batches)
             } else {
                 let (handler, consumer) =
                     (Arc::clone(&handler), consumer.idempotent(store.clone()));
                 match batches {
                     None => consumer.start(move |one| handle(Arc::clone(&handler), vec![one])),
                     Some(batches) => batches.of(consumer).start(move |messages| {
-                        batches.note(&messages);
+                        batches.record(&messages);
                         handle(Arc::clone(&handler), messages)
                     }),
                 }
@@ -67,14 +67,14 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
         .await
 }
 
-/// That store, writing down in the worker's ledger what is done with it.
-pub(super) fn watched(inner: SharedIdempotencyStore, worker: &Worker) -> SharedIdempotencyStore {
+/// Wraps a store to record its calls in the worker's ledger.
+pub(super) fn recording(inner: SharedIdempotencyStore, worker: &Worker) -> SharedIdempotencyStore {
     let (ledger, fuse) = (Arc::clone(&worker.ledger), Arc::clone(&worker.fuse));
-    SharedIdempotencyStore::new(Watched { inner, ledger, fuse })
+    SharedIdempotencyStore::new(Recording { inner, ledger, fuse })
 }
 
 struct Handler {
-    life: String,
+    process: String,
     tables: Arc<dyn Tables>,
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
@@ -82,21 +82,21 @@ struct Handler {
 }
 
 async fn handle(handler: Arc<Handler>, messages: Vec<Message<Order>>) -> Result<(), HandlerError> {
-    handler.ledger.note(Deed::Handling, orders(&messages));
+    handler.ledger.record(Event::Handling, orders(&messages));
     let work = {
         let mut random = handler.random.lock().unwrap_or_else(PoisonError::into_inner);
-        Duration::from_millis(random.u64(..=LONGEST_WORK))
+        Duration::from_millis(random.u64(..=MAX_WORK_MILLIS))
     };
     tokio::time::sleep(work).await;
     for message in &messages {
         let order = &*message.payload().order;
-        handler.fuse.reached(Point::InHandler, std::iter::once(order));
-        if let Err(error) = handler.tables.act(order, &handler.life).await {
-            handler.ledger.note(Deed::HandlerFailed, orders(&messages));
+        handler.fuse.reached(CrashPoint::InHandler, std::iter::once(order));
+        if let Err(error) = handler.tables.act(order, &handler.process).await {
+            handler.ledger.record(Event::HandlerFailed, orders(&messages));
             return Err(HandlerError::transient(format!("{error:#}")));
         }
     }
-    handler.ledger.note(Deed::Handled, orders(&messages));
+    handler.ledger.record(Event::Handled, orders(&messages));
     Ok(())
 }
 
@@ -112,43 +112,44 @@ impl Batches {
         consumer.batch(BATCH, BATCH_WAIT)
     }
 
-    pub(crate) fn note(&self, messages: &[Message<Order>]) {
+    pub(crate) fn record(&self, messages: &[Message<Order>]) {
         if messages.len() > 1 {
-            self.0.note(Deed::Batched, orders(messages));
+            self.0.record(Event::Batched, orders(messages));
         }
     }
 }
 
-/// The real store, with a book kept beside it and the consumer's points in it.
-struct Watched {
+/// A store wrapper that writes the ledger and contains the consumer's crash points.
+struct Recording {
     inner: SharedIdempotencyStore,
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
 }
 
-/// The message's id: the key is that behind the queue's name.
+/// Extracts the message id from a `queue/id` key.
 fn id(key: &str) -> impl Iterator<Item = &str> {
     key.rsplit('/').take(1)
 }
 
-impl Watched {
+impl Recording {
     async fn confirming(
         &self,
         leases: &[Lease],
         confirm: impl Future<Output = acemq::Result<()>>,
     ) -> acemq::Result<()> {
         let ids: Vec<&str> = leases.iter().flat_map(|lease| id(lease.key())).collect();
-        self.fuse.reached(Point::BeforeConfirm, ids.clone().into_iter());
+        self.fuse.reached(CrashPoint::BeforeConfirm, ids.clone().into_iter());
         let from = Moment::now();
-        let confirmed = self.fuse.during(Point::InConfirm, ids.clone().into_iter(), confirm).await;
-        let deed = if confirmed.is_ok() { Deed::Done } else { Deed::Unsure };
-        self.ledger.note_since(from, deed, ids.clone());
-        self.fuse.reached(Point::AfterConfirm, ids.into_iter());
+        let confirmed =
+            self.fuse.during(CrashPoint::InConfirm, ids.clone().into_iter(), confirm).await;
+        let event = if confirmed.is_ok() { Event::Done } else { Event::Unsure };
+        self.ledger.record_since(from, event, ids.clone());
+        self.fuse.reached(CrashPoint::AfterConfirm, ids.into_iter());
         confirmed
     }
 }
 
-impl IdempotencyStore for Watched {
+impl IdempotencyStore for Recording {
     async fn claim(&self, key: &str) -> acemq::Result<bool> {
         self.inner.claim(key).await
     }
@@ -161,8 +162,8 @@ impl IdempotencyStore for Watched {
         let from = Moment::now();
         let claim = self.inner.try_claim(key).await?;
         if matches!(claim, Claim::Owned(_)) {
-            self.ledger.note_since(from, Deed::Claimed, id(key));
-            self.fuse.reached(Point::AfterClaim, id(key));
+            self.ledger.record_since(from, Event::Claimed, id(key));
+            self.fuse.reached(CrashPoint::AfterClaim, id(key));
         }
         Ok(claim)
     }
@@ -173,10 +174,10 @@ impl IdempotencyStore for Watched {
         // A line each, because the driver recognizes a relay's claim by its several ids.
         for claim in &claims {
             if let Some(Claim::Owned(lease)) = claim {
-                self.ledger.note_since(from, Deed::Claimed, id(lease.key()));
+                self.ledger.record_since(from, Event::Claimed, id(lease.key()));
             }
         }
-        self.fuse.reached(Point::AfterClaim, keys.iter().copied().flat_map(id));
+        self.fuse.reached(CrashPoint::AfterClaim, keys.iter().copied().flat_map(id));
         Ok(claims)
     }
 
@@ -189,7 +190,7 @@ impl IdempotencyStore for Watched {
     }
 
     async fn release(&self, lease: &Lease) -> acemq::Result<()> {
-        self.ledger.note(Deed::GivingBack, id(lease.key()));
+        self.ledger.record(Event::Releasing, id(lease.key()));
         self.inner.release(lease).await
     }
 
@@ -197,7 +198,7 @@ impl IdempotencyStore for Watched {
         let from = Moment::now();
         let held = self.inner.renew(lease).await?;
         if held {
-            self.ledger.note_since(from, Deed::Renewed, id(lease.key()));
+            self.ledger.record_since(from, Event::Renewed, id(lease.key()));
         }
         Ok(held)
     }

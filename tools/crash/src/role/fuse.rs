@@ -1,4 +1,4 @@
-//! The named points at which a worker ends itself, as suddenly as a kill would.
+//! Named crash points, at which a worker aborts as abruptly as if killed.
 
 use std::{
     sync::{
@@ -10,54 +10,54 @@ use std::{
 
 use clap::ValueEnum;
 
-use crate::ledger::{Deed, Ledger};
+use crate::ledger::{Event, Ledger};
 
-/// How long a statement may be under way before the worker ends itself in the middle of it.
-const UNDER_WAY_MICROS: u64 = 2_000;
+/// The maximum time that a statement runs before the worker aborts during it.
+const MAX_IN_FLIGHT_MICROS: u64 = 2_000;
 
-/// A place in a worker's work.
+/// A crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Point {
-    /// Everything is written, nothing committed.
+pub(crate) enum CrashPoint {
+    /// Written but not committed.
     BeforeCommit,
-    /// The commit is under way.
+    /// During the commit.
     InCommit,
-    /// Committed, and not noted in the ledger.
+    /// Committed but not recorded in the ledger.
     AfterCommit,
-    /// Claimed, and not begun.
+    /// Claimed but not started.
     AfterClaim,
-    /// Published, and not marked.
+    /// Published but not marked.
     BeforeMark,
-    /// The mark is under way.
+    /// During the mark.
     InMark,
-    /// Marked; the relay does not know it yet.
+    /// Marked, before the store call returns to the relay.
     AfterMark,
     /// In the handler, before its effect.
     InHandler,
-    /// The effect is there, not confirmed.
+    /// The effect is applied but not confirmed.
     BeforeConfirm,
-    /// The confirmation is under way.
+    /// During the confirmation.
     InConfirm,
-    /// Confirmed, and not acknowledged.
+    /// Confirmed but not acknowledged.
     AfterConfirm,
 }
 
-impl Point {
+impl CrashPoint {
     pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 }
 
-/// Ends this process at the n-th time it comes to a point.
+/// Aborts the process on its n-th visit to a crash point.
 pub(crate) struct Fuse {
-    at: Option<(Point, AtomicU32)>,
+    at: Option<(CrashPoint, AtomicU32)>,
     ledger: Arc<Ledger>,
     random: Mutex<fastrand::Rng>,
 }
 
 impl Fuse {
     pub(crate) fn new(
-        at: Option<(Point, u32)>,
+        at: Option<(CrashPoint, u32)>,
         ledger: Arc<Ledger>,
         random: fastrand::Rng,
     ) -> Self {
@@ -65,17 +65,17 @@ impl Fuse {
         Self { at, ledger, random: Mutex::new(random) }
     }
 
-    /// Ends the process if this is the point and the time.
-    pub(crate) fn reached<'a>(&self, point: Point, ids: impl Iterator<Item = &'a str>) {
+    /// Aborts if this is the chosen visit to the chosen point.
+    pub(crate) fn reached<'a>(&self, point: CrashPoint, ids: impl Iterator<Item = &'a str>) {
         if self.is_due(point) {
             self.die(ids);
         }
     }
 
-    /// Does the work; if this is the point and the time, only the beginning of it.
+    /// Runs `work`. On the chosen visit, aborts after a random time or when it completes.
     pub(crate) async fn during<'a, T>(
         &self,
-        point: Point,
+        point: CrashPoint,
         ids: impl Iterator<Item = &'a str>,
         work: impl Future<Output = T>,
     ) -> T {
@@ -84,15 +84,15 @@ impl Fuse {
         }
         let micros = {
             let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
-            random.u64(..UNDER_WAY_MICROS)
+            random.u64(..MAX_IN_FLIGHT_MICROS)
         };
         let mut work = std::pin::pin!(work);
         let _ = tokio::time::timeout(Duration::from_micros(micros), &mut work).await;
         self.die(ids)
     }
 
-    fn is_due(&self, point: Point) -> bool {
-        // Only the call that finds 1 is the one: calls come from several tasks.
+    fn is_due(&self, point: CrashPoint) -> bool {
+        // Several tasks call this concurrently. Only the one that counts down from 1 aborts.
         self.at.as_ref().is_some_and(|(at, nth)| {
             *at == point
                 && nth.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
@@ -101,7 +101,7 @@ impl Fuse {
     }
 
     fn die<'a>(&self, ids: impl Iterator<Item = &'a str>) -> ! {
-        self.ledger.note(Deed::Dying, ids);
+        self.ledger.record(Event::Dying, ids);
         std::process::abort()
     }
 }

@@ -6,14 +6,14 @@ use acemq::Message;
 use anyhow::Result;
 
 use super::{Order, Worker};
-use crate::shop::{Effect, RETRY_AFTER, Shop, fate::Fate, patiently, routes};
+use crate::shop::{Effect, RETRY_AFTER, Shop, order_kind::OrderKind, retry_policy, routes};
 
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
     worker
         .serve(async |mq| {
-            let inspection = mq.consumer(routes::INSPECTION).concurrency(4).retry(patiently());
+            let inspection = mq.consumer(routes::INSPECTION).concurrency(4).retry(retry_policy());
             let inspection = inspection.handler_timeout(HANDLER_TIMEOUT).with_state(shop.clone());
             // Without retries, only the breaker keeps a database outage from dead-lettering orders.
             let dispatch = mq.consumer(routes::DISPATCH).circuit_breaker(1, RETRY_AFTER);
@@ -25,9 +25,9 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
 
 async fn inspect(shop: Shop, message: Message<Order>) -> sqlx::Result<()> {
     let order = &message.payload().order;
-    match Fate::of(order) {
-        Fate::Lethal => std::process::abort(),
-        Fate::Flaky if message.attempt() == 1 => std::future::pending().await,
+    match OrderKind::of(order) {
+        OrderKind::Lethal => std::process::abort(),
+        OrderKind::Flaky if message.attempt() == 1 => std::future::pending().await,
         _ => shop.record(&shop.pool, order, Effect::Inspected, 0).await,
     }
 }

@@ -1,22 +1,22 @@
-//! A pipeline whose first step hands on every copy it gets, and whose second is idempotent.
+//! A pipeline whose first step forwards every duplicate and whose second is idempotent.
 
 use std::sync::Arc;
 
 use acemq::{HandlerError, Message, SharedIdempotencyStore};
 use anyhow::Result;
 
-use super::{Order, Worker, consumer::watched};
+use super::{Order, Worker, consumer::recording};
 use crate::{
-    ledger::{Deed, Ledger},
+    ledger::{Event, Ledger},
     shop::{
         Effect, Shop,
-        fate::{Fate, POISON},
-        patiently, routes,
+        order_kind::{OrderKind, POISON},
+        retry_policy, routes,
     },
 };
 
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
-    let store = watched(SharedIdempotencyStore::new(shop.idempotency.clone()), &worker);
+    let store = recording(SharedIdempotencyStore::new(shop.idempotency.clone()), &worker);
     worker
         .serve(async |mq| {
             let (picking, shipping, ledger) =
@@ -24,10 +24,10 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
             mq.pipeline::<Order>(routes::PIPELINE)
                 .step("pick", move |order| pick(picking.clone(), order))
                 .concurrency(2)
-                .retry(patiently())
+                .retry(retry_policy())
                 .last("ship", move |order| ship(shipping.clone(), Arc::clone(&ledger), order))
                 .concurrency(2)
-                .retry(patiently())
+                .retry(retry_policy())
                 .idempotent(store.clone())
                 .start()
                 .await
@@ -37,9 +37,11 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
 
 async fn pick(shop: Shop, message: Message<Order>) -> Result<Option<Order>, HandlerError> {
     let order = &message.payload().order;
-    match Fate::of(order) {
-        Fate::Unpickable => return Err(HandlerError::fatal(POISON)),
-        Fate::Flaky if message.attempt() == 1 => return Err(HandlerError::transient("not yet")),
+    match OrderKind::of(order) {
+        OrderKind::Unpickable => return Err(HandlerError::fatal(POISON)),
+        OrderKind::Flaky if message.attempt() == 1 => {
+            return Err(HandlerError::transient("not yet"));
+        }
         _ => shop.record(&shop.pool, order, Effect::Picked, 0).await?,
     }
     Ok(Some(message.into_payload()))
@@ -51,8 +53,8 @@ async fn ship(
     message: Message<Order>,
 ) -> Result<(), HandlerError> {
     let order = &message.payload().order;
-    ledger.note(Deed::Handling, [order]);
+    ledger.record(Event::Handling, [order]);
     let shipped = shop.record(&shop.pool, order, Effect::Shipped, 0).await;
-    ledger.note(if shipped.is_ok() { Deed::Handled } else { Deed::HandlerFailed }, [order]);
+    ledger.record(if shipped.is_ok() { Event::Handled } else { Event::HandlerFailed }, [order]);
     Ok(shipped?)
 }

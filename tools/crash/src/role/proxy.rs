@@ -1,4 +1,4 @@
-//! Passes messages on with the raw client: shuffled, some of them twice, and none lost.
+//! Forwards messages with the raw client. It shuffles them and duplicates some, but loses none.
 
 use std::time::Duration;
 
@@ -15,22 +15,22 @@ use lapin::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{REDIAL, Worker};
-use crate::{ledger::Deed, shop::routes::PROXY};
+use super::{RECONNECT_DELAY, Worker};
+use crate::{ledger::Event, shop::routes::PROXY};
 
-/// What arrives within this time is shuffled.
+/// Deliveries within this window are shuffled.
 const WINDOW: Duration = Duration::from_millis(500);
 const PREFETCH: u16 = 100;
-const ONE_IS_DOUBLED_OF: u8 = 4;
-/// How long the broker may take before the next node is tried.
-const ANSWER: Duration = Duration::from_secs(15);
+const DUPLICATE_ONE_IN: u8 = 4;
+/// The timeout of a broker operation, after which the next node is tried.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
     for node in worker.broker.clone().split(',').cycle() {
         if let Err(error) = session(node, &mut worker).await {
             eprintln!("{error:#}");
         }
-        if !worker.goes_on_after(REDIAL).await {
+        if !worker.sleep_unless_stopping(RECONNECT_DELAY).await {
             break;
         }
     }
@@ -39,22 +39,23 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
 
 async fn session(node: &str, worker: &mut Worker) -> Result<()> {
     let connection =
-        timeout(ANSWER, Connection::connect(node, ConnectionProperties::default())).await??;
+        timeout(BROKER_TIMEOUT, Connection::connect(node, ConnectionProperties::default()))
+            .await??;
     let passing = async {
-        let (channel, mut deliveries) = timeout(ANSWER, subscribe(&connection)).await??;
+        let (channel, mut deliveries) = timeout(BROKER_TIMEOUT, subscribe(&connection)).await??;
         while !worker.stop.is_cancelled() {
             ensure!(channel.status().connected(), "the channel is closed");
             let (end, mut window) = (Instant::now() + WINDOW, Vec::new());
             while let Ok(delivery) = timeout_at(end, deliveries.next()).await {
                 window.push(delivery.context("the consumer was cancelled")??);
             }
-            timeout(ANSWER, pass_on(&window, &channel, worker)).await??;
+            timeout(BROKER_TIMEOUT, forward(&window, &channel, worker)).await??;
         }
         Ok(())
     };
     let passed = passing.await;
-    // Gives back what is held; a connection that is lost has done so.
-    let _ = timeout(ANSWER, connection.close(200, "OK".into())).await;
+    // Requeues unacknowledged deliveries. A lost connection has already done so.
+    let _ = timeout(BROKER_TIMEOUT, connection.close(200, "OK".into())).await;
     passed
 }
 
@@ -68,10 +69,10 @@ async fn subscribe(connection: &Connection) -> Result<(Channel, Consumer)> {
     Ok((channel, deliveries))
 }
 
-async fn pass_on(window: &[Delivery], channel: &Channel, worker: &mut Worker) -> Result<()> {
+async fn forward(window: &[Delivery], channel: &Channel, worker: &mut Worker) -> Result<()> {
     let Some(last) = window.last() else { return Ok(()) };
     let doubled: Vec<&Delivery> =
-        window.iter().filter(|_| worker.random.u8(..ONE_IS_DOUBLED_OF) == 0).collect();
+        window.iter().filter(|_| worker.random.u8(..DUPLICATE_ONE_IN) == 0).collect();
     let mut copies: Vec<&Delivery> = window.iter().chain(doubled.iter().copied()).collect();
     worker.random.shuffle(&mut copies);
     let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
@@ -85,8 +86,8 @@ async fn pass_on(window: &[Delivery], channel: &Channel, worker: &mut Worker) ->
         ensure!(confirm.await? == Confirmation::Ack(None), "the broker did not take a copy");
     }
     let delayed = copies.windows(2).filter(|pair| pair[0].delivery_tag > pair[1].delivery_tag);
-    worker.ledger.note(Deed::Delayed, delayed.filter_map(|pair| id(pair[1])));
-    worker.ledger.note(Deed::Doubled, doubled.into_iter().filter_map(id));
+    worker.ledger.record(Event::Delayed, delayed.filter_map(|pair| id(pair[1])));
+    worker.ledger.record(Event::Doubled, doubled.into_iter().filter_map(id));
     last.ack(BasicAckOptions { multiple: true }).await?;
     Ok(())
 }

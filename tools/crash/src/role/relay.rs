@@ -1,4 +1,4 @@
-//! A relay on an outbox, over a store that writes down what the relay does.
+//! An outbox relay, with a store wrapper that writes the ledger.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,13 +8,13 @@ use acemq::{
 };
 use anyhow::Result;
 
-use super::{Fuse, Point, Worker};
-use crate::ledger::{Deed, Ledger, Moment};
+use super::{CrashPoint, Fuse, Worker};
+use crate::ledger::{Event, Ledger, Moment};
 
-/// Small, so that several relays have something to do at once.
+/// Small, so that several relays work concurrently.
 pub(crate) const BATCH: usize = 25;
 const POLL: Duration = Duration::from_millis(50);
-/// Where orders come at a set rate, polling is not to be most of the work.
+/// With a limited order rate, fast polling would dominate the load.
 const SLOW_POLL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(
@@ -23,7 +23,7 @@ pub(super) async fn run(
     worker: Worker,
 ) -> Result<()> {
     let Some(mq) = worker.connect().await else { return Ok(()) };
-    let store = Watched { inner: outbox, ledger: worker.ledger, fuse: worker.fuse };
+    let store = Recording { inner: outbox, ledger: worker.ledger, fuse: worker.fuse };
     let relay = OutboxRelay::builder(&mq, store)
         .batch(BATCH)
         .order(order)
@@ -36,8 +36,8 @@ pub(super) async fn run(
     Ok(mq.close().await?)
 }
 
-/// The real store, with a book kept beside it and the relay's points in it.
-struct Watched {
+/// A store wrapper that writes the ledger and contains the relay's crash points.
+struct Recording {
     inner: SharedOutboxStore,
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
@@ -47,7 +47,7 @@ fn ids(claims: &[RecordClaim]) -> impl Iterator<Item = &str> {
     claims.iter().map(RecordClaim::id)
 }
 
-impl Watched {
+impl Recording {
     async fn claiming(
         &self,
         claim: impl Future<Output = acemq::Result<Vec<ClaimedRecord>>>,
@@ -56,14 +56,14 @@ impl Watched {
         let claimed = claim.await?;
         if !claimed.is_empty() {
             let ids = || claimed.iter().map(|record| record.claim().id());
-            self.ledger.note_since(from, Deed::Claimed, ids());
-            self.fuse.reached(Point::AfterClaim, ids());
+            self.ledger.record_since(from, Event::Claimed, ids());
+            self.fuse.reached(CrashPoint::AfterClaim, ids());
         }
         Ok(claimed)
     }
 }
 
-impl OutboxStore for Watched {
+impl OutboxStore for Recording {
     async fn claim_batch(&self, size: usize, lease: Duration) -> acemq::Result<Vec<ClaimedRecord>> {
         self.claiming(self.inner.claim_batch(size, lease)).await
     }
@@ -77,30 +77,30 @@ impl OutboxStore for Watched {
     }
 
     async fn mark_published(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
-        self.fuse.reached(Point::BeforeMark, ids(claims));
+        self.fuse.reached(CrashPoint::BeforeMark, ids(claims));
         let from = Moment::now();
         let marking = self.inner.mark_published(claims);
-        let marked = self.fuse.during(Point::InMark, ids(claims), marking).await;
-        let deed = if marked.is_ok() { Deed::Done } else { Deed::Unsure };
-        self.ledger.note_since(from, deed, ids(claims));
-        self.fuse.reached(Point::AfterMark, ids(claims));
+        let marked = self.fuse.during(CrashPoint::InMark, ids(claims), marking).await;
+        let event = if marked.is_ok() { Event::Done } else { Event::Unsure };
+        self.ledger.record_since(from, event, ids(claims));
+        self.fuse.reached(CrashPoint::AfterMark, ids(claims));
         marked
     }
 
     async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
-        self.ledger.note(Deed::Failing, failures.iter().map(|failure| failure.claim.id()));
+        self.ledger.record(Event::Failing, failures.iter().map(|failure| failure.claim.id()));
         self.inner.mark_failed(failures).await
     }
 
     async fn give_back(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
-        self.ledger.note(Deed::GivingBack, ids(claims));
+        self.ledger.record(Event::Releasing, ids(claims));
         self.inner.give_back(claims).await
     }
 
     async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> acemq::Result<()> {
         let from = Moment::now();
         self.inner.renew(claims, lease).await?;
-        self.ledger.note_since(from, Deed::Renewed, ids(claims));
+        self.ledger.record_since(from, Event::Renewed, ids(claims));
         Ok(())
     }
 

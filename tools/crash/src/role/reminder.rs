@@ -1,4 +1,4 @@
-//! A scheduler, the consumer that gives it a reminder for each order, and the one that gets them.
+//! A scheduler, a consumer that schedules a reminder per order, and one that receives them.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::{Fused, Order, Worker};
 use crate::{
     ledger::Moment,
-    shop::{Effect, Numbered, REMIND_AFTER, Shop, patiently, routes},
+    shop::{Effect, Numbered, REMIND_AFTER, Shop, retry_policy, routes},
 };
 
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
@@ -19,7 +19,7 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
             let orders = mq
                 .consumer::<Order>(routes::FOLLOW_UP)
                 .concurrency(2)
-                .retry(patiently())
+                .retry(retry_policy())
                 // A second reminder would hide the loss of the first.
                 .idempotent(shop.idempotency.clone())
                 .start(move |order| schedule(scheduling.clone(), scheduler.clone(), order))
@@ -28,7 +28,7 @@ pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
             let remind = move |reminder: Message<Numbered>, transaction| {
                 reminding.clone().apply(Effect::Reminded, reminder.into_payload(), transaction)
             };
-            let reminders = mq.consumer::<Numbered>(routes::REMINDERS).retry(patiently());
+            let reminders = mq.consumer::<Numbered>(routes::REMINDERS).retry(retry_policy());
             Ok((orders, reminders.start_in_transaction(store, remind).await?))
         })
         .await

@@ -1,4 +1,4 @@
-//! The consumer's points where its handler writes in the transaction of the claim.
+//! Crash points for transactional consumers.
 
 use std::{iter, sync::Arc, time::Duration};
 
@@ -7,9 +7,9 @@ use acemq::{
     consume::{BatchClaim, BatchTransactionalStore},
 };
 
-use super::{Fuse, Point};
+use super::{CrashPoint, Fuse};
 
-/// The real store, with the consumer's points in it.
+/// A store wrapper that contains the consumer's crash points.
 pub(crate) struct Fused<S> {
     inner: S,
     fuse: Arc<Fuse>,
@@ -32,16 +32,16 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
     ) -> acemq::Result<TransactionClaim<S::Transaction, S::Hold>> {
         let begun = self.inner.begin(key, wait).await?;
         if matches!(begun, TransactionClaim::Owned { .. }) {
-            self.fuse.reached(Point::AfterClaim, iter::once(key));
+            self.fuse.reached(CrashPoint::AfterClaim, iter::once(key));
         }
         Ok(begun)
     }
 
     async fn commit(&self, hold: S::Hold, transaction: S::Transaction) -> Result<(), CommitError> {
-        self.fuse.reached(Point::BeforeConfirm, iter::empty());
+        self.fuse.reached(CrashPoint::BeforeConfirm, iter::empty());
         let committing = self.inner.commit(hold, transaction);
-        let committed = self.fuse.during(Point::InConfirm, iter::empty(), committing).await;
-        self.fuse.reached(Point::AfterConfirm, iter::empty());
+        let committed = self.fuse.during(CrashPoint::InConfirm, iter::empty(), committing).await;
+        self.fuse.reached(CrashPoint::AfterConfirm, iter::empty());
         committed
     }
 
@@ -61,7 +61,7 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         wait: Duration,
     ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
         let begun = self.inner.begin_batch(keys, wait).await?;
-        self.fuse.reached(Point::AfterClaim, keys.iter().copied());
+        self.fuse.reached(CrashPoint::AfterClaim, keys.iter().copied());
         Ok(begun)
     }
 }

@@ -5,36 +5,36 @@ use std::time::Duration;
 use acemq::{Envelope, OutboxRecord};
 use anyhow::Result;
 
-use super::{Order, Point, Role, Worker};
-use crate::{ledger::Deed, names::Names, tables::Intent};
+use super::{CrashPoint, Order, Role, Worker};
+use crate::{ledger::Event, names::Names, tables::Intent};
 
-/// The longest pause between two transactions, in milliseconds.
-const LONGEST_PAUSE: u64 = 12;
-/// How many orders a transaction has at most.
-const MOST_ORDERS: usize = 4;
-/// One of so many transactions rolls back.
-const ONE_ROLLS_BACK_OF: u8 = 6;
-/// How long to leave a database alone that has just failed.
+/// The maximum delay between two transactions, in milliseconds.
+const MAX_DELAY_MILLIS: u64 = 12;
+/// The maximum number of orders per transaction.
+const MAX_ORDERS: usize = 4;
+/// On average, one in this many transactions rolls back.
+const ROLLBACK_ONE_IN: u8 = 6;
+/// The delay after a database error.
 const AFTER_FAILURE: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
     let mut made = 0;
     while !worker.stop.is_cancelled() {
-        let count = worker.random.usize(1..=MOST_ORDERS);
+        let count = worker.random.usize(1..=MAX_ORDERS);
         let records: Vec<OutboxRecord> = (0..count)
             .map(|_| {
                 made += 1;
-                record(&worker.names, &format!("{}-{made:05}", worker.life))
+                record(&worker.names, &format!("{}-{made:05}", worker.process))
             })
             .collect::<Result<_>>()?;
-        let intent = match worker.random.u8(..ONE_ROLLS_BACK_OF) {
+        let intent = match worker.random.u8(..ROLLBACK_ONE_IN) {
             0 => Intent::RollBack,
             _ => Intent::Commit,
         };
         place(&worker, &records, intent).await;
         let pause = match worker.rate {
-            Some(rate) => Duration::from_secs((count * Role::Writer.crew()) as u64) / rate,
-            None => Duration::from_millis(worker.random.u64(..=LONGEST_PAUSE)),
+            Some(rate) => Duration::from_secs((count * Role::Writer.replicas()) as u64) / rate,
+            None => Duration::from_millis(worker.random.u64(..=MAX_DELAY_MILLIS)),
         };
         tokio::time::sleep(pause).await;
     }
@@ -44,14 +44,14 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
 async fn place(worker: &Worker, records: &[OutboxRecord], intent: Intent) {
     let ids = || records.iter().map(OutboxRecord::id);
     let meant = match intent {
-        Intent::Commit => Deed::Began,
-        Intent::RollBack => Deed::Doomed,
+        Intent::Commit => Event::Began,
+        Intent::RollBack => Event::Doomed,
     };
-    worker.ledger.note(meant, ids());
+    worker.ledger.record(meant, ids());
     match worker.tables.place(records, intent, &worker.fuse).await {
         Ok(()) if intent == Intent::Commit => {
-            worker.fuse.reached(Point::AfterCommit, ids());
-            worker.ledger.note(Deed::Committed, ids());
+            worker.fuse.reached(CrashPoint::AfterCommit, ids());
+            worker.ledger.record(Event::Committed, ids());
         }
         Ok(()) => {}
         Err(error) => {

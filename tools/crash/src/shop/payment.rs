@@ -1,19 +1,19 @@
-//! The durable saga of an order: reserve, ask the bank, capture; or release what was reserved.
+//! An order's durable saga: reserve, authorize and capture. Compensation releases the reservation.
 
 use std::time::Duration;
 
 use acemq::{Client, DurableSaga, HandlerError, Saga, StepContext};
 use acemq_sql::PostgresSagaStore;
 
-use super::{ATTEMPTS, Effect, Shop, Transaction, patiently, routes};
+use super::{ATTEMPTS, Effect, Shop, Transaction, retry_policy, routes};
 use crate::{names::Names, role::Order};
 
 /// The step that waits for the bank.
 pub(crate) const AUTHORIZE: &str = "authorize";
-/// Faults in a row outlast the default of 30 s, and only the bank is to decide how a saga ends.
-const ANSWER: Duration = Duration::from_secs(3_600);
+/// Consecutive faults outlast the default of 30 s, and only the bank may decide the outcome.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// An instance has its order's id, and needs nothing else.
+/// An instance needs no data apart from its id, which is the order's.
 pub(crate) type Payment = DurableSaga<(), (), PostgresSagaStore>;
 
 pub(crate) fn saga(shop: &Shop, mq: &Client, names: &Names) -> acemq::Result<Payment> {
@@ -28,7 +28,7 @@ pub(crate) fn saga(shop: &Shop, mq: &Client, names: &Names) -> acemq::Result<Pay
         }
     };
     let bank = mq.publisher::<Order>(&*names.exchange, routes::BANK);
-    let ask = move |(): (), step: StepContext| {
+    let request = move |(): (), step: StepContext| {
         let (bank, order) = (bank.clone(), Order { order: step.id().to_owned() });
         async move { Ok::<_, HandlerError>([bank.record(&order).await?]) }
     };
@@ -36,12 +36,12 @@ pub(crate) fn saga(shop: &Shop, mq: &Client, names: &Names) -> acemq::Result<Pay
         .lease(shop.lease)
         .max_crashes(ATTEMPTS)
         .step_in_transaction("reserve", having(Effect::Reserved))
-        .retry(patiently())
+        .retry(retry_policy())
         .compensate_in_transaction(having(Effect::Released))
-        .compensation_retry(patiently())
-        .step_by_message::<(), _, _, _>(AUTHORIZE, ask)
-        .timeout(ANSWER)
+        .compensation_retry(retry_policy())
+        .step_by_message::<(), _, _, _>(AUTHORIZE, request)
+        .timeout(REPLY_TIMEOUT)
         .step_in_transaction("capture", having(Effect::Captured))
-        .retry(patiently())
+        .retry(retry_policy())
         .build()
 }

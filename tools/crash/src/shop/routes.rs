@@ -1,4 +1,4 @@
-//! The exchanges and queues of a chaos run, whose broker is its own.
+//! The exchanges and queues of a chaos run. Its broker is private, so the names are fixed.
 
 use acemq::{Client, Exchange, Partitions, Queue, Topology};
 
@@ -7,7 +7,7 @@ use crate::{names::Names, run::DELIVERY_LIMIT};
 /// The queue that the proxy reads, and the exchange that it writes to.
 pub(crate) const PROXY: &str = "proxy";
 pub(crate) const BILLING: &str = "billing";
-/// The queue of the saga's questions, and their routing key.
+/// The queue and routing key of the saga's authorization requests.
 pub(crate) const BANK: &str = "bank";
 pub(crate) const FOLLOW_UP: &str = "follow-up";
 pub(crate) const REMINDERS: &str = "reminders";
@@ -30,8 +30,8 @@ pub(crate) const CONSUMED: [&str; 10] = [
     POSTINGS[0],
     POSTINGS[1],
 ];
-/// The other queues that end empty.
-pub(crate) const ON_THE_WAY: [&str; 5] = [
+/// The other queues that must be empty at the end.
+pub(crate) const IN_TRANSIT: [&str; 5] = [
     PROXY,
     "acemq.schedule.quorum.1s",
     "acemq.schedule.quorum.10s",
@@ -43,8 +43,8 @@ pub(crate) async fn postings(mq: &Client) -> acemq::Result<Partitions> {
     mq.partitions("postings", POSTINGS.len() as u32).await
 }
 
-/// Declares the ways: orders and questions reach their consumers through the proxy, the audit
-/// queue gets orders directly.
+/// Declares the topology. Orders and bank requests pass through the proxy, and the audit queue
+/// receives orders directly.
 pub(crate) async fn declare(mq: &Client, names: &Names) -> acemq::Result<()> {
     let mut topology = Topology::new()
         .exchange(Exchange::topic(&names.exchange))

@@ -1,8 +1,8 @@
-//! A shop whose books add up, and what the rules say to each way of spoiling them.
+//! A consistent shop, and the rule that each corruption breaks.
 
 use super::*;
 use crate::{
-    fleet::{Ending, Life},
+    fleet::{Exit, Process},
     shop::Effect::*,
 };
 
@@ -10,14 +10,14 @@ const LEASE: Duration = Duration::from_secs(1);
 const NOW: u64 = 10_000_000;
 
 struct Run {
-    books: Books,
+    history: History,
     evidence: Evidence,
 }
 
 impl Run {
-    /// An order of each fate; `o-1` and `o-6` are one customer's.
+    /// One order of each kind. `o-1` and `o-6` belong to the same customer.
     fn new() -> Self {
-        let mut run = Self { books: Books::default(), evidence: Evidence::default() };
+        let mut run = Self { history: History::default(), evidence: Evidence::default() };
         let plain = &[Charged, Posted, Reserved, Captured, Picked, Shipped][..];
         for (order, effects, saga) in [
             ("o-1", plain, Some(COMPLETED)),
@@ -27,7 +27,7 @@ impl Run {
             ("o-5", plain, Some(COMPLETED)),
             ("o-6", plain, Some(COMPLETED)),
         ] {
-            run.books.orders.insert(order.to_owned());
+            run.history.orders.insert(order.to_owned());
             effects
                 .iter()
                 .chain(&[Scheduled, Reminded, Inspected, Dispatched])
@@ -43,9 +43,9 @@ impl Run {
         run.live(Role::Biller, &["21 21 redelivered billing/o-1/1"]);
         run.entry("o-6", Posted).number = 2;
         run.entry("o-1", Reminded).number = NOW;
-        run.set_aside("billing.dlq", "o-3");
-        run.set_aside("fulfilment.pick.dlq", "o-4");
-        run.set_aside("postings.p1.parked", "o-5:garbled");
+        run.dead_letter_queues("billing.dlq", "o-3");
+        run.dead_letter_queues("fulfilment.pick.dlq", "o-4");
+        run.dead_letter_queues("postings.p1.parked", "o-5:garbled");
         run
     }
 
@@ -68,17 +68,19 @@ impl Run {
         self.evidence.sagas.insert(order.to_owned(), status.to_owned());
     }
 
-    fn set_aside(&mut self, queue: &str, id: &str) {
+    fn dead_letter_queues(&mut self, queue: &str, id: &str) {
         self.evidence.dead_letters.insert((queue.to_owned(), id.to_owned()), String::new());
     }
 
     fn live(&mut self, role: Role, ledger: &[&str]) {
-        let life = Life { name: role.name().to_owned(), role, ending: Ending::Killed };
-        self.books.lives.push((life, ledger.iter().map(|line| line.parse().unwrap()).collect()));
+        let process = Process { name: role.name().to_owned(), role, ending: Exit::Killed };
+        self.history
+            .processes
+            .push((process, ledger.iter().map(|line| line.parse().unwrap()).collect()));
     }
 
-    fn check(&self) -> Vec<Wrong> {
-        check(&self.books, &self.evidence, LEASE)
+    fn check(&self) -> Vec<Violation> {
+        check(&self.history, &self.evidence, LEASE)
     }
 }
 
@@ -95,7 +97,7 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         ("all its effects", "o-2: Released", |run| run.remove("o-2", Released)),
         ("all its effects", "o-3: Reminded", |run| run.remove("o-3", Reminded)),
         ("all its effects", "o-6: Inspected", |run| run.remove("o-6", Inspected)),
-        ("poison", "o-7: not set aside", |run| _ = run.books.orders.insert("o-7".to_owned())),
+        ("poison", "o-7: not set aside", |run| _ = run.history.orders.insert("o-7".to_owned())),
         ("has no effect", "x-1: Picked", |run| run.add("x-1", Picked)),
         ("has no effect", "o-3: Charged", |run| run.add("o-3", Charged)),
         ("has no effect", "o-2: Captured", |run| run.add("o-2", Captured)),
@@ -110,11 +112,11 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         ("saga", "x-1: COMPLETED", |run| run.saga("x-1", COMPLETED)),
         ("saga", "o-2: none", |run| run.evidence.sagas.clear()),
         ("outbox", "o-1", |run| run.evidence.unpublished.push("o-1".to_owned())),
-        ("own fault", "o-1", |run| run.evidence.blamed.push("o-1".to_owned())),
+        ("own fault", "o-1", |run| run.evidence.failed.push("o-1".to_owned())),
         ("couriers", "o-1", |run| run.live(Role::Courier, &["1 2 claimed o-1", "3 4 claimed o-1"])),
         ("packers", "o-1", |run| run.live(Role::Packer, &["5 6 claimed o-1"])),
-        ("poison", "o-1: in bank.dlq", |run| run.set_aside("bank.dlq", "o-1")),
-        ("poison", "o-4: in billing.dlq", |run| run.set_aside("billing.dlq", "o-4")),
+        ("poison", "o-1: in bank.dlq", |run| run.dead_letter_queues("bank.dlq", "o-1")),
+        ("poison", "o-4: in billing.dlq", |run| run.dead_letter_queues("billing.dlq", "o-4")),
         ("poison", "o-5:garbled: not set aside", |run| run.evidence.dead_letters.clear()),
         ("queues", "bank", |run| run.evidence.left_over.push("bank: 1".to_owned())),
         ("redelivers", "bank/o-2/1", |run| run.live(Role::Payer, &["9 9 redelivered bank/o-2/1"])),
@@ -123,7 +125,7 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
         }),
         ("stalls", "o-1: Shipped", |run| {
             run.remove("o-1", Shipped);
-            let stalled = stalled(&run.books.orders, &run.evidence);
+            let stalled = stalled(&run.history.orders, &run.evidence);
             run.evidence.deploys.as_mut().unwrap().stalled = stalled;
         }),
     ];
@@ -131,10 +133,14 @@ fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
     for (rule, case, spoil) in cases {
         let mut run = Run::new();
         spoil(&mut run);
-        let wrong = run.check().into_iter().find(|wrong| wrong.rule.contains(rule)).expect(rule);
-        assert!(wrong.cases.iter().any(|found| found.starts_with(case)), "{case}: {wrong:?}");
-        failed.insert(wrong.rule);
+        let violations =
+            run.check().into_iter().find(|violations| violations.rule.contains(rule)).expect(rule);
+        assert!(
+            violations.cases.iter().any(|found| found.starts_with(case)),
+            "{case}: {violations:?}"
+        );
+        failed.insert(violations.rule);
     }
-    let all = rules(&Books::default(), &Evidence::default(), LEASE);
+    let all = rules(&History::default(), &Evidence::default(), LEASE);
     assert_eq!(failed, all.into_iter().map(|(rule, _)| rule).collect());
 }

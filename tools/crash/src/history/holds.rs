@@ -1,51 +1,52 @@
-//! Who held what under a lease, and until when, as the holders' ledgers say.
+//! Reconstructs the leases on each order from the workers' ledgers.
 
 use std::{
     collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
-use super::Books;
+use super::History;
 use crate::{
-    fleet::Ending,
-    ledger::{Deed, Line, Moment},
+    fleet::Exit,
+    ledger::{Event, Line, Moment},
     role::Role,
 };
 
-/// Databases keep times to the millisecond, some of them, and cut rather than round.
+/// The tolerance for databases that truncate times to milliseconds.
 const ROUNDING: Duration = Duration::from_millis(5);
 
-/// One claim on one order, from the time it was made.
+/// One process's lease on one order, from the claim to its end.
 #[derive(Clone, Debug)]
 pub(crate) struct Hold<'a> {
-    pub(crate) life: &'a str,
-    /// Whether the life was cut off, from outside or at a point.
+    pub(crate) process: &'a str,
+    /// Whether the process was killed or aborted at a crash point.
     pub(crate) holder_was_killed: bool,
     claimed: Span,
     renewed: Vec<Span>,
     pub(crate) end: End,
-    /// Whether its end is noted on a later hold of the same life. Ledgers do not name the lease.
+    /// Whether its end is recorded on a later hold of the same process. Ledgers do not name the
+    /// lease.
     pub(crate) ended_as_later: bool,
-    /// Whether the handler began.
+    /// Whether the handler started.
     handled: bool,
     handler_failed: bool,
-    had_its_effect: Option<Moment>,
+    effect_at: Option<Moment>,
 }
 
-/// How a hold ended, as far as its holder knew.
+/// The end of a hold, as recorded by its holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// Marked or confirmed, and the holder knew it from then on.
+    /// Marked or confirmed, at this time at the latest.
     Done(Moment),
-    /// To be given back from then on.
-    GivenBack(Moment),
-    /// The mark failed: the lease has to run out, or it is there after all.
+    /// Released, at this time at the earliest.
+    Released(Moment),
+    /// The mark or confirmation returned an error, but may have taken effect.
     Unsure,
-    /// Nothing was written down.
+    /// The ledger records no end.
     Open,
 }
 
-/// Something that took time: it happened in between.
+/// The interval within which an operation took effect.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     from: Moment,
@@ -58,27 +59,28 @@ impl Span {
     }
 }
 
-/// The holds on each order, in the order in which they were made.
+/// The holds on each order, oldest first.
 pub(crate) struct Holds<'a>(pub(crate) BTreeMap<&'a str, Vec<Hold<'a>>>);
 
 impl<'a> Holds<'a> {
-    /// All holds of a role's workers.
-    pub(crate) fn of(books: &'a Books, role: Role) -> Self {
+    /// Collects the holds of a role's workers.
+    pub(crate) fn of(history: &'a History, role: Role) -> Self {
         let mut holds: BTreeMap<&str, Vec<Hold<'_>>> = BTreeMap::new();
-        for (life, lines) in books.lives.iter().filter(|(life, _)| life.role == role) {
-            let killed = life.ending != Ending::Closed;
+        for (process, lines) in history.processes.iter().filter(|(process, _)| process.role == role)
+        {
+            let killed = process.ending != Exit::Closed;
             let mut current: HashMap<&str, Hold<'_>> = HashMap::new();
             for line in lines {
                 for id in &line.ids {
-                    if line.deed == Deed::Claimed {
-                        let hold = Hold::new(&life.name, killed, Span::of(line));
-                        // Its own lease may have run out, and it claims again.
+                    if line.event == Event::Claimed {
+                        let hold = Hold::new(&process.name, killed, Span::of(line));
+                        // A process can claim again after its own lease has expired.
                         if let Some(mut before) = current.insert(id, hold) {
                             before.ended_as_later = before.handled && every_run_ends(lines, id);
                             holds.entry(id).or_default().push(before);
                         }
                     } else if let Some(hold) = current.get_mut(&**id) {
-                        hold.note(line);
+                        hold.record(line);
                     }
                 }
             }
@@ -96,8 +98,7 @@ impl<'a> Holds<'a> {
         self.0.get(id).map_or(&[], Vec::as_slice)
     }
 
-    /// What is wrong with how these followed each other: a lease was not respected, or something
-    /// that was done was handed out again.
+    /// Finds claims that were granted during another lease, or after the work was done.
     pub(crate) fn faults(&self, lease: Duration) -> Vec<(&'a str, String)> {
         let mut faults = Vec::new();
         for (id, holds) in &self.0 {
@@ -107,18 +108,19 @@ impl<'a> Holds<'a> {
                 let done =
                     |hold: &&Hold<'_>| matches!(hold.end, End::Done(at) if at < claimed.from);
                 if let Some(done) = earlier.iter().find(done) {
-                    let text = format!("{} was done with it, and {} got it", done.life, later.life);
+                    let text =
+                        format!("{} was done with it, and {} got it", done.process, later.process);
                     faults.push((*id, text));
                 }
                 let before = &earlier[n - 1];
                 let until = before.until(claimed, lease);
-                // A process that stood still notes its claim late: it may have been the first.
+                // A stalled process records its claim late, so `later` may really be first.
                 let was_first = later.until(before.claimed, lease) <= before.claimed.to;
                 if claimed.to.later(ROUNDING) < until && !was_first {
                     let early = until.since(claimed.to);
                     let text = format!(
                         "{} got it {early:?} before the lease of {} ran out",
-                        later.life, before.life
+                        later.process, before.process
                     );
                     faults.push((*id, text));
                 }
@@ -127,18 +129,18 @@ impl<'a> Holds<'a> {
         faults
     }
 
-    /// How long after the lease of a killed holder somebody else had claimed it, at worst.
+    /// The longest time from the expiry of a killed holder's lease to the next claim.
     pub(crate) fn longest_wait_after_kill(&self, lease: Duration) -> Duration {
         let waits = self.0.values().flat_map(|holds| holds.windows(2)).filter_map(|pair| {
             let [before, after] = pair else { return None };
-            let left_behind = before.holder_was_killed && before.end == End::Open;
-            left_behind.then(|| after.claimed.to.since(before.until(after.claimed, lease)))
+            let abandoned = before.holder_was_killed && before.end == End::Open;
+            abandoned.then(|| after.claimed.to.since(before.until(after.claimed, lease)))
         });
         waits.max().unwrap_or_default()
     }
 
-    /// The time between a handler's effect and its confirmation, which a crash may hit: the
-    /// median.
+    /// The median time between a handler's effect and its confirmation. A crash in this window
+    /// duplicates the effect.
     pub(crate) fn window(&self) -> Duration {
         let all = self.0.values().flatten();
         let mut windows: Vec<Duration> = all.filter_map(Hold::window).collect();
@@ -146,8 +148,8 @@ impl<'a> Holds<'a> {
         windows.get(windows.len() / 2).copied().unwrap_or_default()
     }
 
-    /// How often a living holder's lease ran out before it was done: its process or the database
-    /// stood still for that long.
+    /// Counts the leases that expired while their holder was alive, because it or the database
+    /// stalled.
     pub(crate) fn lapses(&self) -> usize {
         self.0.values().map(|holds| lapses(holds)).sum()
     }
@@ -155,23 +157,23 @@ impl<'a> Holds<'a> {
 
 /// Whether each run of the handler for this order was followed by a confirmation or a release.
 fn every_run_ends(lines: &[Line], id: &str) -> bool {
-    let deeds =
-        lines.iter().flat_map(|line| line.ids.iter().filter(|it| *it == id).map(|_| line.deed));
-    let running = deeds.fold(0_usize, |running, deed| match deed {
-        Deed::Handling => running + 1,
-        Deed::Done | Deed::GivingBack | Deed::Unsure => running.saturating_sub(1),
+    let events =
+        lines.iter().flat_map(|line| line.ids.iter().filter(|it| *it == id).map(|_| line.event));
+    let running = events.fold(0_usize, |running, event| match event {
+        Event::Handling => running + 1,
+        Event::Done | Event::Releasing | Event::Unsure => running.saturating_sub(1),
         _ => running,
     });
     running == 0
 }
 
-/// How often, of the holds on one order, a living holder's lease ran out before it was done.
+/// Counts the leases on one order that expired while their holder was alive.
 pub(crate) fn lapses(holds: &[Hold<'_>]) -> usize {
     let lapsed = |pair: &&[Hold<'_>]| {
         let (before, claimed) = (&pair[0], pair[1].claimed);
         match before.end {
             End::Done(at) => at > claimed.from,
-            End::GivenBack(at) => at > claimed.to,
+            End::Released(at) => at > claimed.to,
             End::Unsure => false,
             End::Open => !before.holder_was_killed,
         }
@@ -180,9 +182,9 @@ pub(crate) fn lapses(holds: &[Hold<'_>]) -> usize {
 }
 
 impl<'a> Hold<'a> {
-    fn new(life: &'a str, holder_was_killed: bool, claimed: Span) -> Self {
+    fn new(process: &'a str, holder_was_killed: bool, claimed: Span) -> Self {
         Self {
-            life,
+            process,
             holder_was_killed,
             claimed,
             renewed: Vec::new(),
@@ -190,39 +192,39 @@ impl<'a> Hold<'a> {
             ended_as_later: false,
             handled: false,
             handler_failed: false,
-            had_its_effect: None,
+            effect_at: None,
         }
     }
 
-    fn note(&mut self, line: &Line) {
-        match line.deed {
-            Deed::Renewed => self.renewed.push(Span::of(line)),
-            Deed::Done => self.end = End::Done(line.to),
-            Deed::GivingBack | Deed::Failing => self.end = End::GivenBack(line.from),
-            Deed::Unsure => self.end = End::Unsure,
-            Deed::Handling => self.handled = true,
-            Deed::HandlerFailed => self.handler_failed = true,
-            Deed::Handled => self.had_its_effect = Some(line.to),
-            Deed::Began
-            | Deed::Doomed
-            | Deed::Committed
-            | Deed::Claimed
-            | Deed::Batched
-            | Deed::Dying
-            | Deed::Doubled
-            | Deed::Delayed
-            | Deed::Redelivered => {}
+    fn record(&mut self, line: &Line) {
+        match line.event {
+            Event::Renewed => self.renewed.push(Span::of(line)),
+            Event::Done => self.end = End::Done(line.to),
+            Event::Releasing | Event::Failing => self.end = End::Released(line.from),
+            Event::Unsure => self.end = End::Unsure,
+            Event::Handling => self.handled = true,
+            Event::HandlerFailed => self.handler_failed = true,
+            Event::Handled => self.effect_at = Some(line.to),
+            Event::Began
+            | Event::Doomed
+            | Event::Committed
+            | Event::Claimed
+            | Event::Batched
+            | Event::Dying
+            | Event::Doubled
+            | Event::Delayed
+            | Event::Redelivered => {}
         }
     }
 
-    /// The time up to which nobody else may have it, as of a later claim: a lease from each
-    /// renewal that had certainly happened before that.
+    /// Returns the earliest time at which the claim `later` is allowed. Only renewals that
+    /// certainly preceded it count.
     fn until(&self, later: Span, lease: Duration) -> Moment {
         match self.end {
-            End::GivenBack(at) if at <= later.to => at,
-            End::Done(_) | End::GivenBack(_) | End::Unsure | End::Open => {
+            End::Released(at) if at <= later.to => at,
+            End::Done(_) | End::Released(_) | End::Unsure | End::Open => {
                 let before = self.renewed.iter().filter(|renewed| renewed.to <= later.from);
-                // One that came after the lease's end may have found the claim gone.
+                // A renewal after the expiry may have found the claim gone.
                 before.fold(self.claimed.from.later(lease), |until, renewed| {
                     if renewed.to <= until { renewed.from.later(lease) } else { until }
                 })
@@ -231,19 +233,19 @@ impl<'a> Hold<'a> {
     }
 
     fn window(&self) -> Option<Duration> {
-        match (self.had_its_effect, self.end) {
+        match (self.effect_at, self.end) {
             (Some(effect), End::Done(at)) => Some(at.since(effect)),
             _ => None,
         }
     }
 
-    /// Whether the mark or confirmation is not known to be there.
-    pub(crate) fn was_cut_off(&self) -> bool {
+    /// Whether the mark or confirmation is not known to have succeeded.
+    pub(crate) fn was_interrupted(&self) -> bool {
         !matches!(self.end, End::Done(_))
     }
 
-    /// Whether the handler ran or began to, and not to its good end.
-    pub(crate) fn was_cut_off_in_handler(&self) -> bool {
-        self.handled && self.was_cut_off() && (self.holder_was_killed || self.handler_failed)
+    /// Whether the handler started, and a kill or its failure prevented the confirmation.
+    pub(crate) fn was_interrupted_in_handler(&self) -> bool {
+        self.handled && self.was_interrupted() && (self.holder_was_killed || self.handler_failed)
     }
 }

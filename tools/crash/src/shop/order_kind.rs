@@ -1,19 +1,19 @@
-//! What is planted in an order. It follows from the id, so the checks know it without being told.
+//! The failure planted in an order. It is derived from the id, so the checks can recompute it.
 
 /// The reason with which poison is dead-lettered.
 pub(crate) const POISON: &str = "planted poison";
 const CUSTOMERS: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum OrderKind {
     Plain,
-    /// The bank says no, and its saga is undone.
+    /// The bank declines, and the saga is compensated.
     Declined,
-    /// The biller does all its work and then fails for good.
+    /// The biller does all its work and then fails permanently.
     Unbillable,
-    /// The pipeline's first step fails for good.
+    /// The pipeline's first step fails permanently.
     Unpickable,
-    /// Its posting is followed by one that nobody can read.
+    /// Its posting is followed by an undecodable one.
     Garbled,
     /// Its first attempts at the biller and in the pipeline fail, and at the inspector it hangs.
     Flaky,
@@ -21,7 +21,7 @@ pub(crate) enum Fate {
     Lethal,
 }
 
-impl Fate {
+impl OrderKind {
     pub(crate) fn of(order: &str) -> Self {
         match serial(order) % 12 {
             2 | 8 => Self::Declined,
@@ -39,12 +39,12 @@ pub(crate) fn customer(order: &str) -> String {
     format!("customer-{}", serial(order) % CUSTOMERS)
 }
 
-/// The id of the posting that nobody can read.
+/// Returns the id of an order's undecodable posting.
 pub(crate) fn garbled(order: &str) -> String {
     format!("{order}:garbled")
 }
 
-/// Which of its writer's orders it is.
+/// Returns the order's sequence number within its writer.
 fn serial(order: &str) -> u32 {
     order.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or_default()
 }

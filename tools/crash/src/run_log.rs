@@ -1,4 +1,4 @@
-//! What the driver did and when, to be read beside the ledgers.
+//! The run's folder and the driver's log.
 
 use std::{
     fmt::Display,
@@ -13,13 +13,13 @@ use crate::ledger::Moment;
 
 const LEDGER: &str = "ledger";
 
-/// The folder of a run's evidence, and the driver's own diary in it.
-pub(crate) struct Diary {
+/// The folder with a run's evidence, and the driver's `run.log` in it.
+pub(crate) struct RunLog {
     folder: PathBuf,
     file: File,
 }
 
-impl Diary {
+impl RunLog {
     pub(crate) fn open(folder: PathBuf) -> Result<Self> {
         let making = || format!("make the run's folder {}", folder.display());
         std::fs::create_dir_all(&folder).with_context(making)?;
@@ -32,15 +32,15 @@ impl Diary {
         &self.folder
     }
 
-    /// Notes something, at the same kind of moment as the ledgers.
-    pub(crate) fn note(&self, what: impl Display) -> Result<()> {
+    /// Appends a line, with a timestamp comparable to those in the ledgers.
+    pub(crate) fn record(&self, what: impl Display) -> Result<()> {
         let line = format!("{} {what}\n", Moment::now().0);
-        (&self.file).write_all(line.as_bytes()).context("write to the run's diary")
+        (&self.file).write_all(line.as_bytes()).context("write to run.log")
     }
 
-    /// Where a worker's ledger is.
-    pub(crate) fn ledger_of(&self, life: &str) -> PathBuf {
-        self.folder.join(format!("{life}.{LEDGER}"))
+    /// Returns the path of a process's ledger.
+    pub(crate) fn ledger_of(&self, process: &str) -> PathBuf {
+        self.folder.join(format!("{process}.{LEDGER}"))
     }
 
     /// The ledgers of all workers so far.
@@ -50,7 +50,7 @@ impl Diary {
         files.filter(|path| path.as_ref().map_or(true, is_ledger)).collect()
     }
 
-    /// Writes a list to a file of the folder, a line for each.
+    /// Writes a file in the folder, with one line per item.
     pub(crate) fn keep<T: Display>(
         &self,
         name: &str,

@@ -1,5 +1,4 @@
-//! All that is known of a run once it is over, from the workers' ledgers, the database and the
-//! broker.
+//! The history of a finished run, from the workers' ledgers, the database and the broker.
 
 mod holds;
 mod rules;
@@ -12,33 +11,33 @@ use anyhow::{Context as _, Result};
 
 pub(crate) use self::{
     holds::{Hold, Holds},
-    rules::{Wrong, allowed, broken, check, holding},
+    rules::{Violation, allowed, broken, check, lease_violations},
 };
 use crate::{
-    diary::Diary,
-    fleet::Life,
-    ledger::{self, Deed, Line},
+    fleet::Process,
+    ledger::{self, Event, Line},
     names::Names,
     observer::Observer,
+    run_log::RunLog,
     tables::{Row, Table, Tables},
 };
 
-/// Everything about one run.
+/// The events and the final state of one run.
 #[derive(Debug, Default)]
-pub(crate) struct Books {
-    pub(crate) lives: Vec<(Life, Vec<Line>)>,
-    /// Whether effects were in the transactions of the claims.
+pub(crate) struct History {
+    pub(crate) processes: Vec<(Process, Vec<Line>)>,
+    /// Whether each effect shared its claim's transaction.
     pub(crate) transactional: bool,
-    /// The orders that have committed, as the database says.
+    /// The committed orders, according to the database.
     pub(crate) orders: BTreeSet<String>,
     pub(crate) outbox: BTreeMap<String, OutboxRow>,
-    /// Order ids with their keys' states.
+    /// The state of each order's idempotency key.
     pub(crate) keys: BTreeMap<String, String>,
-    /// How many effects each order had.
+    /// The number of effects per order.
     pub(crate) effects: BTreeMap<String, usize>,
-    /// How many copies of each record the broker was given.
+    /// The number of copies per record in the audit queue.
     pub(crate) copies: BTreeMap<String, usize>,
-    /// Queues that should be empty by now, and how many messages they hold.
+    /// The depth of each queue that should be empty.
     pub(crate) left_over: BTreeMap<String, u32>,
 }
 
@@ -49,43 +48,43 @@ pub(crate) struct OutboxRow {
     pub(crate) last_error: String,
 }
 
-impl Books {
-    /// Reads everything, and keeps what was read in the run's folder.
+impl History {
+    /// Collects the history, and saves the tables and the audit queue in the run's folder.
     pub(crate) async fn gather(
-        lives: Vec<Life>,
+        processes: Vec<Process>,
         tables: &dyn Tables,
         observer: &Observer,
         names: &Names,
-        diary: &Diary,
+        run_log: &RunLog,
     ) -> Result<Self> {
-        let mut books = Self::default();
-        for life in lives {
-            let lines = ledger::read(&diary.ledger_of(&life.name))?;
-            books.lives.push((life, lines));
+        let mut history = Self::default();
+        for process in processes {
+            let lines = ledger::read(&run_log.ledger_of(&process.name))?;
+            history.processes.push((process, lines));
         }
         for table in Table::ALL {
             let rows =
                 tables.rows(table).await.with_context(|| format!("read the {}", table.name()));
             let rows = rows?;
-            diary.keep(&format!("{}.txt", table.name()), rows.iter().map(|row| row.join(" ")))?;
-            books.read(table, rows)?;
+            run_log.keep(&format!("{}.txt", table.name()), rows.iter().map(|row| row.join(" ")))?;
+            history.read(table, rows)?;
         }
         let copies = observer.copies(names).await?;
-        diary.keep("broker.txt", &copies)?;
+        run_log.keep("broker.txt", &copies)?;
         for id in copies {
-            *books.copies.entry(id).or_default() += 1;
+            *history.copies.entry(id).or_default() += 1;
         }
-        let set_aside = names.set_aside();
-        for queue in std::iter::once(&names.work).chain(&set_aside) {
-            books.left_over.insert(queue.clone(), observer.waiting(queue).await?);
+        let dead_letter_queues = names.dead_letter_queues();
+        for queue in std::iter::once(&names.work).chain(&dead_letter_queues) {
+            history.left_over.insert(queue.clone(), observer.waiting(queue).await?);
         }
-        Ok(books)
+        Ok(history)
     }
 
-    /// How often the ledgers say that this was done to an order.
-    pub(crate) fn count(&self, deed: Deed) -> usize {
-        let lines = self.lives.iter().flat_map(|(_, lines)| lines);
-        lines.filter(|line| line.deed == deed).map(|line| line.ids.len()).sum()
+    /// Counts the ids in all ledger lines with this event.
+    pub(crate) fn count(&self, event: Event) -> usize {
+        let lines = self.processes.iter().flat_map(|(_, lines)| lines);
+        lines.filter(|line| line.event == event).map(|line| line.ids.len()).sum()
     }
 
     fn read(&mut self, table: Table, rows: Vec<Row>) -> Result<()> {
@@ -106,7 +105,7 @@ impl Books {
                     self.outbox.insert(id, row);
                 }
                 Table::Idempotency => {
-                    // The key is the id behind the queue's name.
+                    // The key is `queue/id`.
                     let id = id.rsplit('/').next().unwrap_or_default().to_owned();
                     self.keys.insert(id, next()?);
                 }
