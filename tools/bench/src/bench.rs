@@ -1,4 +1,4 @@
-//! What every row works with.
+//! The connections and helpers that all rows share.
 
 use std::{fmt, time::Duration};
 
@@ -14,14 +14,14 @@ use crate::{
     raw::Raw,
 };
 
-/// How long a broker may take to show what it has confirmed.
+/// How long a queue's depth may lag behind its confirms.
 const SETTLED: Duration = Duration::from_secs(10);
-/// How long a queue that is being filled may not grow.
+/// How long a filling queue may go without growing.
 const STALLED: Duration = Duration::from_secs(60);
-/// How often a queue is asked what it holds.
-const LOOK: Duration = Duration::from_millis(5);
+/// The interval between queue depth checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Connections to the broker, and what was asked for.
+/// The broker connections and the row's settings.
 pub(crate) struct Bench {
     pub(crate) mq: Client,
     pub(crate) raw: Raw,
@@ -76,7 +76,7 @@ impl Bench {
             .context("connect to PostgreSQL; name a database with --postgres")
     }
 
-    /// Times the publishing of all messages to a queue of their own, which has to hold them then.
+    /// Times publishing all messages to a new queue, and checks that it holds them.
     pub(crate) async fn time_publishing<W>(
         &self,
         mq: &Client,
@@ -93,7 +93,7 @@ impl Bench {
         Ok(took)
     }
 
-    /// Times the consuming of all messages from a queue of their own, of which none may be left.
+    /// Times consuming all messages from a new queue, and checks that it is empty.
     pub(crate) async fn time_consuming<W>(
         &self,
         mq: &Client,
@@ -112,7 +112,7 @@ impl Bench {
     }
 }
 
-/// Makes a queue for one reading: an older one would have a past.
+/// Declares a new queue, so that earlier readings cannot affect this one.
 pub(crate) async fn declare(mq: &Client, kind: QueueKind) -> Result<String> {
     let name = format!("acemq-bench-{}", uuid::Uuid::new_v4());
     let queue = Queue::new(&name);
@@ -124,12 +124,12 @@ pub(crate) async fn declare(mq: &Client, kind: QueueKind) -> Result<String> {
     Ok(name)
 }
 
-/// A name of its own on a server that others use as well.
+/// Returns a unique table name, because the server is shared.
 pub(crate) fn table_name() -> String {
     format!("acemq_bench_{}", &uuid::Uuid::new_v4().simple().to_string()[..12])
 }
 
-/// Sends that many messages with many confirms in flight.
+/// Sends `messages` messages with pipelined confirms.
 pub(crate) async fn send_all(mq: Client, queue: String, messages: usize) -> Result<()> {
     let bodies = vec![body(); messages];
     let receipts = publisher(&mq, queue).send_all(&bodies).await?;
@@ -138,13 +138,12 @@ pub(crate) async fn send_all(mq: Client, queue: String, messages: usize) -> Resu
     Ok(())
 }
 
-/// Sends bytes as they are to a queue.
+/// Creates a publisher of raw bytes to a queue.
 pub(crate) fn publisher(mq: &Client, queue: String) -> Publisher<Bytes, RawBytes> {
     mq.publisher::<Bytes>("", queue).codec(RawBytes::default())
 }
 
-/// Checks that a queue holds exactly that many messages, which a quorum queue says a little after
-/// it has confirmed them.
+/// Waits until a queue's depth is exactly `messages`. A quorum queue's count lags its confirms.
 pub(crate) async fn holds(mq: &Client, queue: &str, messages: usize) -> Result<()> {
     let deadline = Instant::now() + SETTLED;
     loop {
@@ -153,16 +152,16 @@ pub(crate) async fn holds(mq: &Client, queue: &str, messages: usize) -> Result<(
             return Ok(());
         }
         ensure!(Instant::now() < deadline, "queue {queue} holds {found} messages, not {messages}");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Waits until a queue holds at least that many messages, for as long as more of them come.
+/// Waits until a queue's depth is at least `messages`. Fails if it stops growing.
 pub(crate) async fn fills(mq: &Client, queue: &str, messages: usize) -> Result<()> {
     let (mut most, mut grown) = (0, Instant::now());
     while most < messages as u64 {
         ensure!(grown.elapsed() < STALLED, "queue {queue} stays at {most} of {messages} messages");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let found = match mq.inspect_queue(queue).await {
             // A queue that writes a large backlog to disk answers late.
             Err(error) if error.kind() == ErrorKind::Timeout => continue,

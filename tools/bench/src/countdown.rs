@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// How many messages handlers have yet to see.
+/// The number of messages that handlers have yet to see.
 pub(crate) struct Countdown {
     left: AtomicUsize,
     ended: Notify,

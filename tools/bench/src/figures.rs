@@ -1,4 +1,4 @@
-//! What is measured by itself, since there is nothing to set it against.
+//! Absolute measurements that have no reference to compare with.
 
 mod batch_memory;
 mod consumer_memory;
@@ -27,7 +27,7 @@ use crate::{
 /// Each round's figures, in their order.
 pub(crate) type Rounds = Vec<Vec<f64>>;
 
-/// One number, and what it may be at most.
+/// A measured quantity and its upper limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Figure {
     name: &'static str,
@@ -114,7 +114,7 @@ async fn in_child<T: DeserializeOwned>(bench: &Bench, arguments: &[&str]) -> Res
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// What this process has to do, if a row has started it to measure it.
+/// Returns this process's job if a row started it as a child to measure.
 pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, Result<()>>> {
     Some(match options {
         Options { drain: Some(table), .. } => Box::pin(relay_memory::drain(options, table)),
@@ -128,12 +128,12 @@ pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, R
     })
 }
 
-/// What Linux says under that name about this process's memory, in megabytes.
+/// Reads a memory field of `/proc/self/status`, in megabytes.
 fn memory(name: &str) -> Result<f64> {
     memory_of("self", name)
 }
 
-/// The same about the process with that id.
+/// Like [`memory`], for another process.
 fn memory_of(process: impl Display, name: &str) -> Result<f64> {
     let status =
         fs::read_to_string(format!("/proc/{process}/status")).context("this needs Linux")?;

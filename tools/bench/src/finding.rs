@@ -1,4 +1,4 @@
-//! What readings come to.
+//! Results computed from readings.
 
 use std::fmt;
 
@@ -22,13 +22,13 @@ pub(crate) enum Finding {
     Failure(String),
 }
 
-/// What a ratio is of, and what it has to be.
+/// The quantity that a ratio compares, and its limit.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Measure {
-    /// acemq's time over the reference's: at most this.
+    /// acemq's time divided by the reference's, with an upper limit.
     Time { at_most: Option<f64> },
-    /// acemq's throughput over the reference's: at least this.
+    /// acemq's throughput divided by the reference's, with a lower limit.
     Throughput { at_least: Option<f64> },
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Comparison {
     pairs: Vec<Pair>,
 }
 
-/// What one way's readings come to.
+/// The medians of one side's readings.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Medians {
     pub(crate) messages_per_second: f64,
@@ -55,7 +55,7 @@ pub(crate) struct Medians {
 /// The same comparison at several sizes.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Growth {
-    /// What the sizes count.
+    /// The unit of the sizes.
     pub(crate) axis: String,
     pub(crate) points: Vec<(usize, Comparison)>,
 }
@@ -71,13 +71,13 @@ pub(crate) struct Absolute {
     pub(crate) readings: Vec<f64>,
 }
 
-/// Whether a limit is kept.
+/// Whether the limit is met.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
     /// The whole interval is within the limit.
     Kept,
-    /// The limit lies inside the interval, or there are too few pairs: the readings do not say.
+    /// The limit lies inside the interval, or there are too few pairs.
     Unclear,
     /// The whole interval is beyond the limit.
     Broken,
@@ -135,7 +135,7 @@ impl Medians {
 }
 
 impl Verdict {
-    /// The same question as [`at_least`](Self::at_least), with the signs turned round.
+    /// [`at_least`](Self::at_least) with negated values.
     pub(crate) fn at_most(value: &Estimate, limit: Option<f64>) -> Self {
         Self::at_least(-value.high, -value.low, limit.map(|limit| -limit))
     }
@@ -165,7 +165,7 @@ impl fmt::Display for Verdict {
 pub(crate) mod tests {
     use super::*;
 
-    /// Of readings of 100 messages that took these seconds: the reference's, and acemq's.
+    /// Compares readings of 100 messages, given as seconds for the reference and for acemq.
     pub(crate) fn compared(measure: Measure, pairs: &[(f64, f64)]) -> Comparison {
         let reading = |seconds| Reading { seconds, cpu_seconds: seconds / 2.0 };
         let pair = |&(theirs, ours)| Pair { reference: reading(theirs), acemq: reading(ours) };

@@ -1,6 +1,6 @@
 //! Compares acemq with the raw client, pair by pair in one run.
 //!
-//! `docs/benchmarks/README.md` says how to run it and how to read what it says.
+//! `docs/benchmarks/README.md` explains how to run it and read the results.
 
 mod bench;
 mod countdown;
@@ -33,7 +33,7 @@ use self::{
     row::Row,
 };
 
-/// In the order of the run and of the report: what takes long comes last.
+/// The rows in run and report order, with the slowest last.
 fn all_rows() -> Vec<Row> {
     [rows::all(), peers::all(), figures::all()].into_iter().flatten().collect()
 }

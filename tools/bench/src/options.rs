@@ -9,29 +9,29 @@ use crate::{peers::BuiltIn, row::Row};
 
 const KEPT_REPORT: &str = "docs/benchmarks/report.md";
 
-/// Measures acemq against the raw clients and against peers, in turns in one run.
+/// Measures acemq against the raw clients and against peers, alternating within one run.
 ///
 /// A whole run writes docs/benchmarks/report.md, with its data and plots. One with --only, --rounds
 /// or --messages just prints, unless it has --update or --report.
 #[derive(Clone, Debug, Parser)]
 #[command(bin_name = "./bench")]
 pub(crate) struct Options {
-    /// Only the rows whose name begins with this; may be given more than once.
+    /// Only the rows whose name starts with this. Can be repeated.
     #[arg(long, value_name = "ROW")]
     only: Vec<String>,
-    /// Names the rows instead of measuring them.
+    /// Lists the rows instead of measuring them.
     #[arg(long)]
     pub(crate) list: bool,
     /// Replaces the measured rows in the report, and keeps its others.
     #[arg(long)]
     pub(crate) update: bool,
-    /// Writes the report to this file, and its data and plots beside it.
+    /// Writes the report to this file, with its data and plots next to it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// How many rounds count; every row has its own number unless set.
+    /// The number of measured rounds. Default: set per row.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     rounds: Option<u16>,
-    /// How many messages each reading has; every row has its own number unless set.
+    /// The number of messages per reading. Default: set per row.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     messages: Option<u32>,
     /// The RabbitMQ broker.
@@ -46,32 +46,29 @@ pub(crate) struct Options {
     #[arg(long, value_name = "URL", env = "ACEMQ_TEST_POSTGRES_URL", hide_env_values = true)]
     #[arg(default_value = "postgres://acemq_test:acemq_test@127.0.0.1:5432/acemq_test")]
     pub(crate) postgres: String,
-    /// Drains a table of PostgreSQL and prints what memory that took: the process that
-    /// `relay/memory` measures.
+    /// The child process of `relay/memory`: drains a PostgreSQL table and prints its memory use.
     #[arg(long, value_name = "TABLE", hide = true)]
     pub(crate) drain: Option<String>,
-    /// Schedules messages for a queue and prints what memory they take while they wait: the
-    /// process that `scheduler/memory` measures.
+    /// The child process of `scheduler/memory`: schedules messages and prints their memory use.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) schedule: Option<String>,
-    /// Consumes a queue and prints what memory that took: the process that `process/consumer`
-    /// measures.
+    /// The child process of `process/consumer`: consumes a queue and prints its memory use.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) hold: Option<String>,
-    /// Consumes a queue in batches and prints the peak memory: the process that `process/batch`
-    /// measures.
+    /// The child process of `process/batch`: consumes a queue in batches and prints its peak
+    /// memory.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) batches: Option<String>,
-    /// Connects, does nothing and prints what that took: the process that `process/idle` measures.
+    /// The child process of `process/idle`: connects, idles and prints the cost.
     #[arg(long, hide = true)]
     pub(crate) idle: bool,
-    /// Does the jobs that come on standard input: a process that the rows `peers/…` measure.
+    /// A child process of the `peers/…` rows: runs the jobs on standard input.
     #[arg(long, hide = true)]
     pub(crate) contestant: Option<BuiltIn>,
 }
 
 impl Options {
-    /// The rows that are asked for.
+    /// Returns the rows that `--only` selects.
     pub(crate) fn select<'a>(&self, rows: &'a [Row]) -> Result<Vec<&'a Row>> {
         for asked in &self.only {
             let known = rows.iter().any(|row| row.name.starts_with(asked));

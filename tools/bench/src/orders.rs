@@ -49,7 +49,7 @@ impl Orders {
         Ok(())
     }
 
-    /// Checks that there are a key and an order for each message, and removes them.
+    /// Checks that each message has a key and an order, and deletes them.
     pub(crate) async fn check_and_clear(&self, messages: usize) -> Result<()> {
         self.check_and_clear_keys(messages).await?;
         self.clear(&self.orders, "true", messages).await
@@ -75,7 +75,7 @@ impl Orders {
         shared(format!("INSERT INTO {} (id, item) SELECT unnest($1), 'a book'", self.orders))
     }
 
-    /// Consumes that many messages, with a transaction for each.
+    /// Consumes `messages` messages, with one transaction each.
     pub(crate) async fn one_by_one(&self, builder: Builder, messages: usize) -> Result<()> {
         let left = Countdown::new(messages);
         let builder = builder.with_state((self.insert_one(), Arc::clone(&left)));
@@ -84,7 +84,7 @@ impl Orders {
         close(&consumer, messages).await
     }
 
-    /// Consumes that many messages, with a transaction for each batch.
+    /// Consumes `messages` messages, with one transaction per batch.
     pub(crate) async fn in_batches(&self, builder: Builder, messages: usize) -> Result<()> {
         let left = Countdown::new(messages);
         let state = (self.insert_many(), Arc::clone(&left));

@@ -11,10 +11,10 @@ use testkit::OwnMySql;
 
 use crate::bench::{Bench, body, publisher, table_name};
 
-/// How many records are in memory while they are added.
+/// The number of records per `add_all` call, which bounds memory use.
 const ADDED_TOGETHER: usize = 5_000;
 
-/// An outbox in a table of its own.
+/// An outbox in a private table.
 pub(crate) struct Outbox<DB: SqlDatabase> {
     pub(crate) pool: Pool<DB>,
     pub(crate) table: String,
@@ -67,7 +67,7 @@ async fn in_mysql_pool<T>(
     measured
 }
 
-/// Measures on an outbox in an SQLite file of its own, which every commit is written through to.
+/// Measures on an outbox in a temporary SQLite file, which is synced on every commit.
 pub(crate) async fn in_sqlite<T>(
     measure: impl AsyncFnOnce(&Outbox<Sqlite>) -> Result<T>,
 ) -> Result<T> {
@@ -95,7 +95,7 @@ impl<DB: SqlDatabase> Outbox<DB> {
         AssertSqlSafe(format!("DROP TABLE IF EXISTS {}", self.table))
     }
 
-    /// Adds that many records for a queue, in one transaction.
+    /// Adds `records` records for a queue, in one transaction.
     pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()> {
         let (publisher, body) = (publisher(mq, queue.to_owned()), body());
         let mut transaction = self.pool.begin().await?;
@@ -114,17 +114,17 @@ impl<DB: SqlDatabase> Outbox<DB> {
 }
 
 impl Outbox<Postgres> {
-    /// The same outbox as another process has it.
+    /// Opens the same table without sharing the wake signal, as another process would.
     pub(crate) fn apart(&self) -> Result<SqlOutbox<Postgres>> {
         Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
     }
 
-    /// Adds records that were published an hour ago, with bodies of that many bytes.
+    /// Adds records that were published an hour ago, with bodies of `size` bytes.
     pub(crate) async fn fill_published(&self, records: usize, size: usize) -> Result<()> {
         self.generate(records, size, "now() - INTERVAL '1 hour'", "0").await
     }
 
-    /// Adds records that wait, for no queue.
+    /// Adds pending records that route to no queue.
     pub(crate) async fn fill_waiting(&self, records: usize) -> Result<()> {
         self.generate(records, body().len(), "NULL", "0").await
     }
@@ -134,8 +134,8 @@ impl Outbox<Postgres> {
         self.generate(records, body().len(), "NULL", "10").await
     }
 
-    /// The server makes them. Their ids are spread over the range of UUIDs, so that later ones land
-    /// all over the index, but ascend, which fills it faster.
+    /// Generates records on the server. Their ids span the UUID range, so later inserts land all
+    /// over the index. They ascend, which builds it faster.
     async fn generate(
         &self,
         records: usize,
@@ -155,10 +155,10 @@ impl Outbox<Postgres> {
         let records = i64::try_from(records)?;
         let rest_of_id = uuid::Uuid::new_v4().to_string().split_off(8);
         sqlx::query(AssertSqlSafe(sql)).bind(records).bind(rest_of_id).execute(&self.pool).await?;
-        self.tidy().await
+        self.vacuum().await
     }
 
-    /// Removes what a relay has just published, so that the table keeps its size.
+    /// Deletes recently published records, so that the table keeps its size.
     pub(crate) async fn remove_relayed(&self) -> Result<()> {
         let table = &self.table;
         let delete = format!("DELETE FROM {table} WHERE published_at > now() - INTERVAL '5 min'");
@@ -168,18 +168,18 @@ impl Outbox<Postgres> {
         Ok(())
     }
 
-    /// Takes every claim back, so that the next reading finds what this one found.
+    /// Releases every claim, so that the next reading starts from the same state.
     pub(crate) async fn give_all_back(&self) -> Result<()> {
         let sql = format!(
             "UPDATE {} SET locked_by = NULL, locked_until = NULL WHERE locked_by IS NOT NULL",
             self.table
         );
         sqlx::query(AssertSqlSafe(sql)).execute(&self.pool).await?;
-        self.tidy().await
+        self.vacuum().await
     }
 
-    /// Leaves the table as it is after the database has looked after it.
-    async fn tidy(&self) -> Result<()> {
+    /// Puts the table in the state that autovacuum would leave.
+    async fn vacuum(&self) -> Result<()> {
         let sql = format!("VACUUM ANALYZE {}", self.table);
         sqlx::raw_sql(AssertSqlSafe(sql)).execute(&self.pool).await?;
         Ok(())

@@ -1,4 +1,4 @@
-//! Measuring two ways side by side.
+//! Paired measurements.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::usage::cpu_seconds;
 
-/// A reading that takes longer waits for a message that will not come.
-const LONGEST_READING: Duration = Duration::from_secs(120);
+/// A reading that takes longer is stuck.
+const READING_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One side of a pair.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -18,30 +18,30 @@ pub(crate) enum Way {
     Acemq,
 }
 
-/// What one round took.
+/// The two readings of one round.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Pair {
     pub(crate) reference: Reading,
     pub(crate) acemq: Reading,
 }
 
-/// What one way took in one round.
+/// One side's measurement in one round.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Reading {
     pub(crate) seconds: f64,
-    /// What the client spent on its processors.
+    /// The client's CPU time.
     pub(crate) cpu_seconds: f64,
 }
 
 impl Reading {
-    /// What more of the same would have taken.
+    /// Extrapolates to `factor` times the work.
     pub(crate) fn times(self, factor: f64) -> Self {
         Self { seconds: self.seconds * factor, cpu_seconds: self.cpu_seconds * factor }
     }
 }
 
-/// Takes both ways in turns, so that whatever the machine does meanwhile meets both alike. Which
-/// one goes first changes every round, and the first round only warms up.
+/// Measures both sides alternately, so that background load affects them equally. The order changes
+/// every round, and the first round is a warm-up.
 pub(crate) async fn alternate(
     rounds: usize,
     reference: impl AsyncFn() -> Result<Reading>,
@@ -64,7 +64,7 @@ pub(crate) async fn alternate(
     Ok(pairs)
 }
 
-/// The same for ways that share their preparing and checking.
+/// Like [`alternate`], for sides that share their setup and checks.
 pub(crate) async fn in_turns(
     rounds: usize,
     reading: impl AsyncFn(Way) -> Result<Reading>,
@@ -73,14 +73,14 @@ pub(crate) async fn in_turns(
         .await
 }
 
-/// Runs work in a task, as an application would, and says how long it took.
+/// Times `work` in a task, as an application would run it.
 pub(crate) async fn timed(
     work: impl Future<Output = Result<()>> + Send + 'static,
 ) -> Result<Reading> {
     Ok(timed_with_output(work).await?.0)
 }
 
-/// The same for work that gives something.
+/// Like [`timed`], and also returns the output.
 pub(crate) async fn timed_with_output<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<(Reading, T)> {
@@ -91,8 +91,8 @@ pub(crate) async fn timed_with_output<T: Send + 'static>(
             Reading { seconds: started.elapsed().as_secs_f64(), cpu_seconds: cpu_seconds() - cpu };
         Ok((reading, output))
     });
-    let stuck = || format!("a reading was not done within {LONGEST_READING:?}");
-    timeout(LONGEST_READING, reading).await.with_context(stuck)??
+    let stuck = || format!("a reading was not done within {READING_TIMEOUT:?}");
+    timeout(READING_TIMEOUT, reading).await.with_context(stuck)??
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The rows that set acemq against other libraries, each in a process of its own.
+//! The rows that compare acemq with other libraries, each in a separate process.
 //!
 //! `tools/peers/README.md` has the rules and the protocol.
 
@@ -53,8 +53,7 @@ pub(crate) fn all() -> Vec<Row> {
     ]
 }
 
-/// Gives every contestant a turn in each round. Who goes first rotates, and the first round only
-/// warms up.
+/// Runs every contestant once per round, in rotating order. The first round is a warm-up.
 async fn compete(bench: &Bench, kind: Kind, window: u16) -> Result<Vec<Finding>> {
     let mut lanes = Vec::new();
     for contestant in CONTESTANTS {
@@ -64,7 +63,7 @@ async fn compete(bench: &Bench, kind: Kind, window: u16) -> Result<Vec<Finding>>
         let mut turns: Vec<_> = lanes.iter_mut().collect();
         let first = round % turns.len();
         turns.rotate_left(first);
-        // Or each would always meet what the same other one has left the broker to do.
+        // Otherwise each would always inherit the broker's backlog from the same predecessor.
         if round % 2 == 1 {
             turns.reverse();
         }

@@ -1,4 +1,4 @@
-//! Plots as SVG. They bring their own white ground, so that they can be read on a dark page too.
+//! SVG plots. They have a white background, so that they are readable on a dark page.
 
 use anyhow::Result;
 use plotters::{
@@ -12,8 +12,7 @@ use crate::stats::Estimate;
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 const WIDTH: i32 = 880;
-/// The room for title and legend above a chart, for labels left of it, for values right of it, and
-/// for its axis below.
+/// The margins for the title and legend, the labels, the values and the axis.
 const ABOVE: i32 = 60;
 const LEFT: i32 = 270;
 const RIGHT: i32 = 70;
@@ -22,7 +21,7 @@ const BELOW: i32 = 30;
 const FONT: (&str, u32) = ("sans-serif", 15);
 const TITLE: (&str, u32) = ("sans-serif", 19);
 const GRID: RGBColor = RGBColor(228, 228, 228);
-/// From the palette of Okabe and Ito, which the colour-blind can tell apart.
+/// From Okabe and Ito's colour-blind-safe palette.
 const COLOURS: [RGBColor; 6] = [
     RGBColor(0, 114, 178),
     RGBColor(230, 159, 0),
@@ -40,7 +39,7 @@ pub(crate) struct Value {
     pub(crate) high: f64,
 }
 
-/// Bars that stand together: one for each series, unless it has no value.
+/// A group of bars, with one for each series that has a value.
 pub(crate) struct Group<'a> {
     pub(crate) label: &'a str,
     pub(crate) bars: Vec<Option<Value>>,
@@ -91,8 +90,8 @@ pub(crate) fn grouped_bars(title: &str, series: &[&str], groups: &[Group<'_>]) -
     })
 }
 
-/// Ratios with their intervals and limits, on a logarithmic scale from a half to two: a wider one
-/// would hide a few per cent. A median beyond it is an arrow at the edge.
+/// Draws ratios with their intervals and limits on a logarithmic scale from 0.5 to 2. A wider scale
+/// would hide differences of a few per cent. A median outside it is an arrow at the edge.
 pub(crate) fn ratios(title: &str, ratios: &[Ratio<'_>]) -> Result<String> {
     const PITCH: i32 = 17;
     let (least, most) = (0.5, 2.0);
@@ -124,7 +123,7 @@ pub(crate) fn ratios(title: &str, ratios: &[Ratio<'_>]) -> Result<String> {
     })
 }
 
-/// Titled panels side by side, each with a line for each series over evenly spaced sizes.
+/// Draws a row of titled panels, each with one line per series over evenly spaced sizes.
 pub(crate) fn lines<const SERIES: usize>(
     axis: &str,
     sizes: &[usize],
@@ -168,7 +167,7 @@ pub(crate) fn lines<const SERIES: usize>(
     })
 }
 
-/// Three significant digits, or all before the point, in thousands.
+/// Formats three significant digits, or all integer digits with thousands separators.
 pub(crate) fn number(value: f64) -> String {
     let decimals = (2.0 - value.abs().log10().floor()).clamp(0.0, 4.0) as usize;
     let mut text = format!("{value:.decimals$}");
@@ -208,7 +207,7 @@ fn svg(
     for (name, colour) in legend.iter().zip(COLOURS.iter().cycle()) {
         area.draw(&Rectangle::new([(x, 38), (x + 12, 50)], colour.filled()))?;
         text(&area, name, HPos::Left, (x + 18, 44))?;
-        // The font is the reader's, so the width of a letter is an estimate.
+        // The viewer chooses the font, so the character width is an estimate.
         x += 40 + 7 * name.len() as i32;
     }
     draw(&area)?;
@@ -217,7 +216,7 @@ fn svg(
     Ok(svg)
 }
 
-/// Upright lines at these ratios, and a dark one at one.
+/// Draws vertical lines at these ratios, and a dark one at 1.
 fn grid(area: &Area<'_>, ticks: &[f64], x: impl Fn(f64) -> i32, bottom: i32) -> Result<()> {
     let line = |at, colour| PathElement::new([(x(at), ABOVE), (x(at), bottom)], colour);
     for &tick in ticks {

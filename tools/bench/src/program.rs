@@ -1,4 +1,4 @@
-//! The program `acemq`, run as its users run it.
+//! Runs the `acemq` CLI as a child process.
 
 use std::{env, process::Stdio, time::Duration};
 
@@ -13,10 +13,10 @@ use tokio::{
 
 use crate::bench::Bench;
 
-/// How long a relay may take to start or to stop.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for a relay to start or stop.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The binary beside this one, and so of the same profile, without the user's own settings.
+/// Runs the CLI from this binary's folder, and so the same profile, with a clean environment.
 pub(crate) fn acemq(bench: &Bench) -> Result<Command> {
     let binary = env::current_exe()?.with_file_name("acemq");
     ensure!(
@@ -40,7 +40,7 @@ pub(crate) fn relay(bench: &Bench, table: &str) -> Result<Command> {
 /// Reads a relay's log until it has made its first claim.
 pub(crate) async fn until_active(relay: &mut Child) -> Result<()> {
     let mut log = BufReader::new(relay.stdout.as_mut().context("the relay has no log")?).lines();
-    while let Some(line) = timeout(PATIENCE, log.next_line()).await?? {
+    while let Some(line) = timeout(TIMEOUT, log.next_line()).await?? {
         if serde_json::from_str::<Value>(&line)?["event"] == "active" {
             return Ok(());
         }
@@ -48,10 +48,10 @@ pub(crate) async fn until_active(relay: &mut Child) -> Result<()> {
     bail!("the relay ended before it was active")
 }
 
-/// Sends SIGTERM, after which it has to end with 0.
+/// Sends SIGTERM and expects exit code 0.
 pub(crate) async fn stop(relay: Child) -> Result<()> {
     testkit::signal(relay.id().context("the relay has ended")?, Signal::TERM);
-    let status = timeout(PATIENCE, relay.wait_with_output()).await??.status;
+    let status = timeout(TIMEOUT, relay.wait_with_output()).await??.status;
     ensure!(status.success(), "the relay failed: {status}");
     Ok(())
 }

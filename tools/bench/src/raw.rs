@@ -1,4 +1,4 @@
-//! The raw client, used the best way we know.
+//! The reference implementation: lapin, tuned by hand.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::bench::body;
 /// AMQP's delivery mode for a message that survives a restart of the broker.
 pub(crate) const PERSISTENT: u8 = 2;
 
-/// Two connections by lapin, as acemq has: one that publishes and one that consumes.
+/// Two lapin connections, like acemq's: one to publish and one to consume.
 #[derive(Clone)]
 pub(crate) struct Raw {
     publishers: Arc<Connection>,
@@ -47,12 +47,12 @@ impl Raw {
     }
 }
 
-/// What a raw message carries beside its body.
+/// The metadata of a raw message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Content {
-    /// Nothing.
+    /// Only the delivery mode.
     Bare,
-    /// What acemq's messages carry: the same headers, an id and a content type.
+    /// The same headers, id and content type as acemq's messages.
     SameAsAcemq,
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn send(
     Ok(())
 }
 
-/// Publishes with that many confirms in flight; no write is waited for on its own.
+/// Publishes with up to `in_flight` unconfirmed messages, without awaiting each write in turn.
 pub(crate) async fn publish_many(
     channel: Arc<Channel>,
     queue: String,
@@ -119,8 +119,8 @@ pub(crate) async fn publish_many(
     Ok(())
 }
 
-/// Consumes and acknowledges every message by channel and tag, with no ack waited for on its own;
-/// the broker has all of them when this returns.
+/// Consumes and acknowledges each message by channel and tag, without awaiting each ack. The broker
+/// has them all when this returns.
 pub(crate) async fn consume(
     channel: Channel,
     queue: String,
@@ -130,7 +130,7 @@ pub(crate) async fn consume(
     consume_bodies(channel, queue, messages, prefetch, body().len()).await
 }
 
-/// The same for bodies of any one size.
+/// Like [`consume`], for bodies of `size` bytes.
 pub(crate) async fn consume_bodies(
     channel: Channel,
     queue: String,
@@ -157,9 +157,9 @@ pub(crate) async fn consume_bodies(
     Ok(channel.close(200, "OK".into()).await?)
 }
 
-/// Moves every message through these queues: each is acknowledged when the next queue has it, with
-/// the confirms of one queue's messages side by side, and those at the last queue at once. The
-/// broker has all acknowledgements when this returns.
+/// Moves every message through these queues with pipelined confirms. Each is acknowledged once the
+/// next queue has confirmed it, or immediately at the last queue. The broker has all acks when this
+/// returns.
 pub(crate) async fn move_on(
     channels: Vec<Channel>,
     publishing: Arc<Channel>,
@@ -195,8 +195,8 @@ async fn move_to(
     .await
 }
 
-/// Handles that many deliveries, some at once, and acknowledges each when its handler is done. The
-/// broker has all acknowledgements when this returns.
+/// Handles `messages` deliveries, `at_once` at a time, and acknowledges each after its handler. The
+/// broker has all acks when this returns.
 pub(crate) async fn handle<F: Future<Output = Result<()>>>(
     channel: Channel,
     queue: &str,
@@ -231,7 +231,7 @@ pub(crate) async fn handle<F: Future<Output = Result<()>>>(
     Ok(channel.close(200, "OK".into()).await?)
 }
 
-/// Publishes what was consumed once more, with the number in a header raised.
+/// Republishes a delivery with the header `counter` incremented.
 pub(crate) async fn publish_on(
     channel: &Channel,
     queue: &str,

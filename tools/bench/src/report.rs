@@ -1,4 +1,4 @@
-//! What the readings say, for people and for programs.
+//! The benchmark report, as Markdown and JSON.
 
 mod cells;
 mod markdown;
@@ -13,20 +13,20 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::{markdown::Page, origin::Origin};
 use crate::{finding::Finding, peers};
 
-/// The last result of every row. Text and plots are made from this alone.
+/// The latest result of every row. The text and plots are generated from this alone.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Report {
     rows: Vec<Entry>,
 }
 
-/// What one row came to.
+/// One row's results.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Entry {
     pub(crate) row: String,
     pub(crate) about: String,
     pub(crate) rounds: u16,
     pub(crate) messages: usize,
-    /// How long the row took, with all its preparing and checking.
+    /// The row's wall time, including setup and checks.
     pub(crate) seconds: f64,
     pub(crate) origin: Origin,
     pub(crate) findings: Vec<Finding>,
@@ -49,7 +49,7 @@ impl Report {
         serde_json::from_slice(&fs::read(&file).with_context(doing)?).with_context(doing)
     }
 
-    /// Adds or replaces a row. Those that `order` does not name exist no longer, and go.
+    /// Adds or replaces a row, and drops rows that are no longer in `order`.
     pub(crate) fn put(&mut self, entry: Entry, order: &[&str]) {
         let place = |entry: &Entry| order.iter().position(|&name| name == entry.row);
         self.rows.retain(|kept| kept.row != entry.row && place(kept).is_some());
@@ -77,7 +77,7 @@ impl Report {
     }
 }
 
-/// In one step, so that a run that is cut short leaves no half of a file.
+/// Replaces a file atomically, so that an interrupted run leaves no partial file.
 fn replace(file: &Path, text: &str) -> Result<()> {
     let partial = file.with_added_extension("partial");
     file.parent()

@@ -1,4 +1,4 @@
-//! One thing that can be measured.
+//! A benchmark row.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -19,17 +19,17 @@ use crate::{
 
 /// The fewest rounds whose interval holds the median with 95 % confidence.
 pub(crate) const FEW_ROUNDS: u16 = 6;
-/// A row that takes longer for each of its rounds is stuck.
-const LONGEST_ROUND: Duration = Duration::from_secs(600);
+/// A row that takes longer than this per round is stuck.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(600);
 
 type Method = dyn for<'a> Fn(&'a Bench) -> LocalBoxFuture<'a, Result<Vec<Finding>>>;
 
-/// What `--only` selects and `--update` replaces.
+/// The unit that `--only` selects and `--update` replaces.
 pub(crate) struct Row {
     pub(crate) name: String,
-    /// What acemq does, and against what.
+    /// A description of the workload and its reference.
     pub(crate) about: String,
-    /// How many rounds count, and how many messages a reading has, unless the caller says otherwise.
+    /// The default number of measured rounds, and of messages per reading.
     pub(crate) rounds: u16,
     pub(crate) messages: usize,
     method: Box<Method>,
@@ -54,7 +54,7 @@ impl Row {
         }
     }
 
-    /// A row that sets acemq against one reference.
+    /// Creates a row that compares acemq with one reference.
     pub(crate) fn compare(
         name: impl Into<String>,
         about: &str,
@@ -75,15 +75,15 @@ impl Row {
         Self { messages, ..self }
     }
 
-    /// Measures on a runtime of its own, so that no task of a row that failed disturbs the next.
+    /// Measures on a new runtime, so that a failed row's tasks cannot disturb the next.
     pub(crate) fn run(&self, options: &Options) -> Result<Vec<Finding>> {
         let (rounds, messages) = options.size_of(self);
-        let patience = LONGEST_ROUND * u32::from(rounds);
+        let limit = ROUND_TIMEOUT * u32::from(rounds);
         let measure = async {
             let bench = Bench::prepare(options, rounds, messages).await?;
-            let findings = timeout(patience, (self.method)(&bench)).await;
+            let findings = timeout(limit, (self.method)(&bench)).await;
             let closed = bench.close().await;
-            let findings = findings.with_context(|| format!("not done within {patience:?}"))??;
+            let findings = findings.with_context(|| format!("not done within {limit:?}"))??;
             closed.map(|()| findings)
         };
         let runtime = Runtime::new()?;

@@ -1,4 +1,4 @@
-//! The rows that set acemq against a reference.
+//! The rows that compare acemq with a reference.
 
 mod add;
 mod batch;

@@ -1,20 +1,20 @@
-//! The median, and how far it can be trusted.
+//! The median and its confidence interval.
 
 use serde::{Deserialize, Serialize};
 
-/// How sure the interval has to be, where there are readings enough for that: from six on.
+/// The target confidence. Reaching it takes at least six readings.
 pub(crate) const CONFIDENCE: f64 = 0.95;
 
-/// A median with the interval that holds the true one.
+/// A median and its confidence interval.
 ///
-/// The interval is between two of the readings (a sign test turned round), so nothing is assumed
-/// about how they are distributed, and one wild reading moves nothing.
+/// The bounds are order statistics (an inverted sign test), so they assume no distribution and
+/// resist outliers.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Estimate {
     pub(crate) median: f64,
     pub(crate) low: f64,
     pub(crate) high: f64,
-    /// How probable it is that the interval holds the true median.
+    /// The confidence level of the interval.
     pub(crate) confidence: f64,
 }
 
@@ -33,11 +33,11 @@ impl Estimate {
     }
 }
 
-/// How many of `count` sorted readings stay out of the interval at each end, and how sure the
-/// interval is then.
+/// Returns how many of `count` sorted readings to exclude at each end, and the resulting
+/// confidence.
 ///
-/// A reading is below the true median as often as a coin shows heads. The true median lies below
-/// the interval exactly when at most `outside` of the readings do, which is a binomial tail.
+/// Each reading is below the true median with probability 1/2. The true median lies below the
+/// interval exactly when at most `outside` readings do, which is a binomial tail.
 fn interval(count: usize) -> Option<(usize, f64)> {
     if count == 0 {
         return None;

@@ -5,14 +5,14 @@ use std::{collections::HashMap, fs, path::PathBuf, time::Duration};
 use anyhow::{Context as _, Result};
 use rustix::time::{ClockId, clock_gettime};
 
-/// What all threads of this process have spent so far, also those that have ended.
+/// Returns this process's CPU time, including that of exited threads.
 pub(crate) fn cpu_seconds() -> f64 {
     let spent = clock_gettime(ClockId::ProcessCPUTime);
     spent.tv_sec as f64 + spent.tv_nsec as f64 / 1e9
 }
 
-/// The nanoseconds that each living thread of another process has run for. The total of a process
-/// counts only in ticks.
+/// The CPU nanoseconds of each live thread of another process. The process total has only
+/// clock-tick resolution.
 pub(crate) struct CpuTime(HashMap<PathBuf, u64>);
 
 impl CpuTime {
@@ -26,7 +26,7 @@ impl CpuTime {
         Ok(Self(spent.collect()))
     }
 
-    /// Thread by thread, so that an idle one that has ended meanwhile takes nothing away.
+    /// Compares per thread, so that an idle thread that has exited does not reduce the sum.
     pub(crate) fn seconds_since(&self, earlier: &Self) -> f64 {
         let before = |thread| earlier.0.get(thread).copied().unwrap_or(0);
         let spent = self.0.iter().map(|(thread, now)| now.saturating_sub(before(thread)));

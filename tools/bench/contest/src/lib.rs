@@ -1,4 +1,4 @@
-//! What the benchmark and the processes that it compares say to each other.
+//! The protocol between the benchmark and the processes that it compares.
 //!
 //! `tools/peers/README.md` describes the protocol; this is a contestant's side of it.
 
@@ -21,7 +21,7 @@ use tokio::{
 /// The application's own statement in the transaction of [`Kind::Add`].
 pub const PLACE_ORDER: &str = "INSERT INTO orders (item) VALUES ('a book')";
 
-/// What a contestant is asked to do.
+/// The kind of job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -29,7 +29,7 @@ pub enum Kind {
     Publish,
     /// Consume the queue.
     Consume,
-    /// Send requests to the queue, and answer them.
+    /// Send requests to the queue and reply to them.
     Request,
     /// Consume the queue, failing once for each message.
     Retry,
@@ -39,29 +39,29 @@ pub enum Kind {
     Relay,
 }
 
-/// The work of one reading.
+/// The workload of one reading.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Job {
-    /// What to do.
+    /// The kind of job.
     pub kind: Kind,
     /// The URL of the broker.
     pub broker: String,
     /// The URL of the database, with the job's tables in its search path.
     pub postgres: String,
-    /// A durable classic queue that exists.
+    /// An existing durable classic queue.
     pub queue: String,
-    /// The body of every message: a string in JSON, since some libraries send nothing but JSON.
+    /// The body of every message. It is a JSON string, because some libraries send only JSON.
     pub body: String,
-    /// How many messages there are.
+    /// The number of messages.
     pub messages: usize,
-    /// How many may be under way: unconfirmed, prefetched or in one batch.
+    /// The number of messages in flight: unconfirmed, prefetched or in one batch.
     pub window: u16,
-    /// How long a message that failed waits in the broker.
+    /// The retry delay in the broker.
     pub retry_millis: u64,
 }
 
 impl Job {
-    /// Does something once for each message, with a window's worth under way.
+    /// Calls `send` once per message, with up to `window` calls in flight.
     pub async fn for_each_message<F>(&self, send: impl Fn() -> F) -> Result<()>
     where
         F: Future<Output = Result<()>>,
@@ -70,19 +70,19 @@ impl Job {
         sends.buffer_unordered(self.window.into()).try_collect().await
     }
 
-    /// The value that a library which encodes as JSON makes the body of.
+    /// The string whose JSON encoding is the body.
     pub fn text(&self) -> Result<String> {
         Ok(serde_json::from_str(&self.body)?)
     }
 
-    /// The handler of this job.
+    /// Creates the counter for this job's handlers.
     pub fn tally(&self) -> Arc<Tally> {
         let failures = if self.kind == Kind::Retry { self.messages } else { 0 };
         Arc::new(Tally { failures, last: failures + self.messages, ..Tally::default() })
     }
 }
 
-/// What every handler does: it counts.
+/// Counts handler calls.
 #[derive(Debug, Default)]
 pub struct Tally {
     calls: AtomicUsize,
@@ -94,10 +94,10 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts a delivery, once the clock runs, and says whether its handler succeeds.
+    /// Waits for the measurement to start, counts a delivery and returns whether it should succeed.
     ///
-    /// Not every library tells a handler the attempt. Retries queue up behind all first attempts,
-    /// so it is the first calls that fail.
+    /// Not every library passes the attempt number to handlers. Retries queue behind all first
+    /// attempts, so the first calls are the ones that fail.
     pub async fn handle(&self) -> bool {
         if !self.started.initialized() {
             self.delivered.notify_one();
@@ -110,7 +110,7 @@ impl Tally {
         call > self.failures
     }
 
-    /// Has a consumer measured from its first delivery to its last: some libraries connect,
+    /// Measures a consumer from its first delivery to its last, because some libraries connect,
     /// declare and subscribe in one call.
     pub async fn measure(&self) -> Result<()> {
         self.delivered.notified().await;
@@ -123,7 +123,7 @@ impl Tally {
     }
 }
 
-/// Does jobs until the input ends, each in a task, as an application would.
+/// Runs each job in a task, as an application would, until standard input is closed.
 pub async fn serve<F>(work: impl Fn(Job) -> F) -> Result<()>
 where
     F: Future<Output = Result<()>> + Send + 'static,

@@ -38,7 +38,7 @@ async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
     Ok(peak)
 }
 
-/// Consumes a queue and prints the peak memory, for the process that measures.
+/// The child process: consumes a queue and prints its peak memory.
 pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
     let mq = acemq::connect(&options.broker).client_name("bench").await?;
     let orders = Orders::create_in(PgPool::connect(&options.postgres).await?).await?;

@@ -1,4 +1,4 @@
-//! What a consumer's process takes while large messages wait for its handlers.
+//! A consumer's memory while large messages wait for its handlers.
 
 use std::{
     sync::{
@@ -29,12 +29,12 @@ pub(super) const FIGURES: &[Figure] =
 
 const PREFETCH: u16 = 20;
 const BODY: usize = 1 << 20;
-/// Long enough for everything to arrive that may.
+/// Long enough for the whole prefetch to arrive.
 const HELD: Duration = Duration::from_secs(1);
 const WORK: Duration = Duration::from_millis(5);
 const PEAK: &str = "VmHWM";
-/// How often the consumer is asked how far it is.
-const LOOK: Duration = Duration::from_millis(10);
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);
@@ -55,7 +55,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     Ok(rounds)
 }
 
-/// Consumes a queue and prints what memory that took, for the process that measures.
+/// The child process: consumes a queue and prints its memory growth.
 pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
     let mq = acemq::connect(&options.broker).client_name("bench").await?;
     mq.inspect_queue(queue).await?;
@@ -83,7 +83,7 @@ pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
     gate.add_permits(1);
     let messages = options.messages_of(0);
     while handled.load(Ordering::Relaxed) < messages {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     consumer.close().await?;
     let peak = memory(PEAK)? - before;

@@ -1,4 +1,4 @@
-//! What a client costs that does nothing.
+//! The cost of an idle client.
 
 use std::{fs, time::Duration};
 
@@ -19,7 +19,7 @@ pub(super) const FIGURES: &[Figure] = &[
 
 const CLIENTS: usize = 10;
 const IDLE: Duration = Duration::from_secs(30);
-/// After connecting, before anything is counted.
+/// The delay between connecting and measuring.
 const SETTLE: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
@@ -30,7 +30,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     Ok(rounds)
 }
 
-/// Connects, does nothing, and prints what that took, for the process that measures.
+/// The child process: connects, idles and prints its memory use and wake-ups.
 pub(super) async fn idle(options: &Options) -> Result<()> {
     let separator = if options.broker.contains('?') { '&' } else { '?' };
     let broker = format!("{}{separator}heartbeat=60", options.broker);
@@ -54,8 +54,7 @@ pub(super) async fn idle(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// How often the threads of this process have given their processor up to wait for something, each
-/// of which ends with their waking up.
+/// Sums the voluntary context switches of all threads. Each one ends with a wake-up.
 fn wake_ups() -> Result<f64> {
     let mut sum = 0.0;
     for thread in fs::read_dir("/proc/self/task").context("this needs Linux")? {

@@ -1,4 +1,4 @@
-//! The program `acemq`: how soon its relay works, what memory it takes, how fast it lists.
+//! The CLI: relay startup time, relay memory and dead-letter listing speed.
 
 use acemq::{HandlerError, Message, OutboxStore as _, RawBytes};
 use anyhow::{Context as _, Result, ensure};
@@ -86,7 +86,7 @@ pub(super) async fn list(bench: &Bench) -> Result<Rounds> {
     rounds
 }
 
-/// A dead-letter queue with all messages, as a consumer that fails sets them aside.
+/// Fills a dead-letter queue by running a consumer that rejects every message.
 async fn dead_letters(bench: &Bench) -> Result<String> {
     let mq = &bench.mq;
     let queue = declare(mq, Classic).await?;

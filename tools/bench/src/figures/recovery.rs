@@ -1,4 +1,4 @@
-//! How long consumers take to receive again when their broker is back.
+//! How quickly consumers recover after a broker restart.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ pub(super) const ABOUT: &str = "the time from when a broker of its own, which wa
 
 pub(super) const FIGURES: &[Figure] = &[figure("all receive", "ms", Some(2_000.0))];
 
-/// How often the port is tried.
-const LOOK: Duration = Duration::from_millis(5);
+/// The interval between connection attempts.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut broker =
@@ -29,8 +29,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let queues = queues(&broker.url(), bench.messages).await?;
     let mut rounds = Vec::with_capacity(bench.rounds);
     for _ in 0..bench.rounds {
-        // A client of its own each time: to one that loses a connection so soon after the last, as here,
-        // a broker is one that keeps none, and it would begin with ever longer pauses.
+        // A new client per round, because disconnects in quick succession would increase its
+        // reconnect backoff.
         let mq = acemq::connect(broker.url()).client_name("bench").await?;
         let (consumers, mut handled) = consumers(&mq, &queues).await?;
         broker.stop().await;
@@ -60,7 +60,7 @@ async fn queues(url: &str, count: usize) -> Result<Vec<String>> {
     Ok(queues)
 }
 
-/// A consumer of each queue, and what tells of each message that they have handled.
+/// Starts a consumer per queue. The channel receives one item per handled message.
 async fn consumers(
     mq: &Client,
     queues: &[String],
@@ -78,20 +78,20 @@ async fn consumers(
     Ok((consumers, receiver))
 }
 
-/// When somebody listens there.
+/// Returns the time at which the port first accepts a connection.
 async fn listens(port: u16) -> Instant {
     while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Instant::now()
 }
 
-/// A client that tries as often as it can.
+/// Connects, retrying without backoff.
 async fn connect(url: &str) -> Client {
     loop {
         match acemq::connect(url).client_name("bench").await {
             Ok(client) => return client,
-            Err(_) => sleep(LOOK).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }

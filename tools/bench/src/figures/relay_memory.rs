@@ -1,4 +1,4 @@
-//! What a relay's process takes while it drains a large outbox.
+//! A relay's memory while it drains a large outbox.
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(100.0)), figure("growth", "MB", Some(10.0))];
 
 const BATCH: usize = 500;
-/// The most memory that a process has had at once.
+/// The `/proc` field for peak resident memory.
 pub(super) const PEAK: &str = "VmHWM";
-/// How often the relay is asked how far it is.
-const LOOK: Duration = Duration::from_millis(10);
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     outbox::in_postgres(bench, async |outbox| {
@@ -43,7 +43,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     .await
 }
 
-/// A broker may take longer over as many messages than a question to it may, and it goes on.
+/// Deletes a queue, retrying timeouts. A large queue can take longer than the operation timeout.
 pub(super) async fn delete(mq: &Client, queue: &str) -> Result<()> {
     let mut asked = 0;
     loop {
@@ -55,7 +55,7 @@ pub(super) async fn delete(mq: &Client, queue: &str) -> Result<()> {
     }
 }
 
-/// Drains a table and prints what that took, for the process that measures.
+/// The child process: drains a table and prints its peak memory and growth.
 pub(super) async fn drain(options: &Options, table: &str) -> Result<()> {
     let mq = acemq::connect(&options.broker).client_name("bench").await?;
     let pool = sqlx::PgPool::connect(&options.postgres).await?;
@@ -68,7 +68,7 @@ pub(super) async fn drain(options: &Options, table: &str) -> Result<()> {
         if early.is_none() && relay.published() >= records / 5 {
             early = Some(memory(PEAK)?);
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     mq.close().await?;
     pool.close().await;

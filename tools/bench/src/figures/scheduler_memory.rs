@@ -1,4 +1,4 @@
-//! What messages that wait cost the process that has scheduled them.
+//! The memory that pending delayed messages cost the scheduling process.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ pub(super) const ABOUT: &str = "how much more memory a process has that runs a s
 pub(super) const FIGURES: &[Figure] = &[figure("growth", "MB", Some(5.0))];
 
 const WARM_UP: usize = 1_000;
-/// How many are scheduled at once.
+/// The number of concurrent schedule calls.
 const IN_FLIGHT: usize = 1_000;
-/// One stay in one queue, so that nothing moves while they are being scheduled.
+/// Spent in a single delay queue, so that no message moves during the measurement.
 const DELAY: Duration = Duration::from_millis(60_500);
-/// How often the scheduler is asked how far it is.
-const LOOK: Duration = Duration::from_millis(10);
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);
@@ -38,8 +38,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     Ok(rounds)
 }
 
-/// Schedules messages and prints what that took, for the process that measures; then waits until
-/// they are delivered.
+/// The child process: schedules messages, waits for their delivery and prints its memory growth
+/// while they were pending.
 pub(super) async fn schedule(options: &Options, queue: &str) -> Result<()> {
     let mq = acemq::connect(&options.broker).client_name("bench").await?;
     let scheduler = mq.scheduler().await?;
@@ -61,7 +61,7 @@ pub(super) async fn schedule(options: &Options, queue: &str) -> Result<()> {
         "not all of them wait, take fewer messages: {counters:?}"
     );
     while scheduler.counters().delivered < all {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     mq.close().await?;
     println!("{}", serde_json::to_string(&[growth.max(0.0)])?);

@@ -1,6 +1,6 @@
-//! Who takes part, in which jobs, and with what lacking.
+//! The contestants, their jobs and the guarantees that they lack.
 //!
-//! What is said of a library here was read in its source, at the version that is pinned.
+//! The remarks on each library come from reading its source at the pinned version.
 
 use std::{env, fs, path::Path};
 
@@ -12,7 +12,7 @@ use tokio::process::Command;
 use super::{with_acemq, with_lapin};
 use crate::raw::Content;
 
-/// The name of the limit: the raw clients, writing what acemq writes.
+/// The baseline: the raw clients, writing the same headers as acemq.
 pub(super) const RAW: &str = "raw";
 pub(super) const ACEMQ: &str = "acemq";
 
@@ -21,7 +21,7 @@ const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 pub(super) struct Contestant {
     pub(super) name: &'static str,
     program: Program,
-    /// Those whose versions are reported.
+    /// The packages whose versions are reported.
     packages: &'static [&'static str],
     pub(super) offers: &'static [Offer],
 }
@@ -33,7 +33,7 @@ enum Program {
     Node(&'static str),
 }
 
-/// The contestants that this program plays itself.
+/// The contestants that are built into this program.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum BuiltIn {
     Raw,
@@ -44,7 +44,7 @@ pub(crate) enum BuiltIn {
 /// A job that a contestant does.
 pub(super) struct Offer {
     pub(super) kind: Kind,
-    /// The guarantees of the job that it cannot be set to.
+    /// The job's guarantees that the contestant cannot provide.
     pub(super) lacks: &'static str,
     pub(super) remark: &'static str,
 }
@@ -166,8 +166,8 @@ impl BuiltIn {
 }
 
 impl Contestant {
-    /// What it is given to consume or to relay. Plain consumers all get identical messages, without
-    /// headers. A retry or a relay needs the contestant's own.
+    /// The messages to prepare for a job. Plain consumers all get identical ones without headers. A
+    /// retry or a relay needs the contestant's own format.
     pub(super) fn content(&self, kind: Kind) -> Content {
         match self.program {
             _ if kind == Consume => Content::Bare,
@@ -178,7 +178,7 @@ impl Contestant {
 
     pub(super) fn command(&self) -> Result<Command> {
         let this = env::current_exe()?;
-        // Where `tools/peers/prepare` puts them.
+        // `tools/peers/prepare` installs them here.
         let peers = this.ancestors().nth(2).context("no target folder")?.join("peers");
         let mut command;
         match self.program {
@@ -200,7 +200,7 @@ impl Contestant {
         Ok(command)
     }
 
-    /// Those of its packages, and of its interpreter.
+    /// Returns the versions of its packages and its interpreter.
     pub(super) async fn versions(&self) -> Result<String> {
         let mut versions = self.pinned()?;
         let prefix = match self.program {
@@ -215,7 +215,7 @@ impl Contestant {
     }
 
     fn pinned(&self) -> Result<Vec<String>> {
-        // The file, and what stands before and after a package's name there, up to its version.
+        // The pin file, and the text before a package's name and between its name and version.
         let (file, before, after) = match self.program {
             Program::BuiltIn(_) => ("bench/Cargo.lock", "name = \"", "\"\nversion = \""),
             Program::Rust => ("peers/rust/Cargo.lock", "name = \"", "\"\nversion = \""),

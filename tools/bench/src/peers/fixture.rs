@@ -1,4 +1,4 @@
-//! What one turn works on: made before it, checked after it, and removed.
+//! The queue and tables of one turn: setup, verification and cleanup.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::{
 };
 
 const RETRY_MILLIS: u64 = 10;
-/// What the libraries add to a queue's name for its waiting and its failed messages.
+/// The suffixes of the libraries' delay and dead-letter queues.
 const SIDE_QUEUES: [&str; 6] = ["retry", "retry.1", "retry.2", "retry.10ms", "dlq", "parked"];
-/// How many confirms are in flight while a queue is filled.
+/// The number of confirms in flight while a queue is filled.
 const FILLING: u16 = 1_000;
-/// How often the servers are asked, and how long they may give the same answer.
-const LOOK: Duration = Duration::from_millis(5);
+/// The polling interval, and how long a count may go without progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const STALLED: Duration = Duration::from_secs(10);
 
 pub(super) struct Fixture<'a> {
@@ -67,8 +67,8 @@ impl<'a> Fixture<'a> {
         }
     }
 
-    /// The clock runs on during this: a relay has only been started, and a publisher without
-    /// confirms is done before the broker is.
+    /// This wait is timed too: a relay has only been started, and a publisher without confirms
+    /// finishes before the broker does.
     pub(super) async fn until_delivered(&self) -> Result<()> {
         if !self.publishes() {
             return Ok(());
@@ -83,7 +83,8 @@ impl<'a> Fixture<'a> {
         until_none("records stay in the outbox", async || tables.pending().await).await
     }
 
-    /// Checks the work of a contestant that has closed, and says what its messages carry.
+    /// Verifies a closed contestant's work. If it published, returns the names of a message's
+    /// properties and headers.
     pub(super) async fn verify(&self) -> Result<Option<String>> {
         let (mq, job) = (&self.bench.mq, &self.job);
         if let (Kind::Add, Some(tables)) = (job.kind, &self.tables) {
@@ -94,7 +95,7 @@ impl<'a> Fixture<'a> {
             holds(mq, &job.queue, job.messages).await?;
             return self.sample().await.map(Some);
         }
-        // What was not acknowledged shows only when its consumer is gone.
+        // Unacknowledged messages become visible only after their consumer closes.
         until_none("consumers stay", async || {
             Ok(mq.inspect_queue(&job.queue).await?.context("the queue is gone")?.consumers.into())
         })
@@ -134,7 +135,7 @@ impl<'a> Fixture<'a> {
     }
 }
 
-/// Waits for a count to reach zero, for as long as it falls.
+/// Waits for a count to reach zero. Fails if it stops falling.
 async fn until_none(otherwise: &str, count: impl AsyncFn() -> Result<u64>) -> Result<()> {
     let (mut least, mut fallen) = (u64::MAX, Instant::now());
     loop {
@@ -143,7 +144,7 @@ async fn until_none(otherwise: &str, count: impl AsyncFn() -> Result<u64>) -> Re
             left if left < least => (least, fallen) = (left, Instant::now()),
             left => ensure!(fallen.elapsed() < STALLED, "{left} {otherwise}"),
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

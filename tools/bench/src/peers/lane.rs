@@ -13,14 +13,14 @@ use super::{
 };
 use crate::bench::Bench;
 
-/// A contestant that is silent for so long hangs.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// A contestant that is silent for this long has hung.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) struct Lane {
     pub(super) contestant: &'static Contestant,
     pub(super) offer: &'static Offer,
     pub(super) versions: String,
-    /// The process, or why it is out.
+    /// The process, or the failure that eliminated it.
     pub(super) process: Result<Process>,
     /// The first one warms up.
     pub(super) turns: Vec<Turn>,
@@ -35,13 +35,16 @@ impl Lane {
             contestant,
             offer: contestant.offers.iter().find(|offer| offer.kind == kind)?,
             versions: contestant.versions().await.unwrap_or_else(|_| "unknown".to_owned()),
-            process: contestant.command().and_then(|command| Process::start(command, PATIENCE)),
+            process: contestant
+                .command()
+                .and_then(|command| Process::start(command, REPLY_TIMEOUT)),
             turns: Vec::new(),
             writes: None,
         })
     }
 
-    /// A contestant that fails is out for the rest of the row. An error is the benchmark's own.
+    /// A contestant that fails skips the rest of the row. Only the benchmark's own errors are
+    /// returned.
     pub(super) async fn take_turn(&mut self, bench: &Bench, window: u16) -> Result<()> {
         let Ok(process) = &mut self.process else { return Ok(()) };
         let kind = self.offer.kind;

@@ -1,4 +1,4 @@
-//! A contestant's process, seen from outside.
+//! A contestant's child process.
 
 use std::{fs, process::Stdio, time::Duration};
 
@@ -11,44 +11,44 @@ use tokio::{
 
 use crate::usage::CpuTime;
 
-/// Is killed when dropped. What it complains of goes to the terminal.
+/// The process is killed on drop. It inherits standard error.
 pub(super) struct Process {
     child: Child,
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
-    /// How long it may take to say the next word.
-    patience: Duration,
+    /// The timeout for each reply.
+    reply_timeout: Duration,
 }
 
 impl Process {
-    pub(super) fn start(mut command: Command, patience: Duration) -> Result<Self> {
+    pub(super) fn start(mut command: Command, reply_timeout: Duration) -> Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().context("it does not start; run tools/peers/prepare")?;
         let input = child.stdin.take().context("it has no input")?;
         let output = BufReader::new(child.stdout.take().context("it has no output")?).lines();
-        Ok(Self { child, input, output, patience })
+        Ok(Self { child, input, output, reply_timeout })
     }
 
-    /// Says a line and waits for its answer.
-    pub(super) async fn exchange(&mut self, said: &str, expected: &str) -> Result<()> {
-        let patience = self.patience;
+    /// Sends a line and waits for the expected reply.
+    pub(super) async fn exchange(&mut self, line: &str, expected: &str) -> Result<()> {
+        let reply_timeout = self.reply_timeout;
         let answered = async {
-            self.input.write_all(format!("{said}\n").as_bytes()).await.context("it has ended")?;
+            self.input.write_all(format!("{line}\n").as_bytes()).await.context("it has ended")?;
             match self.output.next_line().await? {
-                Some(heard) if heard == expected => Ok(()),
-                Some(heard) => bail!("it said {heard:?} instead of {expected:?}"),
+                Some(reply) if reply == expected => Ok(()),
+                Some(reply) => bail!("it said {reply:?} instead of {expected:?}"),
                 None => bail!("it ended before it was {expected}: {}", self.child.wait().await?),
             }
         };
-        let answered = timeout(patience, answered).await.ok();
-        answered.with_context(|| format!("it was not {expected} within {patience:?}"))?
+        let answered = timeout(reply_timeout, answered).await.ok();
+        answered.with_context(|| format!("it was not {expected} within {reply_timeout:?}"))?
     }
 
     pub(super) fn cpu_time(&self) -> Result<CpuTime> {
         CpuTime::of(self.id()?)
     }
 
-    /// The most that was resident so far.
+    /// Returns the peak resident memory so far.
     pub(super) fn peak_megabytes(&self) -> Result<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id()?))?;
         let peak = status.split_whitespace().skip_while(|&word| word != "VmHWM:").nth(1);
@@ -64,10 +64,10 @@ impl Process {
 mod tests {
     use super::*;
 
-    async fn failure_of(script: &str, patience: Duration) -> String {
+    async fn failure_of(script: &str, reply_timeout: Duration) -> String {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        let mut process = Process::start(command, patience).unwrap();
+        let mut process = Process::start(command, reply_timeout).unwrap();
         process.exchange("go", "done").await.unwrap_err().to_string()
     }
 

@@ -1,4 +1,4 @@
-//! What a contestant's turns come to.
+//! A contestant's results.
 
 use anyhow::{Context as _, Result, anyhow};
 use serde::{Deserialize, Serialize};
@@ -28,12 +28,13 @@ pub(super) struct Score {
     pub(super) over_raw: Estimate,
     pub(super) over_acemq: Estimate,
     pub(super) cpu_ms_per_thousand: f64,
-    /// Of the first turn: later ones add what the allocator keeps of earlier connections.
+    /// From the first turn. Later ones include memory that the allocator kept from earlier
+    /// connections.
     pub(super) peak_megabytes: f64,
     turns: Vec<Turn>,
 }
 
-/// What a contestant took in one round.
+/// A contestant's measurements in one round.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(super) struct Turn {
     pub(super) seconds: f64,
@@ -43,7 +44,7 @@ pub(super) struct Turn {
 }
 
 impl Standing {
-    /// Fails if one of the two that all are measured by has failed.
+    /// Fails if either baseline, raw or acemq, has failed.
     pub(super) fn of_all(lanes: &[Lane], messages: usize) -> Result<Vec<Self>> {
         let turns_of = |name| {
             let lane = lanes.iter().find(|lane| lane.contestant.name == name);

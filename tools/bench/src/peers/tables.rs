@@ -1,5 +1,5 @@
-//! The tables of one turn, in a schema of their own: ruststream-sqlx fixes a table's name when it
-//! is compiled.
+//! The tables of one turn. They have a private schema, because ruststream-sqlx fixes a table's name
+//! at compile time.
 
 use acemq::Client;
 use acemq_sql::SqlOutbox;
@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, PgPool, Postgres};
 
 use crate::{bench::publisher, raw::Content};
 
-/// The outbox, in acemq's shape or in the least that ruststream-sqlx needs.
+/// The outbox table, with acemq's columns or the minimum that ruststream-sqlx needs.
 pub(super) const EVENTS: &str = "events";
 
 pub(super) struct Tables {
@@ -28,7 +28,7 @@ pub(super) fn outbox(pool: &PgPool) -> Result<SqlOutbox<Postgres>> {
 impl Tables {
     pub(super) async fn create(postgres: &str, schema: &str, content: Content) -> Result<Self> {
         let separator = if postgres.contains('?') { '&' } else { '?' };
-        // The peers' sqlx is built without TLS, so nobody pays for it.
+        // The peers' sqlx is built without TLS, so it is disabled for all.
         let url = format!("{postgres}{separator}sslmode=disable&options[search_path]={schema}");
         let pool = PgPool::connect(&url).await.context("connect to PostgreSQL")?;
         let tables = Self { url, schema: schema.to_owned(), pool, content };

@@ -78,7 +78,8 @@ async fn consume(raw: &Raw, job: &Job, deliveries: usize) -> Result<()> {
     Ok(())
 }
 
-/// Gives the connection back, since the processor time of a thread that has ended is not seen.
+/// Returns the connection to keep its threads alive, because an exited thread's CPU time is not
+/// counted.
 async fn respond(raw: Raw, job: Job, content: Content) -> Result<Raw> {
     let (channel, window) = (raw.consuming().await?, job.window);
     let handler = |request| answer(&raw.publishing, request, content);
@@ -90,7 +91,7 @@ async fn answer(channel: &Channel, request: Delivery, content: Content) -> Resul
     let to = request.properties.reply_to().clone().context("nowhere to reply")?;
     let id = request.properties.correlation_id().clone().context("no correlation id")?;
     let properties = content.properties("reply").with_correlation_id(id);
-    // Not mandatory: to the broker, the address of a direct reply is no queue.
+    // Not mandatory, because the broker does not count a direct reply-to address as a queue.
     let options = BasicPublishOptions::default();
     let confirm = channel.basic_publish("".into(), to, options, &request.data, properties).await?;
     ensure!(confirm.await?.is_ack(), "a reply was not confirmed");
@@ -155,7 +156,7 @@ async fn add(job: &Job) -> Result<()> {
 async fn relay(raw: &Raw, job: &Job) -> Result<()> {
     let (channel, pool) = (Arc::clone(&raw.publishing), PgPool::connect(&job.postgres).await?);
     let relay = relay_by_hand(channel, pool.clone(), EVENTS.to_owned(), job.messages);
-    // Left running as the others are, so that all are watched alike.
+    // Spawned like the other relays, so that all are timed the same way.
     measured(async { Ok(tokio::spawn(relay)) }).await?.await??;
     pool.close().await;
     Ok(())

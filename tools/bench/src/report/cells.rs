@@ -40,7 +40,7 @@ fn ratio(comparison: &Comparison) -> String {
     format!("{of} **{median:.3}** ({low:.3} to {high:.3} at {})", confidence(&comparison.ratio))
 }
 
-/// Rounded down, since a confidence must not be claimed by rounding.
+/// Rounded down, so that it never overstates the confidence.
 fn confidence(estimate: &Estimate) -> String {
     format!("{} %", (estimate.confidence * 100.0).floor())
 }
@@ -49,7 +49,7 @@ fn judged(limit: Option<String>, verdict: Verdict) -> String {
     limit.map_or_else(|| verdict.to_string(), |limit| format!("{limit}: {verdict}"))
 }
 
-/// Speed and processor time, each acemq's and the reference's.
+/// Formats the speed and the CPU time, each as acemq's / the reference's.
 fn medians(comparison: &Comparison) -> [String; 2] {
     let both = |unit: &str, of: fn(Medians) -> f64| {
         let [ours, theirs] = [comparison.acemq, comparison.reference].map(|way| number(of(way)));

@@ -1,4 +1,4 @@
-//! Where a row's numbers come from.
+//! The command, commit and machine behind a row's results.
 
 use std::fs;
 
@@ -57,7 +57,7 @@ async fn postgres(url: &str) -> Result<String> {
 
 async fn commit() -> Option<String> {
     let commit = git(&["rev-parse", "--short", "HEAD"]).await?;
-    // The report itself is among the documents, and none of them changes a number.
+    // Ignores documentation, which includes the report and cannot affect the results.
     let changes = git(&["status", "--porcelain", "--", ":/", ":/!docs", ":/!*.md"]).await?;
     Some(if changes.is_empty() { commit } else { format!("{commit} with changes") })
 }
@@ -67,7 +67,7 @@ async fn git(arguments: &[&str]) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The command to run again. Addresses may hold passwords and stay out.
+/// Returns the command line without its URLs, which may contain passwords.
 fn command(arguments: impl Iterator<Item = String>) -> String {
     let mut command = "./bench".to_owned();
     let mut secret = false;

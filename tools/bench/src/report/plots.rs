@@ -8,7 +8,7 @@ use crate::{
     stats::Estimate,
 };
 
-/// Ratios of time are turned round, so that further right is faster in every row.
+/// Time ratios are inverted, so that further right is faster in every row.
 pub(super) fn speed(rows: &[(&str, &Comparison)]) -> Result<String> {
     let ratios = rows.iter().map(|&(label, comparison)| {
         let Estimate { median, low, high, .. } = comparison.ratio;

@@ -86,7 +86,7 @@ async fn records(bench: &Bench) -> Result<Vec<OutboxRecord>> {
     Ok(records)
 }
 
-/// Afterwards the outbox has to hold every record; the next reading finds empty tables.
+/// Checks that the outbox holds every record, and empties the tables for the next reading.
 async fn reading(
     bench: &Bench,
     outbox: &Outbox<Postgres>,

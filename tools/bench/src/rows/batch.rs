@@ -38,7 +38,7 @@ const SINGLE_HANDLERS: usize = 8;
 const PREFETCH: u16 = 300;
 const RELAY_BATCH: usize = 500;
 
-/// What the batch consumer is compared with.
+/// The batch consumer's reference.
 #[derive(Clone, Copy)]
 enum Reference {
     Single,
@@ -135,7 +135,7 @@ async fn by_hand(orders: &Orders, channel: Channel, queue: &str, messages: usize
     let commit = |batch| commit(orders, &statements, &channel, queue, batch);
     batches.try_for_each_concurrent(BATCH_HANDLERS, commit).await?;
     channel.basic_cancel(tag, BasicCancelOptions::default()).await?;
-    // The broker has every ack when it answers.
+    // The reply proves that the broker has every ack.
     channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
     Ok(channel.close(200, "OK".into()).await?)
 }

@@ -1,4 +1,4 @@
-//! What a claim costs beside rows that are not claimed.
+//! The cost of a claim in a table with many other rows.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ async fn against_few(
     .await
 }
 
-/// Times the claiming of records, and gives them back.
+/// Times claiming records, then releases them.
 async fn reading(outbox: &Outbox<Postgres>, records: usize) -> Result<Reading> {
     let took = timed(claim(outbox.store.clone(), records)).await?;
     outbox.give_all_back().await?;

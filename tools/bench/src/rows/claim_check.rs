@@ -1,4 +1,4 @@
-//! Large payloads that go through a directory, while their keys go through the broker.
+//! Large payloads stored in a directory, with their keys sent through the broker.
 
 use std::{
     fs::{self, File},
@@ -25,7 +25,7 @@ const ABOUT: &str = "payloads of 256 KiB sent one after the other with `ClaimChe
     directory synced, its key published and confirmed; the file read before the ack";
 
 const PAYLOAD: usize = 256 * 1024;
-/// What a body begins with that holds a key.
+/// The prefix of a claim-check frame that holds a key.
 const STORED: &[u8] = &[0xAC, 0x01, 0x01];
 
 pub(super) fn rows() -> Vec<Row> {

@@ -1,4 +1,4 @@
-//! What a codec costs over the crate underneath, for bodies of about a KiB.
+//! A codec's overhead over its underlying crate, for bodies of about 1 KiB.
 
 use std::{hint::black_box, sync::Arc};
 

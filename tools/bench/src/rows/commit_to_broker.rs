@@ -1,4 +1,4 @@
-//! How long a committed record takes until a consumer has it.
+//! The latency from an outbox commit to the consumer.
 
 use std::{
     cell::RefCell,
@@ -43,7 +43,7 @@ const QUANTILES: [(f64, Figure); 2] =
 const EVERY: Duration = Duration::from_millis(5);
 const WARM_UP: usize = 20;
 
-/// How a relay hears of a record.
+/// How a relay is notified of a new record.
 #[derive(Clone, Copy, PartialEq)]
 enum Signal {
     Notify,
@@ -83,7 +83,7 @@ async fn run(bench: &Bench, signal: Signal) -> Result<Vec<Finding>> {
     })
     .await?;
     let comparison = Comparison::of(Measure::Time { at_most: None }, bench.messages, pairs)?;
-    // The first round has warmed up.
+    // The first round is a warm-up.
     let ours = ours.into_inner().split_off(1);
     let figures = QUANTILES
         .map(|(share, figure)| figure.of(ours.iter().map(|it| it.quantile(share) * 1e3).collect()));
@@ -206,7 +206,7 @@ struct Writer<W> {
 }
 
 impl<W: Fn()> Writer<W> {
-    /// Gives the id of a new record, and when it was committed.
+    /// Commits a record and returns its id and commit time.
     async fn commit(&self) -> Result<(String, Instant)> {
         let record = self.publisher.record(&body()).await?;
         let mut transaction = self.pool.begin().await?;

@@ -77,7 +77,7 @@ pub(crate) fn consumer(
         .declare(false)
 }
 
-/// Consumes that many payloads of that size.
+/// Consumes `messages` payloads of `size` bytes.
 pub(super) async fn handle_all(
     consumer: ConsumerBuilder<Bytes, impl Decode<Bytes>>,
     messages: usize,
@@ -97,7 +97,7 @@ pub(super) async fn handle_all(
     close(&consumer, messages).await
 }
 
-/// Closes a consumer, which has to have acknowledged that many messages.
+/// Closes a consumer and checks that it acknowledged `messages` messages.
 pub(crate) async fn close(consumer: &Consumer, messages: usize) -> Result<()> {
     consumer.close().await?;
     let counters = consumer.counters();

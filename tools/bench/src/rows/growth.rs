@@ -33,7 +33,7 @@ const TABLE: &str = "as `relay/by-hand/classic`, with so many published records 
     whose bodies are empty";
 
 const IN_FLIGHT: usize = 1_000;
-const MOST_BYTES: usize = 40_000_000;
+const MAX_BYTES: usize = 40_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
@@ -53,7 +53,7 @@ async fn queues(bench: &Bench) -> Result<Vec<Finding>> {
 
 async fn bodies(bench: &Bench) -> Result<Vec<Finding>> {
     over("bytes of a body", powers_of_ten(2, 7), async |size| {
-        round_trips(bench, 1, bench.messages.min(MOST_BYTES / size), vec![b'.'; size].into()).await
+        round_trips(bench, 1, bench.messages.min(MAX_BYTES / size), vec![b'.'; size].into()).await
     })
     .await
 }
@@ -128,7 +128,7 @@ async fn in_tasks(work: Vec<impl Future<Output = Result<()>> + Send + 'static>) 
     JoinSet::from_iter(work).join_all().await.into_iter().collect()
 }
 
-/// That many messages into each of that many queues, and out again.
+/// Publishes `messages` messages to each of `queues` queues, and consumes them.
 async fn round_trips(
     bench: &Bench,
     queues: usize,
@@ -136,7 +136,7 @@ async fn round_trips(
     body: Bytes,
 ) -> Result<Comparison> {
     let (mq, in_flight) = (&bench.mq, IN_FLIGHT / queues);
-    // The same for all readings: making a hundred takes longer than a reading does.
+    // Shared by all readings, because declaring a hundred takes longer than a reading.
     let queues = try_join_all((0..queues).map(|_| declare(mq, Classic))).await?;
     let comparison = compare(bench, queues.len() * messages, async |way| {
         let trips = queues.iter().cloned().map(|queue| Trip {

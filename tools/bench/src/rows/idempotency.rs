@@ -66,8 +66,7 @@ async fn run(bench: &Bench, tasks: usize) -> Result<Vec<Pair>> {
     pairs
 }
 
-/// Times tasks that share the messages between them; afterwards the table has to hold all keys,
-/// confirmed.
+/// Times tasks that share the messages, and checks that all keys are confirmed.
 async fn reading<W>(
     bench: &Bench,
     pool: &PgPool,
@@ -110,7 +109,7 @@ async fn ours(store: PostgresIdempotency, key: String) -> Result<()> {
     Ok(store.confirm(&lease).await?)
 }
 
-/// The same two statements, as an application would write them.
+/// The same two statements, written with sqlx.
 struct ByHand {
     pool: PgPool,
     claim: String,

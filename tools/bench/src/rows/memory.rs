@@ -1,4 +1,4 @@
-//! The transport inside the process: what is left when the broker costs nothing.
+//! The in-memory transport, which shows the cost without a broker.
 
 use acemq::{Client, testing::MemoryBroker};
 use anyhow::Result;

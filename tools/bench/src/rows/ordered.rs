@@ -1,4 +1,4 @@
-//! Handling in order by key, against handling without an order.
+//! Per-key ordering compared with unordered handling.
 
 use acemq::Client;
 use anyhow::Result;
@@ -17,7 +17,7 @@ const ABOUT: &str = "a consumer that is ordered by a header with 1,000 values wh
 
 const KEYS: usize = 1_000;
 const KEY: &str = "x-key";
-/// How many messages are sent at once.
+/// The number of concurrent sends.
 const AT_ONCE: usize = 500;
 
 pub(super) fn rows() -> Vec<Row> {

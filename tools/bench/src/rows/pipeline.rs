@@ -24,7 +24,7 @@ const ABOUT: &str = "three steps that hand bytes on, one handler each and prefet
 
 const STEPS: [&str; 3] = ["validate", "reserve", "dispatch"];
 const PREFETCH: u16 = 200;
-/// How many are sent in at once.
+/// The number of concurrent sends.
 const IN_FLIGHT: usize = 1_000;
 
 pub(super) fn rows() -> Vec<Row> {
@@ -57,15 +57,15 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
     .await
 }
 
-/// Makes a pipeline that holds all messages at its first step, has them moved to the end, and checks
-/// that none is left.
+/// Creates a pipeline with all messages at its first step, times `measure` and checks that none is
+/// left.
 async fn on_a_pipeline(
     bench: &Bench,
     measure: impl AsyncFn(String) -> Result<Reading>,
 ) -> Result<Reading> {
     let mq = &bench.mq;
     let name = format!("acemq-bench-{}", uuid::Uuid::new_v4());
-    // Started once, so that there are an exchange and queues.
+    // Started once to declare the exchange and queues.
     let entry = start(mq, &name, true, |_| std::future::ready(Ok(()))).await?;
     entry.close().await?;
     let body = body();
@@ -121,9 +121,9 @@ where
     mq.pipeline(name)
         .declare(declare)
         .codec(RawBytes::default())
-        .step(first, hand_on)
+        .step(first, forward)
         .prefetch(PREFETCH)
-        .step(second, hand_on)
+        .step(second, forward)
         .prefetch(PREFETCH)
         .last(third, last)
         .prefetch(PREFETCH)
@@ -131,6 +131,6 @@ where
         .await
 }
 
-async fn hand_on(message: Message<Bytes>) -> Result<Option<Bytes>, HandlerError> {
+async fn forward(message: Message<Bytes>) -> Result<Option<Bytes>, HandlerError> {
     Ok(Some(message.into_payload()))
 }

@@ -59,7 +59,7 @@ async fn of_program(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Re
     commit_all(bench, outbox, queue).await?;
     let before = CpuTime::of(process)?;
     let took = watch(bench, queue).await?;
-    // With that of watching, which the library's has in it too.
+    // Includes the CPU time of polling the queue, as the library's reading does.
     let cpu_seconds = took.cpu_seconds + CpuTime::of(process)?.seconds_since(&before);
     program::stop(relay).await?;
     Ok(Reading { cpu_seconds, ..took })

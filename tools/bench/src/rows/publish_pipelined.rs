@@ -23,7 +23,7 @@ const ENVELOPE: &str = "lapin publishing messages with the headers, id and conte
     that acemq's wire format requires, against lapin publishing bare bodies, both with 1,000 \
     confirms in flight: what the format costs, whoever writes it";
 
-/// What `send_all` has in flight unless told otherwise.
+/// The default number of confirms that `send_all` has in flight.
 const IN_FLIGHT: usize = 1_000;
 
 pub(super) fn rows() -> Vec<Row> {

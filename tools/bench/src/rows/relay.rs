@@ -36,12 +36,12 @@ const PUBLISHED: &str = "a running relay with batches of 1,000 and 1,000,000 pub
     records in its table, against the same with none";
 
 pub(super) const BATCH: usize = 1_000;
-/// What the raw client has in flight.
+/// The raw client's confirms in flight.
 const IN_FLIGHT: usize = 1_000;
-/// How often the relay is asked whether it is done.
-const LOOK: Duration = Duration::from_millis(1);
-/// How many records more the relay has than the one that takes one by one.
-const MORE: usize = 40;
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The one-by-one reference gets this many times fewer records.
+const ONE_BY_ONE_DIVISOR: usize = 40;
 const MANY_PUBLISHED: usize = 1_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
@@ -115,7 +115,7 @@ async fn one_by_one<DB: SqlDatabase + OneByOne>(
     kind: QueueKind,
     outbox: &Outbox<DB>,
 ) -> Result<Vec<Pair>> {
-    let messages = bench.messages.div_ceil(MORE);
+    let messages = bench.messages.div_ceil(ONE_BY_ONE_DIVISOR);
     alternate(
         bench.rounds,
         async || {
@@ -214,7 +214,7 @@ where
     .await
 }
 
-/// Times the draining of an outbox that holds all messages; afterwards the queue has to hold them.
+/// Times draining an outbox, and checks that the queue holds all messages.
 async fn reading<DB: SqlDatabase, W>(
     bench: &Bench,
     kind: QueueKind,
@@ -235,10 +235,10 @@ where
 }
 
 async fn drain(mq: Client, store: impl OutboxStore, messages: usize) -> Result<()> {
-    let relay = OutboxRelay::builder(&mq, store).batch(BATCH).poll(LOOK).start();
+    let relay = OutboxRelay::builder(&mq, store).batch(BATCH).poll(POLL_INTERVAL).start();
     while relay.published() < messages as u64 {
         ensure!(relay.failed() == 0, "{} records failed", relay.failed());
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(relay.close().await?)
 }

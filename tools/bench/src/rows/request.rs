@@ -67,7 +67,7 @@ async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
     .await
 }
 
-/// Runs work in a task, as an application would; it gives the time of each request.
+/// Runs `work` in a task, as an application would, and scales its median request time to a reading.
 async fn median(work: impl Future<Output = Result<Vec<f64>>> + Send + 'static) -> Result<Reading> {
     let (reading, mut times) = timed_with_output(work).await?;
     times.sort_by(f64::total_cmp);
@@ -81,13 +81,13 @@ async fn with_acemq(bench: &Bench, queue: &str) -> Result<Reading> {
     let builder = other.consumer::<Bytes>(queue).codec(RawBytes::default());
     let builder = builder.prefetch(PREFETCH).declare(false);
     let responder = builder.respond_in(RawBytes::default(), handler).await?;
-    let reading = median(ask(bench.mq.clone(), queue.to_owned(), bench.messages)).await?;
+    let reading = median(send_requests(bench.mq.clone(), queue.to_owned(), bench.messages)).await?;
     responder.close().await?;
     other.close().await?;
     Ok(reading)
 }
 
-async fn ask(mq: Client, queue: String, requests: usize) -> Result<Vec<f64>> {
+async fn send_requests(mq: Client, queue: String, requests: usize) -> Result<Vec<f64>> {
     let requester = mq.requester().await?;
     let to = requester
         .to::<Bytes, Bytes>("", queue)
@@ -131,7 +131,7 @@ async fn by_hand(bench: &Bench, queue: &str) -> Result<Reading> {
         let mut times = Vec::with_capacity(requests);
         for _ in 0..requests {
             let started = Instant::now();
-            ask_by_hand(&channel, &queue, &reply_queue, &mut replies).await?;
+            request_by_hand(&channel, &queue, &reply_queue, &mut replies).await?;
             times.push(started.elapsed().as_secs_f64());
         }
         Ok(times)
@@ -144,7 +144,7 @@ async fn by_hand(bench: &Bench, queue: &str) -> Result<Reading> {
     Ok(reading)
 }
 
-/// A connection by lapin, and its channel with confirms.
+/// A lapin connection and its confirm-mode channel.
 struct ByHand {
     connection: Connection,
     publishing: Arc<Channel>,
@@ -166,7 +166,7 @@ impl ByHand {
     }
 }
 
-async fn ask_by_hand(
+async fn request_by_hand(
     channel: &Channel,
     queue: &str,
     reply_queue: &str,
@@ -196,7 +196,7 @@ async fn answer(channel: &Channel, request: Delivery) -> Result<()> {
     ack(&request)
 }
 
-/// No ack is waited for on its own.
+/// Sends an ack without awaiting it.
 fn ack(delivery: &Delivery) -> Result<()> {
     // The first poll queues the frame.
     if let Some(acked) = delivery.ack(BasicAckOptions::default()).now_or_never() {
@@ -213,7 +213,7 @@ fn correlation(delivery: &Delivery) -> Result<String> {
     }
 }
 
-/// What acemq's messages carry.
+/// Builds the same properties and headers as acemq.
 fn properties<const N: usize>(
     id: &str,
     correlation_id: &str,

@@ -1,4 +1,4 @@
-//! A message fails, waits, comes again and is handled.
+//! Retries: each message fails once, waits and succeeds.
 
 use std::{
     sync::{
@@ -112,7 +112,7 @@ async fn reading(bench: &Bench, waits: Waits, way: Way) -> Result<Reading> {
     let policy = RetryPolicy::fixed(2, WAIT).jitter(0.0);
     let policy = if rung.is_some() { policy.wait_in_broker_from(WAIT) } else { policy };
     let builder = || consumer(mq, &queue, MANY_HANDLERS).retry(policy.clone());
-    // Started once, so that both ways find the same queues.
+    // Started once, so that both sides find the same queues.
     start(builder().declare(true), Countdown::new(messages)).await?.close().await?;
     send_all(mq.clone(), queue.clone(), messages).await?;
     let took = match way {

@@ -1,4 +1,4 @@
-//! How long a scheduler takes over messages that are all due at once.
+//! The scheduler's throughput when all messages are due at once.
 
 use std::time::Duration;
 
@@ -22,14 +22,14 @@ const ABOUT: &str = "a scheduler moves messages that are all due to their queue,
     lapin that takes the schedule's headers off, publishes each where they say and acknowledges it \
     when that is confirmed; prefetch 200; from subscribing until the broker has every ack";
 
-/// At 200 µs it is 5,000 messages a second.
+/// 200 µs is 5,000 messages per second.
 const SHARE: Figure = figure("time for each message", "µs", Some(200.0));
 
 const DUE: &str = "acemq.schedule.due";
-/// How many are put there at once.
+/// The number of concurrent sends.
 const IN_FLIGHT: usize = 1_000;
-/// How often the scheduler is asked how far it is.
-const LOOK: Duration = Duration::from_millis(1);
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(super) fn rows() -> Vec<Row> {
     let row = |kind| {
@@ -64,7 +64,7 @@ async fn reading(bench: &Bench, kind: QueueKind, way: Way) -> Result<Reading> {
 async fn with_acemq(mq: Client, messages: usize) -> Result<()> {
     let scheduler = mq.scheduler().prefetch(PREFETCH).declare(false).await?;
     while scheduler.counters().delivered < messages as u64 {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let counters = scheduler.counters();
     ensure!(counters.undelivered + counters.hops + counters.rejected == 0, "{counters:?}");
@@ -91,7 +91,7 @@ async fn deliver(channel: &Channel, due: Delivery) -> Result<()> {
     raw::send(channel, &queue, &due.data, due.properties.with_headers(headers)).await
 }
 
-/// Puts messages where a scheduler finds them, as they come out of the queues in which they waited.
+/// Fills the due queue with messages as they leave the delay queues.
 async fn fill(mq: &Client, queue: &str, messages: usize) -> Result<()> {
     mq.scheduler().moves(false).await?.close().await?;
     let (due, body) = (publisher(mq, DUE.to_owned()), body());

@@ -1,7 +1,7 @@
-//! What a listener costs: the same work with and without one.
+//! The cost of a metrics recorder or tracing subscriber.
 //!
-//! A global listener cannot be taken away again, so each reading has a thread of its own, with its
-//! own listener, runtime and client.
+//! A global one cannot be uninstalled, so each reading runs on a new thread with a local listener,
+//! runtime and client.
 
 use std::sync::{
     Arc,
@@ -61,7 +61,7 @@ async fn compare(bench: &Bench, url: &str, listened: Way) -> Result<Vec<Pair>> {
     let messages = bench.messages;
     let reading = |way: Way| {
         let reading = std::thread::scope(|scope| scope.spawn(|| way(url, messages)).join());
-        // Else `tracing` goes on asking for a subscriber that is gone.
+        // Otherwise `tracing` keeps the dropped subscriber's callsites enabled.
         tracing::callsite::rebuild_interest_cache();
         reading.map_err(|_| anyhow!("a reading panicked"))?
     };

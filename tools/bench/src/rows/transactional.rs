@@ -22,14 +22,14 @@ const ABOUT: &str = "`start_in_transaction` with a handler that inserts an order
 const UNGUARDED: &str = "as `exactly-once/8-handlers`, against a reference that neither bounds its \
     wait for the lock nor checks that the transaction is alive: what these two guards cost";
 
-/// What the reference runs.
+/// The statements that the reference runs.
 #[derive(Clone, Copy, PartialEq)]
 enum Statements {
     Same,
     Unguarded,
 }
 
-/// What both ways work on.
+/// The state shared by both sides.
 struct Shop {
     tables: Orders,
     handlers: usize,

@@ -1,4 +1,4 @@
-//! Relays written by hand on lapin and sqlx, for the very same rows.
+//! Reference relays on lapin and sqlx, for the same table.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,7 +17,7 @@ use sqlx::{
 use super::BATCH;
 use crate::raw::{PERSISTENT, send};
 
-/// The columns that a message is made of.
+/// The columns needed to build a message.
 const COLUMNS: &str = "id, routing_key, body, content_type, headers";
 
 /// A row, in the order of [`COLUMNS`].
@@ -56,7 +56,7 @@ pub(super) trait OneByOne: sqlx::Database {
     ) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// Where a claim is one statement that returns the row.
+/// Implements [`OneByOne`] for databases that claim and return a row in one statement.
 macro_rules! claim_in_one_statement {
     ($database:ty, $now:literal, $later:literal, $skip:literal) => {
         impl OneByOne for $database {
@@ -156,8 +156,8 @@ impl OneByOne for MySql {
     }
 }
 
-/// The best that we found for PostgreSQL: batches, many confirms in flight, and the next claim and
-/// the last mark while a batch is published.
+/// The fastest relay that we found for PostgreSQL: batches with pipelined confirms, overlapped with
+/// the next claim and the previous mark.
 pub(crate) async fn in_batches(
     channel: Arc<Channel>,
     pool: PgPool,
@@ -169,9 +169,9 @@ pub(crate) async fn in_batches(
     Ok(())
 }
 
-/// Publishes batches until none is left, and says how many records they had.
+/// Publishes batches until none is left, and returns the number of records.
 pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Result<usize> {
-    // Left alone, PostgreSQL takes a bitmap of all that was ever published after a while.
+    // Otherwise PostgreSQL eventually picks a bitmap scan over all published rows.
     let by_index = "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_seqscan = off; \
         SET LOCAL enable_sort = off; SET LOCAL jit = off; ";
     let claim = format!(
@@ -201,7 +201,7 @@ pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Resu
     pipelined(channel, claim_batch, mark_batch).await
 }
 
-/// The same for MySQL: a batch is read and leased in one transaction, which skips locked rows.
+/// The same for MySQL. A batch is read and leased in one transaction that skips locked rows.
 pub(super) async fn in_batches_on_mysql(
     channel: Arc<Channel>,
     pool: Pool<MySql>,
