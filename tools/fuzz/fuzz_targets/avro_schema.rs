@@ -4,7 +4,7 @@ use acemq::Avro;
 use acemq_fuzz::{Tree, decode, encode};
 use libfuzzer_sys::fuzz_target;
 
-// A schema, as a registry may hand it out; then a zero byte and a body.
+// The input is a schema, a zero byte and a body.
 fuzz_target!(|input: &[u8]| {
     let mut parts = input.splitn(2, |byte| *byte == 0);
     let Some(Ok(schema)) = parts.next().map(str::from_utf8) else { return };

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use acemq::{OutboxRecord, StoredRecord};
 use libfuzzer_sys::fuzz_target;
 
-// By path: they are private, and need nothing of sqlx.
+// Included by path, because these modules are private. They do not need sqlx.
 #[path = "../../acemq-sql/src/body.rs"]
 mod body;
 #[expect(dead_code, reason = "only times as text are parsed")]
@@ -31,7 +31,7 @@ fuzz_target!(|column: &[u8]| {
     assert_eq!(body::read(written.into_bytes(), encoding).as_deref(), Ok(column));
 
     let Ok(text) = str::from_utf8(column) else { return };
-    // Any time may be read; only the present is written.
+    // Any time can be read, but only current times are written.
     if let Some(written) =
         timestamp::parse(text).filter(|at| *at >= UNIX_EPOCH).map(timestamp::text)
     {

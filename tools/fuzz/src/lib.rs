@@ -1,5 +1,4 @@
-//! What the targets share: payloads that nest and have something of every kind, and what has to
-//! hold whatever a body is.
+//! The payload types and invariants that the fuzz targets share.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -8,12 +7,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use tokio::runtime::{Builder, Runtime};
 
-/// For what needs a clock or a task.
+/// For code that needs a timer or a task.
 pub static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     Builder::new_current_thread().enable_time().build().expect("a runtime without I/O")
 });
 
-/// Nests as deep as a format lets it.
+/// A payload that nests as deeply as the format allows.
 #[derive(Serialize, Deserialize, Debug, Default)]
 pub struct Tree {
     #[serde(default)]
@@ -36,18 +35,18 @@ impl PartialEq for Tree {
     }
 }
 
-/// Reads a body; nothing where it is refused.
+/// Decodes a body, or returns `None` if it is rejected.
 pub fn decode<T, C: Decode<T>>(codec: &C, body: &[u8]) -> Option<T> {
     let body = Bytes::copy_from_slice(body);
     wait(codec.decode(body, None)).ok()
 }
 
-/// Writes a payload; nothing where it has no form.
+/// Encodes a payload, or returns `None` if the format cannot represent it.
 pub fn encode<C: Encode<Tree>>(codec: &C, payload: &Tree) -> Option<Bytes> {
     wait(codec.encode(payload)).ok()
 }
 
-/// What was read can be written, and is read again as the same, or is refused.
+/// Checks that a decoded value round-trips, unless encoding rejects it.
 pub fn round_trip<C: Decode<Tree> + Encode<Tree>>(codec: &C, body: &[u8]) {
     let Some(read) = decode(codec, body) else { return };
     let Some(written) = encode(codec, &read) else { return };
@@ -56,13 +55,13 @@ pub fn round_trip<C: Decode<Tree> + Encode<Tree>>(codec: &C, body: &[u8]) {
     assert_eq!(again.ok(), Some(read), "written as {written:?}");
 }
 
-/// Reads a body of no shape in particular.
+/// Decodes a body without a target type.
 pub fn any_value<C: Decode<IgnoredAny>>(codec: &C, body: &[u8]) {
     let _ = decode::<IgnoredAny, _>(codec, body);
 }
 
-/// Stores in memory answer at once. What asks them bounds that by tokio's clock all the same, which
-/// there is only inside of a runtime.
+/// Polls `work` once. In-memory stores complete immediately, but their callers' timeouts need a
+/// runtime.
 fn wait<T>(work: impl Future<Output = T>) -> T {
     let _inside = RUNTIME.enter();
     futures_util::FutureExt::now_or_never(work).expect("it waits for nothing")
