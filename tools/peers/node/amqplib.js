@@ -22,7 +22,7 @@ async function measured(work) {
 }
 
 async function withChannel(job, work) {
-  // amqplib leaves Nagle's algorithm on unless it is told.
+  // amqplib leaves Nagle's algorithm on by default.
   const connection = await amqplib.connect(job.broker, { noDelay: true });
   const channel = await connection.createConfirmChannel();
   channel.on("return", () => assert.fail("a message was returned"));

@@ -10,7 +10,7 @@ import uvloop
 
 
 def serve(**kinds):
-    """Does jobs until the input ends."""
+    """Runs jobs until standard input is closed."""
     while line := sys.stdin.readline():
         job = SimpleNamespace(**json.loads(line))
         job.body = job.body.encode()
@@ -34,7 +34,7 @@ async def _exchange(said, expected):
 
 
 async def for_each_message(job, send):
-    """Sends once for each message, with a window's worth under way."""
+    """Sends each message, with up to `window` sends in flight."""
     messages = iter(range(job.messages))
 
     async def sender():
@@ -54,7 +54,7 @@ class Tally:
         self._complete = asyncio.Event()
 
     async def handle(self):
-        """Counts a delivery, once the clock runs."""
+        """Waits for the measurement to start, then counts a delivery."""
         if not self._started.is_set():
             self._delivered.set()
             await self._started.wait()
@@ -63,7 +63,7 @@ class Tally:
             self._complete.set()
 
     async def measure(self):
-        """Has a consumer measured from its first delivery to its last."""
+        """Measures a consumer from its first delivery to its last."""
         await self._delivered.wait()
         async with measured():
             self._started.set()

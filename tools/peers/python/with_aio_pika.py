@@ -47,7 +47,7 @@ async def consume(job):
 
 
 async def request(job):
-    """By hand: aio-pika's own RPC pickles keyword arguments and declares queues of its own."""
+    """By hand: aio-pika's own RPC pickles keyword arguments and declares extra queues."""
     replies = asyncio.Queue()
 
     async def answer(message):

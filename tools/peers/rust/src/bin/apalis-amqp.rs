@@ -34,7 +34,7 @@ async fn work(job: Job) -> Result<()> {
 }
 
 async fn publish(mut backend: AmqpBackend<String>, job: &Job) -> Result<()> {
-    // A task is transient unless its metadata says otherwise.
+    // A task is transient unless its metadata sets the delivery mode.
     let mut persistent = MetadataStore::new();
     persistent.insert("delivery_mode", "2")?;
     let text = job.text()?;

@@ -35,7 +35,7 @@ async fn publish(connection: Arc<Connection>, job: &Job) -> Result<()> {
 
 async fn consume(connection: Arc<Connection>, job: &Job) -> Result<()> {
     let retry = RetryConfig::linear(2, Duration::from_millis(job.retry_millis));
-    // Its default acknowledges after the handler; with `manual_ack` nothing ever does.
+    // By default it acknowledges after the handler. With `manual_ack`, it never does.
     let consumer = Consumer::builder(connection, &job.queue)
         .with_prefetch(job.window)
         .with_retry(retry)

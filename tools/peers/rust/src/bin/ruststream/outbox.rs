@@ -1,8 +1,8 @@
 //! An outbox on ruststream-sqlx.
 //!
-//! What that crate calls its outbox records a message as it is published, outside the
-//! application's transaction. For a record that commits with an order, its guide on relaying
-//! takes a table that is a queue and a subscriber that publishes the rows; so does this.
+//! That crate's own outbox records a message as it is published, outside the application's
+//! transaction. For a record that commits with an order, its relaying guide uses a queue table and
+//! a subscriber that publishes the rows. This follows the guide.
 
 use std::{convert::Infallible, num::NonZeroUsize, sync::Arc};
 
