@@ -73,16 +73,16 @@ fn booking(world: &World, store: SqliteSagaStore) -> acemq::Result<Booking> {
             Ok((trip, transaction)) // the payment and the saga's progress commit together
         }
     };
-    let patiently = RetryPolicy::fixed(3, Duration::from_millis(50));
+    let retry = RetryPolicy::fixed(3, Duration::from_millis(50));
     Saga::durable("booking", store)
         .lease(Duration::from_secs(1)) // after a crash, trips resume when this expires
         .step("flight", book("flight"))
         .compensate_with(cancel("flight"))
-        .compensation_retry(patiently.clone())
+        .compensation_retry(retry.clone())
         .when_in_doubt(cancel("flight"))
         .step("hotel", book("hotel"))
         .compensate_with(cancel("hotel"))
-        .compensation_retry(patiently)
+        .compensation_retry(retry)
         .when_in_doubt(cancel("hotel"))
         .step_in_transaction("payment", pay)
         .build()
@@ -99,7 +99,7 @@ async fn main() -> Result<()> {
 
     for number in 1..=trips {
         let mut transaction = world.pool().begin().await?;
-        world::write_down(&mut transaction, number).await?;
+        world::insert_trip(&mut transaction, number).await?;
         let _ = booking.begin(&mut transaction, &number.to_string(), &Trip { number }).await?;
         transaction.commit().await?;
     }
@@ -125,7 +125,7 @@ async fn report(booking: &Booking, world: &World) -> Result<()> {
             let reason = step.compensation.failure.as_deref().unwrap_or("it is in doubt");
             println!("trip {} needs attention: {}: {reason}", trip.id, step.name);
         }
-        let [flight, hotel, payment] = world.books(&trip.id).await?;
+        let [flight, hotel, payment] = world.records(&trip.id).await?;
         let is_right = match trip.status {
             SagaStatus::Completed => flight && hotel && payment,
             SagaStatus::Compensated => !flight && !hotel && !payment,
@@ -133,7 +133,7 @@ async fn report(booking: &Booking, world: &World) -> Result<()> {
         };
         ensure!(
             is_right,
-            "the books of trip {} are wrong: {:?}",
+            "the records of trip {} are wrong: {:?}",
             trip.id,
             [flight, hotel, payment]
         );

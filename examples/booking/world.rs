@@ -83,7 +83,7 @@ impl World {
     }
 
     /// Whether a trip's flight, hotel and payment are recorded. Fails if it was paid twice.
-    pub(crate) async fn books(&self, trip: &str) -> Result<[bool; 3]> {
+    pub(crate) async fn records(&self, trip: &str) -> Result<[bool; 3]> {
         let mut found = [false; 3];
         for (place, sql) in [
             (0, "SELECT count(*) FROM bookings WHERE key = $1 AND state = 'booked'"),
@@ -111,7 +111,7 @@ impl World {
 }
 
 /// The application's write that commits with the start of the saga.
-pub(crate) async fn write_down(
+pub(crate) async fn insert_trip(
     transaction: &mut Transaction<'_, Sqlite>,
     number: u32,
 ) -> sqlx::Result<()> {

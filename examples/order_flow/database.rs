@@ -178,7 +178,7 @@ pub async fn charge_account<DB: Database>(
     DB::run(connection, format!("{sql}{}", DB::ADD), &values).await
 }
 
-/// Notes that an order could not be charged.
+/// Records that an order could not be charged.
 pub async fn insert_failure<DB: Database>(
     connection: &mut DB::Connection,
     order_id: &str,
@@ -197,9 +197,9 @@ pub struct Totals {
     pub payments: u64,
     pub dead_lettered: u64,
     pub parked: u64,
-    /// What the charged orders cost.
+    /// The total price of the charged orders.
     pub due_cents: u64,
-    /// What their customers were charged.
+    /// The total charged to their customers.
     pub charged_cents: u64,
 }
 

@@ -195,7 +195,7 @@ async fn run<DB: Database>(arguments: Arguments, pool: Pool<DB>) -> Result<()> {
             .declare(false)
             .start(move |message| {
                 let payments = Arc::clone(&payments);
-                async move { payments.note_failure(message).await }
+                async move { payments.record_failure(message).await }
             })
             .await?;
         care.push(consumer);

@@ -58,7 +58,7 @@ impl<DB: Database> Payments<DB> {
     }
 
     /// Records a dead-lettered or parked order and the reason.
-    pub async fn note_failure(&self, message: Message<Bytes>) -> Result<(), HandlerError> {
+    pub async fn record_failure(&self, message: Message<Bytes>) -> Result<(), HandlerError> {
         let parked = message.queue().ends_with(".parked");
         let reason = message.envelope().error().unwrap_or("no reason given");
         let mut connection = self.pool.acquire().await?;

@@ -14,7 +14,7 @@ use crate::{
     shop::{Outcome, Shop},
 };
 
-/// What this run did with the orders of the file.
+/// This run's order counts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     pub read: u64,
@@ -24,12 +24,12 @@ pub struct Tally {
     pub rolled_back: u64,
     /// Duplicates sent on purpose.
     pub sent_twice: u64,
-    /// Attempts made to fail, without the last ones.
+    /// The simulated failures that lead to a retry.
     pub to_retry: u64,
 }
 
 impl Tally {
-    pub fn note(&mut self, order: &Order, outcome: Outcome) {
+    pub fn record(&mut self, order: &Order, outcome: Outcome) {
         self.read += 1;
         match outcome {
             Outcome::KnownAlready => self.known_already += 1,
@@ -73,7 +73,7 @@ pub struct Report {
     handled_per_second: f64,
     p50_milliseconds: f64,
     p99_milliseconds: f64,
-    /// The sums that do not add up.
+    /// The consistency checks that failed.
     wrong: Vec<String>,
 }
 
@@ -118,7 +118,7 @@ impl Run {
         }
     }
 
-    /// Whether no earlier run was on this database.
+    /// Whether this is the first run on this database.
     fn is_first(&self) -> bool {
         self.before.orders == 0
     }
@@ -169,7 +169,7 @@ impl Run {
         );
         sum("cents charged = cents due", totals.charged_cents, totals.due_cents);
         if self.is_first() {
-            // A real broker promises at least once: after a lost connection there may be more.
+            // A real broker delivers at least once, so a lost connection can raise these counts.
             let counted =
                 |actual: u64, due: u64| if self.in_memory { actual } else { actual.min(due) };
             sum("published = placed", counted(published, tally.placed), tally.placed);
@@ -214,7 +214,7 @@ impl Report {
         println!("{:<26}{:>10.1} ms", "commit to handled, p99", self.p99_milliseconds);
     }
 
-    /// An error when the numbers do not add up.
+    /// Fails if a consistency check failed.
     pub fn check(&self) -> Result<()> {
         ensure!(self.wrong.is_empty(), "the numbers do not add up:\n  {}", self.wrong.join("\n  "));
         Ok(())

@@ -28,7 +28,7 @@ pub struct Shop<DB: Database> {
     pub in_flight: InFlight,
 }
 
-/// What became of an order.
+/// The result of placing an order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Placed,
@@ -110,7 +110,7 @@ pub async fn place_all<DB: Database>(shop: &Arc<Shop<DB>>, orders: Orders) -> Re
             while let Some(order) = next() {
                 let order = order?;
                 let outcome = shop.place(&order).await?;
-                tally.lock().unwrap_or_else(PoisonError::into_inner).note(&order, outcome);
+                tally.lock().unwrap_or_else(PoisonError::into_inner).record(&order, outcome);
             }
             anyhow::Ok(())
         });

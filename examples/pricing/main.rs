@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 const QUEUE: &str = "pricing.requests";
 
-/// Asks a pricing service what articles cost.
+/// Requests article prices from a pricing service.
 #[derive(Parser)]
 struct Arguments {
     /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.

@@ -32,7 +32,7 @@ use tokio::net::TcpListener;
 /// Takes orders over HTTP and packs them.
 #[derive(Parser)]
 struct Arguments {
-    /// Where to listen.
+    /// The address to listen on.
     #[arg(long, default_value = "127.0.0.1:3000")]
     listen: String,
     /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
@@ -107,8 +107,8 @@ async fn main() -> Result<()> {
     let listener = TcpListener::bind(&arguments.listen).await?;
     println!("listening on http://{}", listener.local_addr()?);
 
-    // Requests finish first, then the relay, then the consumer. Events that are committed but not
-    // yet published go out after the next start.
+    // Requests finish first, then the relay, then the consumer. Committed events that are still
+    // unpublished are published after the next start.
     let serve = |stop| axum::serve(listener, service).with_graceful_shutdown(stop);
     Ok(running.serving(serve).await?)
 }

@@ -33,7 +33,7 @@ fn booking(folder: &tempfile::TempDir, arguments: &[&str]) -> Command {
     command
 }
 
-/// What a run says that is let to its end.
+/// Runs the example to completion and returns its output.
 fn finish(folder: &tempfile::TempDir, arguments: &[&str]) -> String {
     let output = booking(folder, arguments).output().expect("run the example");
     let log = String::from_utf8_lossy(&output.stderr);
@@ -56,7 +56,7 @@ fn killed_at_every_step_in_turn_it_ends_with_nothing_unresolved() {
             .stderr(Stdio::null())
             .spawn()
             .expect("run the example");
-        // Kept until it is killed: it would stop by itself where nobody reads any more.
+        // Kept open until the kill, because a closed pipe would end the process.
         let mut said = BufReader::new(child.stdout.take().expect("its output")).lines();
         let arrived = said.by_ref().map_while(Result::ok).any(|line| line == format!("at {point}"));
         assert!(arrived, "it never came to {point:?}");
@@ -77,7 +77,7 @@ fn killed_anywhere_again_and_again_it_ends_with_nothing_unresolved() {
             .stderr(Stdio::null())
             .spawn()
             .expect("run the example");
-        // There is nothing to wait for: it is to be killed at whatever it does then.
+        // A fixed sleep, because the kill should hit an arbitrary point.
         std::thread::sleep(Duration::from_millis(40 + 60 * (life * 7 % 12)));
         if child.try_wait().expect("look at it").is_some() {
             break;

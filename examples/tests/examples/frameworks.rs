@@ -1,4 +1,4 @@
-//! Runs the examples of acemq beside a framework.
+//! Runs the framework integration examples.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -30,12 +30,12 @@ impl WebShop {
         Self { program, address, said }
     }
 
-    /// Posts an order and gives the status of the answer.
+    /// Posts an order and returns the response status.
     fn post(&self, order: &str) -> u16 {
         self.ask("POST /orders", order).0
     }
 
-    /// Gets a path, and gives the status of the answer and what is in it.
+    /// Gets a path and returns the response status and body.
     fn get(&self, path: &str) -> (u16, String) {
         self.ask(&format!("GET {path}"), "")
     }
@@ -81,7 +81,7 @@ fn an_order_of_a_web_service_and_its_event_commit_with_the_request() {
     assert_eq!(shop.post(r#"{"id": "o-1", "item": "a lamp"}"#), 409, "the id is taken");
     assert_eq!(shop.post(r#"{"id": "o-2"}"#), 422, "an item is missing");
     assert_eq!(shop.post(r#"{"id": "o-3", "item": "a chair"}"#), 201);
-    // Nothing of the orders between that were refused.
+    // The rejected orders in between were not packed.
     assert_eq!(shop.says(), "packing a chair for order o-3");
 }
 

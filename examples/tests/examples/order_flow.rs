@@ -43,7 +43,7 @@ fn number(numbers: &Value, name: &str) -> u64 {
     numbers[name].as_u64().unwrap_or_else(|| panic!("{name} is no number in {numbers}"))
 }
 
-/// What the shipped orders come to, when each is placed once.
+/// The expected counts for one pass over the bundled orders.
 const SHIPPED: [(&str, u64); 8] = [
     ("placed", 996),
     ("rolled_back", 4),
@@ -190,7 +190,7 @@ fn what_is_wrong_is_said_and_the_program_fails() {
     }
 }
 
-/// Runs a test on the shared broker and an empty database of each kind, where there are such.
+/// Runs a test on the shared broker and an empty database of each available kind.
 fn on_real_servers(test: impl Fn(&str, &str)) {
     let runtime = tokio::runtime::Runtime::new().expect("start a runtime");
     let Some(broker) = testkit::amqp_url() else { return };
