@@ -1,4 +1,4 @@
-//! lapin by hand on a pool of connections. A job takes one and keeps its channel.
+//! lapin on a deadpool connection pool. Each job uses one connection and one channel.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use contest::{Job, Kind, measured};
