@@ -1,5 +1,4 @@
-//! Calling a function of the user's: bounded in time, unharmed by a panic, and again where that is
-//! asked for.
+//! Calls a step function with a timeout, panic isolation and retries.
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -7,15 +6,15 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::failure::{Part, StepFailure};
+use super::failure::{StepFailure, StepPhase};
 use crate::{
     error::{HandlerError, panic_text},
     retry::RetryPolicy,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often something is tried, and how long an attempt may take.
+/// The retry policy and per-attempt timeout of a step or compensation.
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
     pub(super) retry: RetryPolicy,
@@ -24,29 +23,28 @@ pub(super) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { retry: RetryPolicy::none(), timeout: TIMEOUT }
+        Self { retry: RetryPolicy::none(), timeout: DEFAULT_TIMEOUT }
     }
 }
 
-/// The attempts at one part of a step.
+/// The retry loop of an in-process step or compensation.
 pub(super) struct Attempts<'a> {
     pub(super) saga: &'a str,
     pub(super) step: &'a Arc<str>,
-    pub(super) part: Part,
+    pub(super) phase: StepPhase,
     pub(super) limits: &'a Limits,
 }
 
-/// Why one attempt failed.
-pub(super) struct Failed {
+pub(super) struct AttemptError {
     pub(super) error: HandlerError,
-    /// Whether it may have been done all the same.
+    /// Whether the attempt may have taken effect: it timed out or panicked.
     pub(super) in_doubt: bool,
 }
 
 impl Attempts<'_> {
-    /// Calls until it succeeds or there is nothing left to try. Once `stop` is cancelled an attempt
-    /// that runs is let to its end, and no other begins.
-    pub(super) async fn make<T, Fut>(
+    /// Calls until an attempt succeeds or the retries are exhausted. Cancelling `stop` lets the
+    /// running attempt finish, and prevents further ones.
+    pub(super) async fn run<T, Fut>(
         &self,
         stop: &CancellationToken,
         call: impl Fn() -> Fut,
@@ -55,50 +53,51 @@ impl Attempts<'_> {
         Fut: Future<Output = Result<T, HandlerError>>,
     {
         let Limits { retry, timeout } = self.limits;
-        let began = Instant::now();
+        let started = Instant::now();
         let mut in_doubt = false;
         let mut attempt = 1;
         loop {
-            // Calling it may panic as well, before it returns its future.
-            let failed = match once(*timeout, async { call().await }).await {
-                Ok(made) => return Ok(made),
+            // The async block also catches a panic before the function returns its future.
+            let failed = match guarded(*timeout, async { call().await }).await {
+                Ok(output) => return Ok(output),
                 Err(failed) => failed,
             };
-            // What an earlier attempt may have done is not known any better by now.
+            // A later failure does not rule out an earlier attempt's effect.
             in_doubt |= failed.in_doubt;
             let error = failed.error;
-            let again = !error.is_fatal() && retry.retries(attempt, began.elapsed());
-            if !again || !paused(stop, retry.pause_after(attempt)).await {
+            let may_retry = !error.is_fatal() && retry.retries(attempt, started.elapsed());
+            if !may_retry || !sleep_unless_cancelled(stop, retry.pause_after(attempt)).await {
                 let step = Arc::clone(self.step);
-                return Err(StepFailure::new(step, self.part, attempt, in_doubt, error));
+                return Err(StepFailure::new(step, self.phase, attempt, in_doubt, error));
             }
             tracing::info!(
                 saga = %self.saga, step = %self.step, attempt, %error,
-                "{} failed; retrying", self.part.noun()
+                "{} failed; retrying", self.phase.noun()
             );
             attempt += 1;
         }
     }
 }
 
-/// Makes one attempt.
-pub(super) async fn once<T>(
+/// Runs one attempt. A timeout or panic becomes an in-doubt error.
+pub(super) async fn guarded<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, HandlerError>>,
-) -> Result<T, Failed> {
-    // What is dropped at the limit may panic, too.
+) -> Result<T, AttemptError> {
+    // The timeout is inside `catch_unwind`, because dropping the call may panic too.
     let bounded = async { timeout(limit, call).await };
-    let in_doubt = |text: String| Failed { error: HandlerError::transient(text), in_doubt: true };
+    let in_doubt =
+        |text: String| AttemptError { error: HandlerError::transient(text), in_doubt: true };
     match AssertUnwindSafe(bounded).catch_unwind().await {
-        Ok(Ok(Ok(made))) => Ok(made),
-        Ok(Ok(Err(error))) => Err(Failed { error, in_doubt: false }),
+        Ok(Ok(Ok(output))) => Ok(output),
+        Ok(Ok(Err(error))) => Err(AttemptError { error, in_doubt: false }),
         Ok(Err(_elapsed)) => Err(in_doubt(format!("timed out after {limit:?}"))),
         Err(panic) => Err(in_doubt(format!("it panicked: {}", panic_text(&*panic)))),
     }
 }
 
-/// Waits, and says whether it was let to.
-async fn paused(stop: &CancellationToken, pause: Duration) -> bool {
+/// Returns `false` if `stop` is cancelled first.
+async fn sleep_unless_cancelled(stop: &CancellationToken, pause: Duration) -> bool {
     tokio::select! {
         biased;
         () = stop.cancelled() => false,

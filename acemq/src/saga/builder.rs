@@ -1,12 +1,12 @@
-//! How a saga is declared.
+//! The builders of an in-process saga.
 
 use std::{collections::HashSet, fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use super::{
     durable::{DurableSagaBuilder, SagaStore},
+    execution::{Chain, Start, Then},
     in_process::Saga,
-    path::{Start, Steps, Then},
-    step::{Functions, Step, StepOptions, action, refused},
+    step::{Functions, Step, StepOptions, boxed, build_error},
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
@@ -31,6 +31,13 @@ pub struct SagaStepBuilder<In, Cur, N> {
     functions: Functions<Cur, N>,
 }
 
+/// The steps declared so far.
+struct Steps<In, Out> {
+    saga: String,
+    options: Vec<Arc<StepOptions>>,
+    chain: Box<dyn Chain<In, Out>>,
+}
+
 impl<In> Saga<In, In> {
     /// Starts building an in-process saga. The name appears in results and logs.
     pub fn named(name: impl Into<String>) -> SagaBuilder<In> {
@@ -53,8 +60,8 @@ impl<In> SagaBuilder<In> {
         F: Fn(In) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<N, HandlerError>> + Send + 'static,
     {
-        let before = Steps { saga: self.name, options: Vec::new(), path: Box::new(Start) };
-        before.then(name.into(), function)
+        let before = Steps { saga: self.name, options: Vec::new(), chain: Box::new(Start) };
+        before.add_step(name.into(), function)
     }
 }
 
@@ -70,7 +77,7 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         F: Fn(N) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        self.functions.compensation = Some(action(function));
+        self.functions.compensation = Some(boxed(function));
         self
     }
 
@@ -89,7 +96,7 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         F: Fn(Cur) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        self.functions.in_doubt = Some(action(function));
+        self.functions.in_doubt = Some(boxed(function));
         self
     }
 
@@ -151,7 +158,7 @@ where
         F: Fn(N) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<M, HandlerError>> + Send + 'static,
     {
-        self.settled().then(name.into(), function)
+        self.finish_step().add_step(name.into(), function)
     }
 
     /// Builds a reusable saga.
@@ -160,23 +167,23 @@ where
     /// [`ErrorKind::Config`] for an empty saga or step name, duplicate step names, a zero timeout
     /// or an invalid retry policy.
     pub fn build(self) -> Result<Saga<In, N>> {
-        let steps = self.settled();
-        steps.check()?;
-        Ok(Saga::new(steps))
+        let steps = self.finish_step();
+        steps.validate()?;
+        Ok(Saga::new(steps.saga, steps.options, steps.chain))
     }
 
-    /// With the latest step among the others.
-    fn settled(self) -> Steps<In, N> {
-        let Self { before: Steps { saga, mut options, path }, options: latest, functions } = self;
+    /// Appends the step being configured to the chain.
+    fn finish_step(self) -> Steps<In, N> {
+        let Self { before: Steps { saga, mut options, chain }, options: latest, functions } = self;
         let latest = Arc::new(latest);
         options.push(Arc::clone(&latest));
-        let path = Then { before: path, step: Step { options: latest, functions } };
-        Steps { saga, options, path: Box::new(path) }
+        let chain = Then { before: chain, step: Step { options: latest, functions } };
+        Steps { saga, options, chain: Box::new(chain) }
     }
 }
 
 impl<In, Cur> Steps<In, Cur> {
-    fn then<N, F, Fut>(self, name: String, function: F) -> SagaStepBuilder<In, Cur, N>
+    fn add_step<N, F, Fut>(self, name: String, function: F) -> SagaStepBuilder<In, Cur, N>
     where
         F: Fn(Cur) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<N, HandlerError>> + Send + 'static,
@@ -184,21 +191,20 @@ impl<In, Cur> Steps<In, Cur> {
         SagaStepBuilder {
             before: self,
             options: StepOptions::new(name),
-            functions: Functions::new(action(function)),
+            functions: Functions::new(boxed(function)),
         }
     }
 
-    /// Refuses what cannot work.
-    fn check(&self) -> Result<()> {
+    fn validate(&self) -> Result<()> {
         if self.saga.is_empty() {
-            return Err(refused(&self.saga, "the saga name is empty"));
+            return Err(build_error(&self.saga, "the saga name is empty"));
         }
         let mut seen = HashSet::new();
         for step in &self.options {
-            step.check(&self.saga)?;
+            step.validate(&self.saga)?;
             if !seen.insert(&*step.name) {
-                let why = format!("duplicate step name \"{}\"", step.name);
-                return Err(refused(&self.saga, &why));
+                let reason = format!("duplicate step name \"{}\"", step.name);
+                return Err(build_error(&self.saga, &reason));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A step, or a compensation, that failed for good.
+//! The final failure of a step or compensation.
 
 use std::{fmt, sync::Arc};
 
@@ -13,20 +13,20 @@ use crate::error::HandlerError;
 /// [`SagaResult::unresolved`]: super::SagaResult::unresolved
 pub struct StepFailure {
     step: Arc<str>,
-    part: Part,
+    phase: StepPhase,
     attempts: u32,
     in_doubt: bool,
     error: HandlerError,
 }
 
-/// What of a step it was.
+/// Whether a step is being run or compensated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum StepPhase {
     Action,
     Compensation,
 }
 
-impl Part {
+impl StepPhase {
     pub(super) fn noun(self) -> &'static str {
         match self {
             Self::Action => "a step",
@@ -38,18 +38,18 @@ impl Part {
 impl StepFailure {
     pub(super) fn new(
         step: Arc<str>,
-        part: Part,
+        phase: StepPhase,
         attempts: u32,
         in_doubt: bool,
         error: HandlerError,
     ) -> Self {
-        Self { step, part, attempts, in_doubt, error }
+        Self { step, phase, attempts, in_doubt, error }
     }
 
-    /// A step that was not begun, since nobody waits for the run any more.
-    pub(super) fn not_begun(step: Arc<str>) -> Self {
+    /// The failure of a step that never started because the run was cancelled.
+    pub(super) fn cancelled(step: Arc<str>) -> Self {
         let error = HandlerError::transient("the run was cancelled");
-        Self::new(step, Part::Action, 0, false, error)
+        Self::new(step, StepPhase::Action, 0, false, error)
     }
 
     /// The step's name.
@@ -92,12 +92,12 @@ impl StepFailure {
 
 impl fmt::Display for StepFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let part = match self.part {
-            Part::Action => "the step",
-            Part::Compensation => "the compensation of",
+        let subject = match self.phase {
+            StepPhase::Action => "the step",
+            StepPhase::Compensation => "the compensation of",
         };
-        let times = if self.attempts == 1 { "attempt" } else { "attempts" };
-        write!(f, "{part} \"{}\" failed after {} {times}", self.step, self.attempts)
+        let noun = if self.attempts == 1 { "attempt" } else { "attempts" };
+        write!(f, "{subject} \"{}\" failed after {} {noun}", self.step, self.attempts)
     }
 }
 
@@ -105,7 +105,7 @@ impl fmt::Debug for StepFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StepFailure")
             .field("step", &self.step)
-            .field("part", &self.part)
+            .field("part", &self.phase)
             .field("attempts", &self.attempts)
             .field("in_doubt", &self.in_doubt)
             .field("error", &self.error)

@@ -1,14 +1,10 @@
-//! A saga whose state is in the process.
+//! The in-process saga.
 
 use std::{fmt, sync::Arc};
 
 use tokio_util::task::TaskTracker;
 
-use super::{
-    path::{Path, Steps},
-    running::RunSaga,
-    step::StepOptions,
-};
+use super::{execution::Chain, run::RunSaga, step::StepOptions};
 
 /// An in-process saga with input `In` and output `Out`. Steps run in order. If one fails, the
 /// completed steps are compensated in reverse order.
@@ -71,18 +67,21 @@ use super::{
 pub struct Saga<In, Out = In> {
     name: Arc<str>,
     steps: Arc<[Arc<StepOptions>]>,
-    path: Arc<dyn Path<In, Out>>,
-    /// Runs that nobody waits for any more, on their way back.
-    left: TaskTracker,
+    chain: Arc<dyn Chain<In, Out>>,
+    /// The background tasks that finish cancelled runs.
+    cancelled_runs: TaskTracker,
 }
 
 impl<In, Out> Saga<In, Out> {
-    pub(super) fn new(steps: Steps<In, Out>) -> Self {
-        let left = TaskTracker::new();
-        // It takes tasks all the same; this is what lets `drain` see that there are none.
-        left.close();
-        let Steps { saga, options, path } = steps;
-        Self { name: saga.into(), steps: options.into(), path: path.into(), left }
+    pub(super) fn new(
+        name: String,
+        steps: Vec<Arc<StepOptions>>,
+        chain: Box<dyn Chain<In, Out>>,
+    ) -> Self {
+        let cancelled_runs = TaskTracker::new();
+        // A closed tracker still accepts tasks, and its `wait` returns whenever it is empty.
+        cancelled_runs.close();
+        Self { name: name.into(), steps: steps.into(), chain: chain.into(), cancelled_runs }
     }
 
     /// The saga's name.
@@ -111,7 +110,12 @@ impl<In, Out> Saga<In, Out> {
         In: Send + 'static,
         Out: Send + 'static,
     {
-        RunSaga::new(Arc::clone(&self.name), Arc::clone(&self.path), input, self.left.clone())
+        RunSaga::new(
+            Arc::clone(&self.name),
+            Arc::clone(&self.chain),
+            input,
+            self.cancelled_runs.clone(),
+        )
     }
 
     /// Waits until all cancelled runs of this saga and its clones have finished. The wait is
@@ -121,7 +125,7 @@ impl<In, Out> Saga<In, Out> {
     /// # Cancellation
     /// Dropping the future does not affect the runs.
     pub async fn drain(&self) {
-        self.left.wait().await;
+        self.cancelled_runs.wait().await;
     }
 }
 
@@ -130,8 +134,8 @@ impl<In, Out> Clone for Saga<In, Out> {
         Self {
             name: Arc::clone(&self.name),
             steps: Arc::clone(&self.steps),
-            path: Arc::clone(&self.path),
-            left: self.left.clone(),
+            chain: Arc::clone(&self.chain),
+            cancelled_runs: self.cancelled_runs.clone(),
         }
     }
 }

@@ -36,12 +36,11 @@
 mod attempts;
 mod builder;
 mod durable;
+mod execution;
 mod failure;
 mod in_process;
-mod journal;
-mod path;
 mod result;
-mod running;
+mod run;
 mod step;
 pub mod store;
 #[cfg(test)]
@@ -65,5 +64,5 @@ pub use self::{
     failure::StepFailure,
     in_process::Saga,
     result::SagaResult,
-    running::RunSaga,
+    run::RunSaga,
 };

@@ -1,8 +1,8 @@
-//! How a run of a saga ended.
+//! The result of a saga run.
 
 use std::{fmt, sync::Arc};
 
-use super::StepFailure;
+use super::failure::StepFailure;
 
 /// The outcome of [`Saga::run`](super::Saga::run).
 ///
@@ -77,10 +77,10 @@ impl<T> SagaResult<T> {
     /// [`when_in_doubt`](super::SagaStepBuilder::when_in_doubt) handler undid it.
     #[must_use]
     pub fn needs_attention(&self) -> bool {
-        let left_in_doubt = self.failure().is_some_and(|failure| {
+        let is_still_in_doubt = self.failure().is_some_and(|failure| {
             failure.is_in_doubt() && !self.compensated.iter().any(|step| step == failure.step())
         });
-        self.has_unresolved() || left_in_doubt
+        self.has_unresolved() || is_still_in_doubt
     }
 
     /// Converts to the last step's output. This discards the compensation results, so check
@@ -103,18 +103,18 @@ impl<T> fmt::Display for SagaResult<T> {
         if failure.is_in_doubt() {
             f.write_str(" (it may have taken effect)")?;
         }
-        list(f, "; compensated: ", &self.compensated)?;
-        let left = |failure: &StepFailure| format!("{} ({})", failure.step(), failure.reason());
-        list(f, "; unresolved: ", self.unresolved.iter().map(left))
+        write_list(f, "; compensated: ", &self.compensated)?;
+        let describe = |failure: &StepFailure| format!("{} ({})", failure.step(), failure.reason());
+        write_list(f, "; unresolved: ", self.unresolved.iter().map(describe))
     }
 }
 
-fn list(
+fn write_list(
     f: &mut fmt::Formatter<'_>,
-    what: &str,
+    label: &str,
     steps: impl IntoIterator<Item = impl fmt::Display>,
 ) -> fmt::Result {
-    f.write_str(what)?;
+    f.write_str(label)?;
     let mut steps = steps.into_iter();
     let Some(first) = steps.next() else { return f.write_str("none") };
     write!(f, "{first}")?;

@@ -1,4 +1,4 @@
-//! A step: what it does, what undoes it, and its limits.
+//! The functions and options of a step.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use crate::{
     util::BoxFuture,
 };
 
-/// A function of the user's.
+/// A step or compensation function, with its future boxed.
 pub(super) type Action<T, R> =
     Arc<dyn Fn(T) -> BoxFuture<'static, Result<R, HandlerError>> + Send + Sync>;
 
-/// What there is to know about a step apart from its types.
+/// The name and limits of a step. Durable sagas use them too.
 #[derive(Debug)]
 pub(super) struct StepOptions {
     pub(super) name: Arc<str>,
@@ -20,7 +20,7 @@ pub(super) struct StepOptions {
     pub(super) compensation_limits: Limits,
 }
 
-/// A step that makes an `N` of a `Cur`.
+/// An in-process step with input `Cur` and output `N`.
 pub(super) struct Step<Cur, N> {
     pub(super) options: Arc<StepOptions>,
     pub(super) functions: Functions<Cur, N>,
@@ -28,9 +28,9 @@ pub(super) struct Step<Cur, N> {
 
 pub(super) struct Functions<Cur, N> {
     pub(super) action: Action<Cur, N>,
-    /// Undoes what the action has made.
+    /// Receives the action's output if a later step fails.
     pub(super) compensation: Option<Action<N, ()>>,
-    /// Undoes what the action may have done before it failed.
+    /// Receives the action's input if the action fails with an unknown outcome.
     pub(super) in_doubt: Option<Action<Cur, ()>>,
 }
 
@@ -43,17 +43,16 @@ impl StepOptions {
         }
     }
 
-    /// Refuses what cannot work.
-    pub(super) fn check(&self, saga: &str) -> Result<()> {
+    pub(super) fn validate(&self, saga: &str) -> Result<()> {
         let Self { name, limits, compensation_limits } = self;
         if name.is_empty() {
-            return Err(refused(saga, "a step name is empty"));
+            return Err(build_error(saga, "a step name is empty"));
         }
         for limits in [limits, compensation_limits] {
             limits.retry.check()?;
             if limits.timeout.is_zero() {
-                let why = format!("the timeouts of step \"{name}\" must be greater than zero");
-                return Err(refused(saga, &why));
+                let reason = format!("the timeouts of step \"{name}\" must be greater than zero");
+                return Err(build_error(saga, &reason));
             }
         }
         Ok(())
@@ -66,8 +65,7 @@ impl<Cur, N> Functions<Cur, N> {
     }
 }
 
-/// Erases the types of a function and of its future.
-pub(super) fn action<T, R, F, Fut>(function: F) -> Action<T, R>
+pub(super) fn boxed<T, R, F, Fut>(function: F) -> Action<T, R>
 where
     F: Fn(T) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
@@ -75,6 +73,6 @@ where
     Arc::new(move |input| Box::pin(function(input)))
 }
 
-pub(super) fn refused(saga: &str, why: &str) -> Error {
-    Error::new(ErrorKind::Config, format!("build the saga \"{saga}\": {why}"))
+pub(super) fn build_error(saga: &str, reason: &str) -> Error {
+    Error::new(ErrorKind::Config, format!("cannot build the saga \"{saga}\": {reason}"))
 }

@@ -1,398 +1,297 @@
-//! One attempt at a part of a step.
+//! One attempt at a step or compensation, and the transition that follows from its outcome.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
-use futures_util::FutureExt as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    SagaNext, SagaStore, SagaWrite, StepContext,
-    engine::{Engine, part},
-    held::Held,
-    journal::{Failure, Journal, Turn},
-    lease::{Landed, Patience},
-    transaction::why,
-    work::{Called, InTransaction, Work},
+    context::StepContext,
+    engine::Step,
+    journal::{AttemptLog, Failure, Journal, NextAction},
+    lease::{Fencing, LeasedInstance},
+    step_fn::{CallOutcome, JsonFn, StepFn},
+    store::{SagaNext, SagaStore, SagaWrite},
 };
 use crate::{
     envelope,
-    error::{Error, ErrorKind, HandlerError},
-    handler::CommitError,
+    error::Error,
     outbox::OutboxRecord,
-    runtime::store_call::bounded_as,
-    saga::attempts::{Failed, once},
+    saga::attempts::{AttemptError, guarded},
 };
 
-/// On a message that a step sends: the step's name.
-pub(super) const STEP: &str = "acemq-saga-step";
+/// The header that names the step that sent a message.
+const STEP_HEADER: &str = "acemq-saga-step";
 
-/// How often a step runs before a conflict of its transaction defers it or fails the attempt.
-const RUNS: u32 = 5;
-/// The pauses between these runs: doubling from here on, with jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// How long an orderly rollback may take. Past it the transaction ends with its connection.
-const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
-/// How long a step that keeps losing to other transactions is deferred.
-const DEFERRAL: Duration = Duration::from_secs(1);
-
-/// How an attempt ended.
-pub(super) enum Ended {
-    Lost,
-    StoreFailed(Error),
-    /// Not begun: what it was to be given cannot be read.
-    Unreadable(Error),
-    /// What follows is written, with what the step did; asked for at that moment.
-    Written(Journal, SagaWrite, Instant),
-    ToWrite(Journal, SagaWrite),
+pub(super) struct Attempt<'a, S> {
+    pub(super) instance: &'a LeasedInstance<'a, S>,
+    pub(super) action: NextAction,
+    stop: &'a CancellationToken,
 }
 
-impl<S: SagaStore> Engine<S> {
-    /// Makes an attempt, unless there is a reason not to.
-    pub(super) async fn attempt(
-        &self,
-        held: &mut Held,
-        turn: Turn,
-        patience: Patience,
-        stop: &CancellationToken,
-    ) -> Ended {
-        if let Some(failure) = self.hindrance(held, turn) {
-            let (journal, write) = self.after_failure(held, turn, failure, stop.is_cancelled());
-            return Ended::ToWrite(journal, write);
-        }
-        held.journal.begin(turn, held.now());
-        let held = &*held;
-        let step = &self.steps[turn.step()];
-        let (work, given) = match turn {
-            Turn::Act(place) | Turn::Await(place) => {
-                (Some(&step.action), held.journal.given(place))
-            }
-            Turn::Undo(place) => {
-                let entry = &held.journal.steps[place];
-                let given = entry.made.as_deref().or_else(|| held.journal.given(place));
-                (step.undo(entry.stage), given)
-            }
-        };
-        let (Some(work), Some(given)) = (work, given) else {
-            let text = format!("resume saga {}: inconsistent state", held.claim.key());
-            return Ended::Unreadable(Error::new(ErrorKind::Decode, text));
-        };
-        let context = StepContext {
-            saga: Arc::clone(&self.saga),
-            id: Arc::clone(&held.id),
-            step: Arc::clone(&step.options.name),
-            attempt: held.journal.tries(turn).begun,
-        };
-        let limit = self.limit(held, turn);
-        match work {
-            Work::Local(call) => {
-                let called = once(limit, async { call(given, context).await });
-                let called = self.under_lease(held, false, called).await;
-                self.settle(held, turn, called, stop, |journal, made| {
-                    match turn {
-                        Turn::Undo(place) => journal.undone(place, held.now()),
-                        _ => journal.done(turn.step(), made, held.now()),
-                    }
-                    Vec::new()
-                })
-            }
-            Work::Message(call) => {
-                let called = once(limit, async { call(given, context).await });
-                let called = self.under_lease(held, true, called).await;
-                self.settle(held, turn, called, stop, |journal, records: Vec<OutboxRecord>| {
-                    match turn {
-                        Turn::Undo(place) => journal.undone(place, held.now()),
-                        _ => journal.sent(turn.step()),
-                    }
-                    let stamped = |record: OutboxRecord| {
-                        record
-                            .with_header(envelope::CORRELATION, held.claim.key())
-                            .with_header(STEP, &step.options.name)
-                    };
-                    records.into_iter().map(stamped).collect()
-                })
-            }
-            Work::InTransaction(call) => {
-                let run = Run { held, turn, given, context, limit };
-                self.in_transaction(&**call, run, patience, stop).await
-            }
-        }
+/// An instance's next journal, and the write that stores it.
+pub(super) struct Transition {
+    pub(super) journal: Journal,
+    pub(super) write: SagaWrite,
+}
+
+pub(super) enum AttemptOutcome {
+    /// The attempt succeeded, failed or was deferred. The runner must save the transition.
+    Unsaved(Transition),
+    /// The transition was committed in the step's transaction, which renewed the lease.
+    Committed {
+        transition: Transition,
+        sent_at: Instant,
+    },
+    /// The function was not called.
+    UnreadableInput(Error),
+    LeaseLost,
+    StoreFailed(Error),
+}
+
+impl<'a, S: SagaStore> Attempt<'a, S> {
+    pub(super) fn new(
+        instance: &'a LeasedInstance<'a, S>,
+        action: NextAction,
+        stop: &'a CancellationToken,
+    ) -> Self {
+        Self { instance, action, stop }
     }
 
-    /// Why an attempt is not made, if there is a reason.
-    fn hindrance(&self, held: &Held, turn: Turn) -> Option<Failure> {
-        let now = held.now();
-        let tries = held.journal.tries(turn);
-        let in_doubt = tries.crashed > 0 && self.leaves_doubt(turn);
-        if let Turn::Await(_) = turn {
-            let waited = match held.is_late(now) {
+    /// The failure that replaces the call: a reply timeout, too many crashes or the deadline.
+    pub(super) fn precondition_failure(&self) -> Option<Failure> {
+        let engine = self.instance.engine;
+        let is_overdue = self.is_overdue(self.instance.now());
+        let crashed = self.log().crashed;
+        let in_doubt = crashed > 0 && engine.leaves_doubt(self.action);
+        // A waiting instance is due only when its reply has timed out.
+        if let NextAction::AwaitReply(_) = self.action {
+            let limit = match is_overdue {
                 true => "before the saga's deadline".to_owned(),
-                false => format!("within {:?}", self.limits(turn).timeout),
+                false => format!("within {:?}", engine.limits(self.action).timeout),
             };
-            let reason = format!("no reply arrived {waited}");
+            let reason = format!("no reply arrived {limit}");
             return Some(Failure { reason, in_doubt: true, fatal: false });
         }
-        if tries.crashed > self.settings.max_crashes {
+        if crashed > engine.settings.max_crashes {
             let reason = format!(
-                "{} attempts ended in a crash or an expired lease; `max_crashes` is {}",
-                tries.crashed, self.settings.max_crashes
+                "{crashed} attempts ended in a crash or an expired lease; `max_crashes` is {}",
+                engine.settings.max_crashes
             );
             return Some(Failure { reason, in_doubt, fatal: true });
         }
-        if !turn.is_undo() && held.is_late(now) {
-            let deadline = self.settings.deadline.unwrap_or_default();
+        if is_overdue {
+            let deadline = engine.settings.deadline.unwrap_or_default();
             let reason = format!("the saga exceeded its deadline of {deadline:?}");
             return Some(Failure { reason, in_doubt, fatal: true });
         }
         None
     }
 
-    /// How long an attempt may take.
-    fn limit(&self, held: &Held, turn: Turn) -> Duration {
-        let limit = self.limits(turn).timeout;
-        let left = if turn.is_undo() { None } else { held.left(held.now()) };
-        left.map_or(limit, |left| limit.min(left))
+    /// The function to call and its JSON input. `None` if the journal is inconsistent.
+    pub(super) fn function_and_input(&self) -> Option<(&'a StepFn<S>, &'a str)> {
+        let (journal, index) = (&self.instance.journal, self.action.step());
+        if !self.action.is_compensation() {
+            return Some((&self.step().action, journal.input_of(index)?));
+        }
+        // A compensation receives the step's output, and an in-doubt handler its input.
+        let entry = &journal.steps[index];
+        let input = entry.made.as_deref().or_else(|| journal.input_of(index))?;
+        Some((self.step().compensation_at(entry.stage)?, input))
     }
 
-    /// What is to be written after a call. `note` notes its success, and says what goes out with it.
-    fn settle<T>(
+    pub(super) async fn call_local(
         &self,
-        held: &Held,
-        turn: Turn,
-        called: Option<Result<Called<T>, Failed>>,
-        stop: &CancellationToken,
-        note: impl FnOnce(&mut Journal, T) -> Vec<OutboxRecord>,
-    ) -> Ended {
-        let stops = stop.is_cancelled();
-        let made = match called {
-            None => {
-                tracing::warn!(
-                    saga = %self.saga, id = %held.id,
-                    "{} was cancelled because the saga's lease expired", part(turn)
-                );
-                return Ended::Lost;
-            }
-            Some(Ok(Called::Made(made))) => made,
-            Some(Ok(Called::Unreadable(error))) => {
-                return self.unreadable(held, turn, &error, stops);
-            }
-            Some(failed) => {
-                let failure = self.failure(held, turn, failed);
-                let (journal, write) = self.after_failure(held, turn, failure, stops);
-                return Ended::ToWrite(journal, write);
-            }
+        function: &JsonFn<String>,
+        input: &str,
+    ) -> AttemptOutcome {
+        let output = match self.call(function, input, Fencing::Unfenced).await {
+            Ok(output) => output,
+            Err(outcome) => return outcome,
         };
-        let mut journal = held.journal.clone();
-        let records = note(&mut journal, made);
-        let mut write = match self.turn(&journal) {
-            Some(Turn::Await(_)) => {
-                let wait = SagaNext::After(self.limit(held, turn));
-                SagaWrite::new(journal.status(self.turn(&journal)), journal.write(), wait)
-            }
-            _ => self.onward(&mut journal, held.now(), stops),
-        };
-        write.records = records;
-        Ended::ToWrite(journal, write)
+        let mut journal = self.instance.journal.clone();
+        journal.record_success(self.action, output, self.instance.now());
+        AttemptOutcome::Unsaved(self.after_success(journal))
     }
 
-    /// A call that did not succeed, as a failure of the attempt.
-    fn failure<T>(&self, held: &Held, turn: Turn, failed: Result<Called<T>, Failed>) -> Failure {
-        let leaves_doubt = self.leaves_doubt(turn);
-        let crashed = held.journal.tries(turn).crashed > 0;
-        match failed {
-            Err(Failed { error, in_doubt }) => Failure {
-                reason: error.to_string(),
-                in_doubt: (in_doubt || crashed) && leaves_doubt,
-                fatal: error.is_fatal(),
-            },
-            Ok(Called::Unwritable(error)) => Failure {
+    /// Calls a function whose messages are added to the outbox by the next write.
+    pub(super) async fn call_message(
+        &self,
+        function: &JsonFn<Vec<OutboxRecord>>,
+        input: &str,
+    ) -> AttemptOutcome {
+        let records = match self.call(function, input, Fencing::Fenced).await {
+            Ok(records) => records,
+            Err(outcome) => return outcome,
+        };
+        let mut journal = self.instance.journal.clone();
+        journal.record_sent(self.action, self.instance.now());
+        let add_headers = |record: OutboxRecord| {
+            record
+                .with_header(envelope::CORRELATION, self.instance.claim.key())
+                .with_header(STEP_HEADER, &self.step().options.name)
+        };
+        let records = records.into_iter().map(add_headers).collect();
+        let mut transition = self.after_success(journal);
+        transition.write.records = records;
+        AttemptOutcome::Unsaved(transition)
+    }
+
+    /// Calls `function` while renewing the lease. Returns its output, or the attempt's outcome if
+    /// it has none.
+    async fn call<T>(
+        &self,
+        function: &JsonFn<T>,
+        input: &str,
+        fencing: Fencing,
+    ) -> Result<T, AttemptOutcome> {
+        let (instance, context) = (self.instance, self.context());
+        let call = guarded(self.timeout(), async { function(input, context).await });
+        let Some(result) = instance.while_renewing(fencing, call).await else {
+            tracing::warn!(
+                saga = %instance.engine.saga, id = %instance.id,
+                "{} was cancelled because the saga's lease expired", self.action.noun()
+            );
+            return Err(AttemptOutcome::LeaseLost);
+        };
+        let leaves_doubt = instance.engine.leaves_doubt(self.action);
+        Err(match result {
+            Ok(CallOutcome::Output(output)) => return Ok(output),
+            Ok(CallOutcome::UnreadableInput(error)) => self.on_unreadable_input(&error),
+            Ok(CallOutcome::UnwritableOutput(error)) => self.fail(Failure {
                 reason: format!("the step succeeded but its output cannot be stored: {error}"),
                 in_doubt: leaves_doubt,
                 fatal: true,
-            },
-            Ok(Called::Unreadable(error)) => {
-                Failure { reason: error.to_string(), in_doubt: false, fatal: true }
+            }),
+            Err(AttemptError { error, in_doubt }) => {
+                let in_doubt = (in_doubt || self.log().crashed > 0) && leaves_doubt;
+                self.fail(Failure::new(&error, in_doubt))
             }
-            Ok(Called::Made(_)) => {
-                Failure { reason: "it has succeeded".to_owned(), in_doubt: false, fatal: false }
-            }
-        }
+        })
     }
 
-    /// What is given to a part of a step is not its type: the step is left to a program that takes
-    /// it, and a compensation to a person, who can resolve it or have it run once more.
-    fn unreadable(&self, held: &Held, turn: Turn, error: &Error, stops: bool) -> Ended {
-        let text = format!(
+    /// Suspends the instance if it now awaits a reply, and otherwise continues.
+    fn after_success(&self, mut journal: Journal) -> Transition {
+        let engine = self.instance.engine;
+        let write = match engine.next_action(&journal) {
+            action @ Some(NextAction::AwaitReply(_)) => {
+                journal.to_write(action, SagaNext::After(self.timeout()))
+            }
+            _ => engine.next_write(&mut journal, self.instance.now(), self.is_stopping()),
+        };
+        Transition { journal, write }
+    }
+
+    /// Postpones a step, because another version of the program may be able to read its input.
+    /// Fails a compensation, which an operator can then resolve or retry.
+    pub(super) fn on_unreadable_input(&self, error: &Error) -> AttemptOutcome {
+        let reason = format!(
             "resume saga {}: the stored value does not match the input type of step \"{}\": \
              {error}",
-            held.claim.key(),
-            self.steps[turn.step()].options.name
+            self.instance.claim.key(),
+            self.step().name()
         );
-        if turn.is_undo() {
-            let failure = Failure { reason: text, in_doubt: false, fatal: true };
-            let (journal, write) = self.after_failure(held, turn, failure, stops);
-            return Ended::ToWrite(journal, write);
+        if self.action.is_compensation() {
+            return self.fail(Failure { reason, in_doubt: false, fatal: true });
         }
-        Ended::Unreadable(Error::new(error.kind(), text))
+        AttemptOutcome::UnreadableInput(Error::new(error.kind(), format!("cannot {reason}")))
     }
 
-    /// Runs a step in a transaction, and again where the database has undone that.
-    async fn in_transaction(
-        &self,
-        call: &dyn InTransaction<S>,
-        run: Run<'_>,
-        patience: Patience,
-        stop: &CancellationToken,
-    ) -> Ended {
-        let Run { held, turn, .. } = run;
-        let mut pause = FIRST_PAUSE;
-        for runs in 1..=RUNS {
-            let started = Instant::now();
-            let running = self.run_in_transaction(call, &run, patience, stop);
-            let Some(ended) = self.under_lease(held, true, running).await else {
-                return Ended::Lost;
-            };
-            let failed = match ended {
-                RunEnded::Ended(ended) => return ended,
-                RunEnded::Failed(failed) => failed,
-                RunEnded::Undone(failed) if runs == RUNS => {
-                    // A longer run may have conflicted with its own lease renewal, and always will.
-                    if started.elapsed() < self.settings.lease / 3
-                        && call.is_contention(&self.store, failed.error.cause())
-                    {
-                        return self.defer(held, turn);
-                    }
-                    failed
-                }
-                RunEnded::Undone(failed) => {
-                    tracing::info!(
-                        saga = %self.saga, id = %held.id, runs, reason = %failed.error,
-                        "the database rolled back the transaction of {}; retrying", part(turn)
-                    );
-                    sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
-                    pause *= 2;
-                    continue;
-                }
-            };
-            let in_doubt = failed.in_doubt && !turn.is_undo();
-            let failure = Failure { in_doubt, ..self.failure::<String>(held, turn, Err(failed)) };
-            let (journal, write) = self.after_failure(held, turn, failure, stop.is_cancelled());
-            return Ended::ToWrite(journal, write);
-        }
-        // The last run has returned.
-        Ended::Lost
+    pub(super) fn fail(&self, failure: Failure) -> AttemptOutcome {
+        AttemptOutcome::Unsaved(self.after_failure(failure, self.is_stopping()))
     }
 
-    /// Releases the instance for a moment without using an attempt.
-    fn defer(&self, held: &Held, turn: Turn) -> Ended {
-        tracing::info!(
-            saga = %self.saga, id = %held.id,
-            "{} keeps conflicting with other transactions; deferring it", part(turn)
-        );
-        let mut journal = held.journal.clone();
-        journal.not_begun(turn);
-        let (status, next) = (journal.status(Some(turn)), SagaNext::After(DEFERRAL));
-        let write = SagaWrite::new(status, journal.write(), next);
-        Ended::ToWrite(journal, write)
+    /// Records a failure, and schedules a retry or gives up. `release` is as in
+    /// [`Engine::next_write`](super::engine::Engine::next_write).
+    pub(super) fn after_failure(&self, failure: Failure, release: bool) -> Transition {
+        let (engine, action, now) = (self.instance.engine, self.action, self.instance.now());
+        let (saga, id, step) = (&*engine.saga, &*self.instance.id, self.step().name());
+        let (reason, fatal) = (failure.reason.clone(), failure.fatal);
+        let mut journal = self.instance.journal.clone();
+        journal.record_failure(action, failure, now);
+        let log = journal.attempts(action);
+        let (attempt, retry) = (log.begun, &engine.limits(action).retry);
+        if !fatal && !self.is_overdue(now) && retry.retries(log.failed, log.age(now)) {
+            let pause = retry.pause_after(log.failed);
+            tracing::info!(
+                saga,
+                id,
+                step,
+                attempt,
+                reason,
+                ?pause,
+                "{} of a saga failed; retrying",
+                action.noun()
+            );
+            let mut write = engine.next_write(&mut journal, now, release || !pause.is_zero());
+            if !pause.is_zero() {
+                write.next = SagaNext::After(self.cap_at_deadline(pause, now));
+            }
+            return Transition { journal, write };
+        }
+        engine.give_up(&mut journal, action);
+        if action.is_compensation() {
+            tracing::error!(
+                saga,
+                id,
+                step,
+                attempts = attempt,
+                reason,
+                "a compensation failed; the step needs manual resolution"
+            );
+        } else {
+            tracing::warn!(
+                saga,
+                id,
+                step,
+                attempts = attempt,
+                reason,
+                in_doubt = journal.attempts(action).in_doubt,
+                "saga failed; compensating"
+            );
+        }
+        let write = engine.next_write(&mut journal, now, release);
+        Transition { journal, write }
     }
 
-    async fn run_in_transaction(
-        &self,
-        call: &dyn InTransaction<S>,
-        run: &Run<'_>,
-        patience: Patience,
-        stop: &CancellationToken,
-    ) -> RunEnded {
-        let Run { held, turn, given, context, limit } = run;
-        let (held, turn) = (*held, *turn);
-        let opened = patience.asks("begin a transaction", || call.open(&self.store, *limit)).await;
-        let mut open = match opened {
-            Ok(open) => open,
-            Err(error) => return RunEnded::Ended(Ended::StoreFailed(error)),
-        };
-        let called = once(*limit, async { open.call(given, context.clone()).await }).await;
-        let made = match called {
-            Ok(Called::Made(made)) => made,
-            Err(failed) => {
-                let is_conflict =
-                    !failed.error.is_fatal() && open.is_conflict(failed.error.cause());
-                // One that was stopped may be in the middle of a statement.
-                if !failed.in_doubt {
-                    let _ = timeout(LONGEST_ROLLBACK, open.roll_back()).await;
-                }
-                let failed = Failed { in_doubt: false, ..failed };
-                return if is_conflict {
-                    RunEnded::Undone(failed)
-                } else {
-                    RunEnded::Failed(failed)
-                };
-            }
-            Ok(Called::Unreadable(error)) => {
-                let ended = self.unreadable(held, turn, &error, stop.is_cancelled());
-                let _ = timeout(LONGEST_ROLLBACK, open.roll_back()).await;
-                return RunEnded::Ended(ended);
-            }
-            Ok(Called::Unwritable(error)) => {
-                let _ = timeout(LONGEST_ROLLBACK, open.roll_back()).await;
-                let error =
-                    HandlerError::fatal(format!("the step's output cannot be stored: {error}"));
-                return RunEnded::Failed(Failed { error, in_doubt: false });
-            }
-        };
-        let mut journal = held.journal.clone();
-        match turn {
-            Turn::Undo(place) => journal.undone(place, held.now()),
-            _ => journal.done(turn.step(), made, held.now()),
-        }
-        let write = self.onward(&mut journal, held.now(), stop.is_cancelled());
-        let asked = Instant::now();
-        let commit = || open.commit(&held.claim, &write).map(Ok);
-        let error = match bounded_as("commit a step", commit).await {
-            Ok(Ok(true)) => return RunEnded::Ended(Ended::Written(journal, write, asked)),
-            Ok(Ok(false)) => return RunEnded::Ended(Ended::Lost),
-            Ok(Err(error)) => error,
-            Err(error) => CommitError::Unknown(error),
-        };
-        tracing::info!(
-            saga = %self.saga, id = %held.id, error = %why(&error),
-            "the commit of {} failed or has an unknown outcome", part(turn)
-        );
-        match error {
-            CommitError::RolledBack(error) if !error.is_transient() => {
-                RunEnded::Failed(Failed { error: HandlerError::fatal(error), in_doubt: false })
-            }
-            CommitError::RolledBack(error) => {
-                RunEnded::Undone(Failed { error: HandlerError::transient(error), in_doubt: false })
-            }
-            // The row decides.
-            CommitError::Unknown(error) => match self.landed(&held.claim, &write, patience).await {
-                Ok(Landed::Yes) => RunEnded::Ended(Ended::Written(journal, write, asked)),
-                Ok(Landed::Lost) => RunEnded::Ended(Ended::Lost),
-                Ok(Landed::No) if error.is_transient() => RunEnded::Undone(Failed {
-                    error: HandlerError::transient(error),
-                    in_doubt: false,
-                }),
-                Ok(Landed::No) => {
-                    RunEnded::Failed(Failed { error: HandlerError::fatal(error), in_doubt: true })
-                }
-                Err(error) => RunEnded::Ended(Ended::StoreFailed(error)),
-            },
+    pub(super) fn context(&self) -> StepContext {
+        StepContext {
+            saga: Arc::clone(&self.instance.engine.saga),
+            id: Arc::clone(&self.instance.id),
+            step: Arc::clone(&self.step().options.name),
+            attempt: self.log().begun,
         }
     }
-}
 
-/// What a step in a transaction is run with.
-struct Run<'a> {
-    held: &'a Held,
-    turn: Turn,
-    given: &'a str,
-    context: StepContext,
-    limit: Duration,
-}
+    pub(super) fn timeout(&self) -> Duration {
+        self.cap_at_deadline(self.instance.engine.limits(self.action).timeout, self.instance.now())
+    }
 
-enum RunEnded {
-    Ended(Ended),
-    Failed(Failed),
-    /// The database undid it for reasons of its own.
-    Undone(Failed),
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
+    /// The time until the saga's deadline, which does not apply to compensations.
+    fn time_left(&self, now: SystemTime) -> Option<Duration> {
+        if self.action.is_compensation() { None } else { self.instance.time_left(now) }
+    }
+
+    fn cap_at_deadline(&self, duration: Duration, now: SystemTime) -> Duration {
+        self.time_left(now).map_or(duration, |left| duration.min(left))
+    }
+
+    fn is_overdue(&self, now: SystemTime) -> bool {
+        self.time_left(now).is_some_and(|left| left.is_zero())
+    }
+
+    fn step(&self) -> &'a Step<S> {
+        &self.instance.engine.steps[self.action.step()]
+    }
+
+    fn log(&self) -> &'a AttemptLog {
+        self.instance.journal.attempts(self.action)
+    }
 }

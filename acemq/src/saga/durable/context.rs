@@ -1,4 +1,4 @@
-//! What a step of a durable saga is told.
+//! The context passed to a durable step.
 
 use std::sync::Arc;
 

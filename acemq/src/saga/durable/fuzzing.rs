@@ -1,30 +1,31 @@
-//! What must hold of a journal, whoever wrote it.
+//! The fuzz target for stored journals.
 
 use std::time::UNIX_EPOCH;
 
-use super::journal::{Journal, Turn};
+use super::journal::Journal;
 
-/// A journal that is accepted leads to an end, forward or back, and can be read after every turn.
+/// Checks that any journal that parses can be finished, whether its steps succeed or fail, and
+/// round-trips after every action.
 pub(crate) fn resume(state: &str) {
-    let Ok(journal) = Journal::read(state) else { return };
+    let Ok(journal) = Journal::parse(state) else { return };
     finish(journal.clone(), true);
     finish(journal, false);
 }
 
-fn finish(mut journal: Journal, actions_succeed: bool) {
-    // One failure, each step once, and the look that finds nothing left.
-    let has_ended = (0..journal.steps.len() + 2).any(|_| {
-        assert_eq!(Journal::read(&journal.write()).as_ref(), Ok(&journal));
-        let Some(turn) = journal.turn(|_, _| true) else { return true };
-        journal.was_claimed(turn, u32::MAX);
-        journal.begin(turn, UNIX_EPOCH);
-        journal.tries(turn).age(UNIX_EPOCH);
-        match turn {
-            Turn::Undo(step) => journal.undone(step, UNIX_EPOCH),
-            _ if actions_succeed => journal.done(turn.step(), "null".into(), UNIX_EPOCH),
-            _ => journal.give_up(turn, true),
+fn finish(mut journal: Journal, steps_succeed: bool) {
+    // One iteration per step, one for a failure, and one that finds no action left.
+    let has_finished = (0..journal.steps.len() + 2).any(|_| {
+        assert_eq!(Journal::parse(&journal.to_json()).as_ref(), Ok(&journal));
+        let Some(action) = journal.next_action(|_, _| true) else { return true };
+        journal.count_crashes(action, u32::MAX);
+        journal.start_attempt(action, UNIX_EPOCH);
+        journal.attempts(action).age(UNIX_EPOCH);
+        if steps_succeed || action.is_compensation() {
+            journal.record_success(action, "null".into(), UNIX_EPOCH);
+        } else {
+            journal.give_up(action, true);
         }
         false
     });
-    assert!(has_ended, "{journal:?}");
+    assert!(has_finished, "{journal:?}");
 }

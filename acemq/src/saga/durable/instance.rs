@@ -1,11 +1,12 @@
-//! An instance as a person looks at it.
+//! The public snapshot of an instance.
 
 use std::time::SystemTime;
 
 use super::{
-    SagaStatus, StoredSaga,
-    held::{id_of, journal_of},
-    journal::{Entry, Stage, Tries, from_micros},
+    journal::{AttemptLog, Entry, Journal, Stage, from_micros},
+    key,
+    status::SagaStatus,
+    store::StoredSaga,
 };
 
 /// A snapshot of a durable saga instance. Times use the store's clock.
@@ -97,16 +98,16 @@ pub struct StepAttempts {
 }
 
 impl SagaInstance {
-    pub(super) fn read(stored: StoredSaga) -> Self {
-        let (input, steps, fault) = match journal_of(&stored) {
+    pub(super) fn from_stored(stored: StoredSaga) -> Self {
+        let (input, steps, fault) = match Journal::of(&stored) {
             Ok(journal) => {
-                let steps = journal.steps.into_iter().map(SagaStep::read).collect();
+                let steps = journal.steps.into_iter().map(SagaStep::from_entry).collect();
                 (journal.input, steps, None)
             }
             Err(error) => (String::new(), Vec::new(), Some(error.to_string())),
         };
         Self {
-            id: id_of(&stored.saga, &stored.key).to_owned(),
+            id: key::id_or_key(&stored.saga, &stored.key).to_owned(),
             saga: stored.saga,
             status: stored.status,
             input,
@@ -133,7 +134,7 @@ impl SagaInstance {
 }
 
 impl SagaStep {
-    fn read(entry: Entry) -> Self {
+    fn from_entry(entry: Entry) -> Self {
         let status = match entry.stage {
             Stage::Pending => SagaStepStatus::Pending,
             Stage::Waiting => SagaStepStatus::Waiting,
@@ -148,23 +149,23 @@ impl SagaStep {
             status,
             made: entry.made,
             is_in_doubt: entry.action.in_doubt,
-            attempts: StepAttempts::read(entry.action),
-            compensation: StepAttempts::read(entry.undo),
+            attempts: StepAttempts::from_log(entry.action),
+            compensation: StepAttempts::from_log(entry.undo),
             note: entry.note,
         }
     }
 }
 
 impl StepAttempts {
-    fn read(tries: Tries) -> Self {
+    fn from_log(log: AttemptLog) -> Self {
         Self {
-            begun: tries.begun,
-            failed: tries.failed,
-            crashed: tries.crashed,
-            is_under_way: tries.under_way,
-            failure: tries.reason,
-            first_at: tries.first_at.and_then(from_micros),
-            ended_at: tries.ended_at.and_then(from_micros),
+            begun: log.begun,
+            failed: log.failed,
+            crashed: log.crashed,
+            is_under_way: log.under_way,
+            failure: log.reason,
+            first_at: log.first_at.and_then(from_micros),
+            ended_at: log.ended_at.and_then(from_micros),
         }
     }
 }

@@ -1,19 +1,20 @@
-//! Looking at the instances of a saga, and resolving by hand what no retry resolves.
+//! Listing instances and resolving them manually.
 
 use std::{fmt, time::Duration};
 
 use super::{
-    SagaInstance, SagaNext, SagaQuery, SagaStatus, SagaStore, SagaWrite, StoredSaga,
-    held::journal_of,
-    journal::{Entry, Journal, Stage, Tries},
+    instance::SagaInstance,
+    journal::{AttemptLog, Journal, Stage},
     key,
     signal::Signal,
+    status::SagaStatus,
+    store::{SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga},
 };
 use crate::{error::Result, runtime::store_call::bounded_as};
 
-const LIMIT: usize = 100;
-/// How often an instance that others change at the same time is read again.
-const TRIES: usize = 5;
+const DEFAULT_LIMIT: usize = 100;
+/// The number of tries at an update that loses to concurrent changes.
+const MAX_UPDATE_TRIES: usize = 5;
 
 /// Lists and resolves a saga's stored instances. It needs only the saga's name, so admin tools can
 /// use it without the step definitions. Also returned by
@@ -68,7 +69,7 @@ pub struct SagaFilter {
 impl SagaFilter {
     /// Matches all instances, with a limit of 100.
     pub fn new() -> Self {
-        Self { statuses: Vec::new(), unchanged_for: Duration::ZERO, limit: LIMIT }
+        Self { statuses: Vec::new(), unchanged_for: Duration::ZERO, limit: DEFAULT_LIMIT }
     }
 
     /// Matches this status. Call it again to match additional statuses.
@@ -112,7 +113,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         Self { store, saga: saga.into(), signal: None }
     }
 
-    pub(super) fn heard_by(saga: &str, store: &'s S, signal: &'s Signal) -> Self {
+    pub(super) fn with_signal(saga: &str, store: &'s S, signal: &'s Signal) -> Self {
         Self { signal: Some(signal), ..Self::of(saga, store) }
     }
 
@@ -122,7 +123,9 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// A store error, or an invalid id as in [`DurableSaga::run`](super::DurableSaga::run).
     pub async fn find(&self, id: &str) -> Result<Option<SagaInstance>> {
         let key = key::of(&self.saga, id)?;
-        Ok(bounded_as("load a saga", || self.store.find(&key)).await?.map(SagaInstance::read))
+        Ok(bounded_as("load a saga", || self.store.find(&key))
+            .await?
+            .map(SagaInstance::from_stored))
     }
 
     /// Lists matching instances, least recently updated first.
@@ -144,7 +147,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         }
         found.sort_by(|a, b| (a.updated_at, &a.key).cmp(&(b.updated_at, &b.key)));
         found.truncate(filter.limit);
-        Ok(found.into_iter().map(SagaInstance::read).collect())
+        Ok(found.into_iter().map(SagaInstance::from_stored).collect())
     }
 
     /// Marks a step as manually resolved and stores `note` with it. Call it after undoing the step
@@ -156,12 +159,11 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// # Errors
     /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn resolve(&self, id: &str, step: &str, note: &str) -> Result<SagaResolution> {
-        self.change(id, step, |journal, place| {
-            let entry = &mut journal.steps[place];
+        self.update_unresolved(id, step, |journal, index| {
+            let entry = &mut journal.steps[index];
             entry.stage = Stage::Resolved;
             entry.note = Some(note.to_owned());
-            let status = journal.status(None);
-            Some(SagaWrite::new(status, journal.write(), SagaNext::Never))
+            Some(journal.to_write(None, SagaNext::Never))
         })
         .await
     }
@@ -172,18 +174,18 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// # Errors
     /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn retry_compensation(&self, id: &str, step: &str) -> Result<SagaResolution> {
-        let again = |journal: &mut Journal, place: usize| {
-            let entry = &mut journal.steps[place];
+        let reschedule = |journal: &mut Journal, index: usize| {
+            let entry = &mut journal.steps[index];
             if entry.undo.begun == 0 {
                 return None;
             }
             entry.stage = if entry.made.is_some() { Stage::Done } else { Stage::Failed };
-            let Tries { begun, reason, .. } = std::mem::take(&mut entry.undo);
-            entry.undo = Tries { begun, reason, ..Tries::default() };
+            let AttemptLog { begun, reason, .. } = std::mem::take(&mut entry.undo);
+            entry.undo = AttemptLog { begun, reason, ..AttemptLog::default() };
             let now = SagaNext::After(Duration::ZERO);
-            Some(SagaWrite::new(SagaStatus::Compensating, journal.write(), now))
+            Some(SagaWrite::new(SagaStatus::Compensating, journal.to_json(), now))
         };
-        let resolution = self.change(id, step, again).await?;
+        let resolution = self.update_unresolved(id, step, reschedule).await?;
         if let Some(signal) = self.signal {
             signal.wake();
         }
@@ -209,28 +211,29 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
                 return Err(SagaResolution::GoesOn);
             }
             journal.abandon(note);
-            Ok(SagaWrite::new(journal.status(None), journal.write(), SagaNext::Never))
+            Ok(journal.to_write(None, SagaNext::Never))
         })
         .await
     }
 
-    async fn change(
+    /// Applies `change` to a step that needs resolution, in an instance that has finished.
+    async fn update_unresolved(
         &self,
         id: &str,
         step: &str,
         change: impl Fn(&mut Journal, usize) -> Option<SagaWrite>,
     ) -> Result<SagaResolution> {
         self.update(id, Some(step), |stored, mut journal| {
-            let place = journal.steps.iter().position(|entry| entry.name == step);
-            let place = place.ok_or(SagaResolution::NotFound)?;
+            let index = journal.steps.iter().position(|entry| entry.name == step);
+            let index = index.ok_or(SagaResolution::NotFound)?;
             if stored.is_held || !stored.status.is_over() {
                 return Err(SagaResolution::GoesOn);
             }
-            let is_left = stored.status == SagaStatus::Unresolved;
-            if !is_left || !Entry::is_left(&journal.steps[place]) {
+            let is_unresolved = stored.status == SagaStatus::Unresolved;
+            if !is_unresolved || !journal.steps[index].needs_resolution() {
                 return Err(SagaResolution::NotUnresolved);
             }
-            change(&mut journal, place).ok_or(SagaResolution::NotUnresolved)
+            change(&mut journal, index).ok_or(SagaResolution::NotUnresolved)
         })
         .await
     }
@@ -243,11 +246,11 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         decide: impl Fn(&StoredSaga, Journal) -> Result<SagaWrite, SagaResolution>,
     ) -> Result<SagaResolution> {
         let key = key::of(&self.saga, id)?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_UPDATE_TRIES {
             let Some(stored) = bounded_as("load a saga", || self.store.find(&key)).await? else {
                 return Ok(SagaResolution::NotFound);
             };
-            let write = match decide(&stored, journal_of(&stored)?) {
+            let write = match decide(&stored, Journal::of(&stored)?) {
                 Ok(write) => write,
                 Err(refusal) => return Ok(refusal),
             };
@@ -256,7 +259,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
                 return Ok(SagaResolution::Done);
             }
         }
-        // Others change it all the time.
+        // An instance that keeps changing is still active.
         Ok(SagaResolution::GoesOn)
     }
 }

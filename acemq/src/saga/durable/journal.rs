@@ -1,38 +1,47 @@
-//! What an instance has done so far, as its store keeps it.
+//! The journal: an instance's progress, stored as JSON in its row.
 //!
-//! Values are text in it, the JSON that they were written as: they keep every digit, and none of
-//! them is looked into before its step is. Times are microseconds since the epoch by the store's
-//! clock.
+//! The serialized field and variant names are the stored format, so they must not change. Inputs
+//! and outputs are nested as JSON strings, which keeps every digit and defers decoding until a step
+//! runs. Times are microseconds since the epoch on the store's clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::SagaStatus;
+use super::{
+    status::SagaStatus,
+    store::{SagaNext, SagaWrite, StoredSaga},
+};
+use crate::{
+    error::{Error, ErrorKind, HandlerError},
+    saga::failure::StepPhase,
+};
 
-/// The longest reason that is kept, in characters.
-const MAX_REASON: usize = 1_000;
+const MAX_REASON_CHARS: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) input: String,
     pub(super) steps: Vec<Entry>,
-    /// The step that failed: it goes backward since.
+    /// The index of the failed step. Once it is set, only compensations run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failed: Option<usize>,
 }
 
+/// The progress of one step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) name: String,
     pub(super) stage: Stage,
+    /// The step's output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) made: Option<String>,
-    #[serde(default, skip_serializing_if = "Tries::is_empty")]
-    pub(super) action: Tries,
-    #[serde(default, skip_serializing_if = "Tries::is_empty")]
-    pub(super) undo: Tries,
-    /// What whoever resolved it by hand has noted.
+    #[serde(default, skip_serializing_if = "AttemptLog::is_empty")]
+    pub(super) action: AttemptLog,
+    /// The attempts at the compensation or in-doubt handler.
+    #[serde(default, skip_serializing_if = "AttemptLog::is_empty")]
+    pub(super) undo: AttemptLog,
+    /// The operator's note on a manual resolution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) note: Option<String>,
 }
@@ -40,7 +49,7 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Stage {
-    /// Not done yet: it runs, waits for its next attempt, or its turn has not come.
+    /// Not started, running or waiting for a retry.
     Pending,
     /// Its message is sent, and the reply is awaited.
     Waiting,
@@ -48,34 +57,33 @@ pub(super) enum Stage {
     Failed,
     /// Compensated.
     Undone,
-    /// A compensation of it failed for good; or it may have been done and nothing asks.
+    /// Its compensation failed, or it is in doubt and has no in-doubt handler.
     Unresolved,
-    /// Unresolved, until a person said that it no longer is.
+    /// Resolved manually.
     Resolved,
 }
 
-/// The attempts at one part of a step.
+/// The attempts at a step or at its compensation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Tries {
-    /// How many have begun.
+pub(super) struct AttemptLog {
+    /// Attempts started, including the one in progress.
     pub(super) begun: u32,
-    /// How many of them have failed.
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) failed: u32,
-    /// How many of them nobody has seen the end of.
+    /// Attempts that ended in a crash or an expired lease.
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) crashed: u32,
-    /// Whether the last one is under way.
+    /// Whether the last attempt is in progress.
     #[serde(skip_serializing_if = "is_false")]
     pub(super) under_way: bool,
-    /// Whether one of those that failed may have been done all the same.
+    /// Whether a failed attempt may have taken effect.
     #[serde(skip_serializing_if = "is_false")]
     pub(super) in_doubt: bool,
-    /// Whether the last one that failed said that trying again does not help.
+    /// Whether the last failure rules out a retry.
     #[serde(skip_serializing_if = "is_false")]
     pub(super) fatal: bool,
-    /// Why the last one failed.
+    /// The reason for the last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,24 +92,27 @@ pub(super) struct Tries {
     pub(super) ended_at: Option<i64>,
 }
 
-/// What is to be done next.
+/// An unfinished instance's next action, with the index of its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    Act(usize),
-    /// The reply to a step's message is awaited.
-    Await(usize),
-    Undo(usize),
+pub(super) enum NextAction {
+    Run(usize),
+    AwaitReply(usize),
+    Compensate(usize),
 }
 
-impl Turn {
+impl NextAction {
     pub(super) fn step(self) -> usize {
         match self {
-            Self::Act(step) | Self::Await(step) | Self::Undo(step) => step,
+            Self::Run(step) | Self::AwaitReply(step) | Self::Compensate(step) => step,
         }
     }
 
-    pub(super) fn is_undo(self) -> bool {
-        matches!(self, Self::Undo(_))
+    pub(super) fn is_compensation(self) -> bool {
+        matches!(self, Self::Compensate(_))
+    }
+
+    pub(super) fn noun(self) -> &'static str {
+        if self.is_compensation() { StepPhase::Compensation } else { StepPhase::Action }.noun()
     }
 }
 
@@ -111,67 +122,85 @@ impl Journal {
             name: name.to_owned(),
             stage: Stage::Pending,
             made: None,
-            action: Tries::default(),
-            undo: Tries::default(),
+            action: AttemptLog::default(),
+            undo: AttemptLog::default(),
             note: None,
         };
         Self { input, steps: steps.map(entry).collect(), failed: None }
     }
 
-    /// Reads one back, or says what is wrong with it.
-    pub(super) fn read(state: &str) -> Result<Self, String> {
+    /// Parses the journal of a stored instance.
+    pub(super) fn of(stored: &StoredSaga) -> Result<Self, Error> {
+        Self::parse(&stored.state).map_err(|cause| unreadable_state(stored, &cause))
+    }
+
+    /// Parses a journal and checks its consistency.
+    pub(super) fn parse(state: &str) -> Result<Self, String> {
         let journal: Self = serde_json::from_str(state).map_err(|cause| cause.to_string())?;
-        let contradicts = |what: &str| Err(format!("inconsistent state: {what}"));
+        let inconsistent = |cause: &str| Err(format!("inconsistent state: {cause}"));
         if journal.steps.is_empty() {
-            return contradicts("it has no steps");
+            return inconsistent("it has no steps");
         }
         if journal.failed.is_some_and(|failed| failed >= journal.steps.len()) {
-            return contradicts("the failed step does not exist");
+            return inconsistent("the failed step does not exist");
         }
-        let ahead = journal.failed.unwrap_or(journal.steps.len());
-        let mut done = true;
-        for (place, entry) in journal.steps.iter().enumerate() {
+        let completed = journal.failed.unwrap_or(journal.steps.len());
+        let mut is_previous_done = true;
+        for (index, entry) in journal.steps.iter().enumerate() {
             let is_done = entry.made.is_some();
             if entry.stage == Stage::Done && !is_done {
-                return contradicts("a completed step has no output");
+                return inconsistent("a completed step has no output");
             }
-            if is_done && (!done || place >= ahead) {
-                return contradicts("a step completed out of order");
+            if is_done && (!is_previous_done || index >= completed) {
+                return inconsistent("a step completed out of order");
             }
-            done = is_done;
+            is_previous_done = is_done;
         }
         Ok(journal)
     }
 
-    pub(super) fn write(&self) -> String {
-        // It is made of text, numbers and lists, which are always written.
+    pub(super) fn to_json(&self) -> String {
+        // Serializing strings, numbers and lists cannot fail.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// What is to be done next; nothing when it is over. `undoes` says whether there is anything
-    /// that undoes a step, which is in doubt or done.
-    pub(super) fn turn(&self, undoes: impl Fn(usize, Stage) -> bool) -> Option<Turn> {
-        let Some(failed) = self.failed else {
-            let place = self.steps.iter().position(|entry| entry.made.is_none())?;
-            return Some(match self.steps[place].stage {
-                Stage::Waiting => Turn::Await(place),
-                _ => Turn::Act(place),
-            });
-        };
-        let is_left = |&place: &usize| match self.steps[place].stage {
-            stage @ Stage::Done => undoes(place, stage),
-            stage @ Stage::Failed => self.steps[place].action.in_doubt && undoes(place, stage),
-            _ => false,
-        };
-        (0..=failed).rev().find(is_left).map(Turn::Undo)
+    /// The write that stores this journal, with the status that its next `action` implies.
+    pub(super) fn to_write(&self, action: Option<NextAction>, next: SagaNext) -> SagaWrite {
+        SagaWrite::new(self.status(action), self.to_json(), next)
     }
 
-    /// Where it stands, given what is to be done next.
-    pub(super) fn status(&self, turn: Option<Turn>) -> SagaStatus {
-        match turn {
-            Some(Turn::Act(_)) => SagaStatus::Running,
-            Some(Turn::Await(_)) => SagaStatus::Waiting,
-            Some(Turn::Undo(_)) => SagaStatus::Compensating,
+    pub(super) fn step_names(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().map(|entry| &*entry.name)
+    }
+
+    /// `None` if the instance is finished. `can_compensate` returns whether a step has a
+    /// compensation or in-doubt handler for its stage.
+    pub(super) fn next_action(
+        &self,
+        can_compensate: impl Fn(usize, Stage) -> bool,
+    ) -> Option<NextAction> {
+        let Some(failed) = self.failed else {
+            let index = self.steps.iter().position(|entry| entry.made.is_none())?;
+            return Some(match self.steps[index].stage {
+                Stage::Waiting => NextAction::AwaitReply(index),
+                _ => NextAction::Run(index),
+            });
+        };
+        let needs_compensation = |&index: &usize| match self.steps[index].stage {
+            stage @ Stage::Done => can_compensate(index, stage),
+            stage @ Stage::Failed => {
+                self.steps[index].action.in_doubt && can_compensate(index, stage)
+            }
+            _ => false,
+        };
+        (0..=failed).rev().find(needs_compensation).map(NextAction::Compensate)
+    }
+
+    fn status(&self, action: Option<NextAction>) -> SagaStatus {
+        match action {
+            Some(NextAction::Run(_)) => SagaStatus::Running,
+            Some(NextAction::AwaitReply(_)) => SagaStatus::Waiting,
+            Some(NextAction::Compensate(_)) => SagaStatus::Compensating,
             None if self.failed.is_none() => SagaStatus::Completed,
             None if self.is_unresolved() => SagaStatus::Unresolved,
             None => SagaStatus::Compensated,
@@ -179,11 +208,11 @@ impl Journal {
     }
 
     fn is_unresolved(&self) -> bool {
-        self.steps.iter().any(Entry::is_left)
+        self.steps.iter().any(Entry::needs_resolution)
     }
 
-    /// Counts the first attempt, which the insert itself begins.
-    pub(super) fn begun_by_the_insert(mut self) -> Self {
+    /// Records the first attempt as started, for an insert whose caller runs the instance.
+    pub(super) fn with_first_attempt(mut self) -> Self {
         if let Some(first) = self.steps.first_mut() {
             first.action.under_way = true;
             first.action.begun = 1;
@@ -191,109 +220,112 @@ impl Journal {
         self
     }
 
-    /// What the insert could not know: when that was.
-    pub(super) fn was_begun_at(&mut self, time: SystemTime) {
+    /// Sets the start time of that first attempt, which is unknown until the store has inserted it.
+    pub(super) fn set_start_time(&mut self, time: SystemTime) {
         if let Some(first) = self.steps.first_mut().filter(|first| first.action.begun > 0) {
             first.action.first_at.get_or_insert_with(|| micros(time));
         }
     }
 
-    /// What a step is given: what the step before has made.
-    pub(super) fn given(&self, step: usize) -> Option<&str> {
+    /// The previous step's output, or the saga's input for the first step.
+    pub(super) fn input_of(&self, step: usize) -> Option<&str> {
         match step.checked_sub(1) {
             None => Some(&self.input),
             Some(before) => self.steps.get(before)?.made.as_deref(),
         }
     }
 
-    /// The attempts at what is to be done next.
-    pub(super) fn tries(&self, turn: Turn) -> &Tries {
-        let entry = &self.steps[turn.step()];
-        if turn.is_undo() { &entry.undo } else { &entry.action }
+    pub(super) fn attempts(&self, action: NextAction) -> &AttemptLog {
+        let entry = &self.steps[action.step()];
+        if action.is_compensation() { &entry.undo } else { &entry.action }
     }
 
-    pub(super) fn tries_mut(&mut self, turn: Turn) -> &mut Tries {
-        let entry = &mut self.steps[turn.step()];
-        if turn.is_undo() { &mut entry.undo } else { &mut entry.action }
+    fn attempts_mut(&mut self, action: NextAction) -> &mut AttemptLog {
+        let entry = &mut self.steps[action.step()];
+        if action.is_compensation() { &mut entry.undo } else { &mut entry.action }
     }
 
-    /// Counts what must have happened since it was written: each claim but the last, and what was
-    /// under way, has come to an end that nobody saw.
-    pub(super) fn was_claimed(&mut self, turn: Turn, claims: u32) {
-        // Without a claim it was this process that has just written it.
-        if claims == 0 || matches!(turn, Turn::Await(_)) {
+    /// Counts the crashes since the last write: the attempt that was in progress, and one attempt
+    /// for each of the `claims` before the current one.
+    pub(super) fn count_crashes(&mut self, action: NextAction, claims: u32) {
+        // The count is zero if this process has just inserted the instance.
+        if claims == 0 || matches!(action, NextAction::AwaitReply(_)) {
             return;
         }
-        let unseen = claims.saturating_sub(1);
-        let tries = self.tries_mut(turn);
-        tries.begun = tries.begun.saturating_add(unseen);
-        let interrupted = unseen + u32::from(tries.under_way);
-        tries.crashed = tries.crashed.saturating_add(interrupted);
-        tries.under_way = false;
+        let earlier_claims = claims.saturating_sub(1);
+        let log = self.attempts_mut(action);
+        log.begun = log.begun.saturating_add(earlier_claims);
+        let interrupted = earlier_claims + u32::from(log.under_way);
+        log.crashed = log.crashed.saturating_add(interrupted);
+        log.under_way = false;
     }
 
-    /// Counts an attempt that begins, unless it was counted when the last one ended.
-    pub(super) fn begin(&mut self, turn: Turn, now: SystemTime) {
-        if matches!(turn, Turn::Await(_)) {
+    /// Records an attempt as started, unless the previous write already did.
+    pub(super) fn start_attempt(&mut self, action: NextAction, now: SystemTime) {
+        if matches!(action, NextAction::AwaitReply(_)) {
             return;
         }
-        let tries = self.tries_mut(turn);
-        if !tries.under_way {
-            tries.under_way = true;
-            tries.begun = tries.begun.saturating_add(1);
-            tries.first_at.get_or_insert_with(|| micros(now));
+        let log = self.attempts_mut(action);
+        if !log.under_way {
+            log.under_way = true;
+            log.begun = log.begun.saturating_add(1);
+            log.first_at.get_or_insert_with(|| micros(now));
         }
     }
 
-    /// The attempt that is noted as under way is not made.
-    pub(super) fn not_begun(&mut self, turn: Turn) {
-        let tries = self.tries_mut(turn);
-        if std::mem::take(&mut tries.under_way) {
-            tries.begun = tries.begun.saturating_sub(1);
+    /// Reverts [`start_attempt`](Self::start_attempt), so that the attempt does not count.
+    pub(super) fn cancel_attempt(&mut self, action: NextAction) {
+        let log = self.attempts_mut(action);
+        if std::mem::take(&mut log.under_way) {
+            log.begun = log.begun.saturating_sub(1);
         }
-        if tries.begun == 0 {
-            tries.first_at = None;
+        if log.begun == 0 {
+            log.first_at = None;
         }
     }
 
-    /// The attempt was made, and what came of it could not be written.
-    pub(super) fn was_not_written(&mut self, turn: Turn, in_doubt: bool) {
-        let tries = self.tries_mut(turn);
-        tries.under_way = false;
-        tries.in_doubt |= in_doubt;
+    /// Ends an attempt whose outcome the store rejected.
+    pub(super) fn record_unsaved(&mut self, action: NextAction, in_doubt: bool) {
+        let log = self.attempts_mut(action);
+        log.under_way = false;
+        log.in_doubt |= in_doubt;
     }
 
-    pub(super) fn done(&mut self, step: usize, made: String, now: SystemTime) {
-        let entry = &mut self.steps[step];
-        entry.stage = Stage::Done;
-        entry.made = Some(made);
-        entry.action.end(now);
+    /// Records a successful step or compensation. A compensation's output is discarded.
+    pub(super) fn record_success(&mut self, action: NextAction, output: String, now: SystemTime) {
+        let entry = &mut self.steps[action.step()];
+        if action.is_compensation() {
+            entry.set_compensated(now);
+        } else {
+            entry.stage = Stage::Done;
+            entry.made = Some(output);
+            entry.action.end(now);
+        }
     }
 
-    pub(super) fn sent(&mut self, step: usize) {
-        let entry = &mut self.steps[step];
-        entry.stage = Stage::Waiting;
-        entry.action.under_way = false;
+    /// Records that messages were sent. A step then awaits its reply, and a compensation is done.
+    pub(super) fn record_sent(&mut self, action: NextAction, now: SystemTime) {
+        let entry = &mut self.steps[action.step()];
+        if action.is_compensation() {
+            entry.set_compensated(now);
+        } else {
+            entry.stage = Stage::Waiting;
+            entry.action.under_way = false;
+        }
     }
 
-    pub(super) fn undone(&mut self, step: usize, now: SystemTime) {
-        let entry = &mut self.steps[step];
-        entry.stage = Stage::Undone;
-        entry.undo.end(now);
-    }
-
-    /// Notes an attempt that failed, after which there may be another.
-    pub(super) fn attempt_failed(&mut self, turn: Turn, failure: Failure, now: SystemTime) {
-        if let Turn::Await(step) = turn {
+    /// Records a failed attempt. The caller then retries or [gives up](Self::give_up).
+    pub(super) fn record_failure(&mut self, action: NextAction, failure: Failure, now: SystemTime) {
+        if let NextAction::AwaitReply(step) = action {
             self.steps[step].stage = Stage::Pending;
         }
-        let tries = self.tries_mut(turn);
-        tries.failed = tries.failed.saturating_add(1);
-        // What an earlier attempt may have done is not known any better by now.
-        tries.in_doubt |= failure.in_doubt;
-        tries.fatal = failure.fatal;
-        tries.reason = Some(failure.reason.chars().take(MAX_REASON).collect());
-        tries.end(now);
+        let log = self.attempts_mut(action);
+        log.failed = log.failed.saturating_add(1);
+        // A later failure does not rule out an earlier attempt's effect.
+        log.in_doubt |= failure.in_doubt;
+        log.fatal = failure.fatal;
+        log.reason = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
+        log.end(now);
     }
 
     /// Fails the current step, and resolves it and every step that may still have an effect.
@@ -310,34 +342,38 @@ impl Journal {
         }
         for entry in &mut self.steps {
             (entry.action.under_way, entry.undo.under_way) = (false, false);
-            if entry.stage == Stage::Done || entry.is_left() {
+            if entry.stage == Stage::Done || entry.needs_resolution() {
                 entry.stage = Stage::Resolved;
                 entry.note = Some(note.to_owned());
             }
         }
     }
 
-    /// Nothing more is tried: the step has failed, or stays as it is. `asks` is whether something
-    /// undoes a step that is in doubt.
-    pub(super) fn give_up(&mut self, turn: Turn, asks: bool) {
-        let step = turn.step();
+    /// Records a permanent failure. A failed step starts the compensation of the earlier ones.
+    pub(super) fn give_up(&mut self, action: NextAction, has_in_doubt_handler: bool) {
+        let step = action.step();
         let entry = &mut self.steps[step];
-        if turn.is_undo() {
+        if action.is_compensation() {
             entry.stage = Stage::Unresolved;
         } else {
             self.failed = Some(step);
-            let is_left = entry.action.in_doubt && !asks;
-            entry.stage = if is_left { Stage::Unresolved } else { Stage::Failed };
+            let is_unresolved = entry.action.in_doubt && !has_in_doubt_handler;
+            entry.stage = if is_unresolved { Stage::Unresolved } else { Stage::Failed };
         }
     }
 }
 
 impl Entry {
-    /// Whether something is left of it once its saga has failed and is over.
-    pub(super) fn is_left(&self) -> bool {
+    fn set_compensated(&mut self, now: SystemTime) {
+        self.stage = Stage::Undone;
+        self.undo.end(now);
+    }
+
+    /// Whether the step may still have an effect after its saga has failed and finished.
+    pub(super) fn needs_resolution(&self) -> bool {
         match self.stage {
             Stage::Unresolved => true,
-            // What was to undo it is not there any more.
+            // In these two cases, the handler or compensation was removed from the saga.
             Stage::Failed => self.action.in_doubt,
             Stage::Done => self.undo.begun > 0,
             Stage::Pending | Stage::Waiting | Stage::Undone | Stage::Resolved => false,
@@ -345,15 +381,7 @@ impl Entry {
     }
 }
 
-/// Why an attempt failed.
-#[derive(Clone, Debug)]
-pub(super) struct Failure {
-    pub(super) reason: String,
-    pub(super) in_doubt: bool,
-    pub(super) fatal: bool,
-}
-
-impl Tries {
+impl AttemptLog {
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -363,14 +391,37 @@ impl Tries {
         self.ended_at = Some(micros(now));
     }
 
-    /// How long it has been tried.
+    /// The time since the first attempt started.
     pub(super) fn age(&self, now: SystemTime) -> Duration {
         let since = self.first_at.and_then(from_micros);
         since.and_then(|since| now.duration_since(since).ok()).unwrap_or_default()
     }
 }
 
-pub(super) fn micros(time: SystemTime) -> i64 {
+/// The failure of one attempt.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) reason: String,
+    pub(super) in_doubt: bool,
+    pub(super) fatal: bool,
+}
+
+impl Failure {
+    pub(super) fn new(error: &HandlerError, in_doubt: bool) -> Self {
+        Self { reason: error.to_string(), in_doubt, fatal: error.is_fatal() }
+    }
+}
+
+pub(super) fn unreadable_state(stored: &StoredSaga, cause: &str) -> Error {
+    let text = format!(
+        "cannot read the state of saga {}: {cause}; it is left unchanged, inspect its row in the \
+         store",
+        stored.key
+    );
+    Error::new(ErrorKind::Decode, text)
+}
+
+fn micros(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
@@ -383,6 +434,6 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-fn is_false(truth: &bool) -> bool {
-    !truth
+fn is_false(value: &bool) -> bool {
+    !value
 }

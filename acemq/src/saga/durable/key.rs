@@ -1,64 +1,68 @@
-//! What tells one instance of all sagas from another.
+//! Instance keys and the fingerprint of a list of steps.
 
 use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// The longest key in bytes; the column is that wide.
-const MAX_KEY: usize = 255;
-/// The longest name of a saga in bytes.
-const MAX_NAME: usize = 100;
+/// The width of the key column.
+const MAX_KEY_BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 100;
 
-/// `<saga>/<id>`: the key of an instance in its store, and the correlation id of what it sends.
+/// `<saga>/<id>`: an instance's key in the store, and the correlation id of its messages.
 pub(super) fn of(saga: &str, id: &str) -> Result<String> {
-    let refused = |kind, why: &str| {
+    let invalid = |kind, reason: &str| {
         Err(Error::new(
             kind,
-            format!("use {id:?} as the id of an instance of saga \"{saga}\": {why}"),
+            format!("cannot use {id:?} as the id of an instance of saga \"{saga}\": {reason}"),
         ))
     };
     if id.is_empty() {
-        return refused(
+        return invalid(
             ErrorKind::Config,
             "it is empty; use a business key such as the order number",
         );
     }
     if id.contains('\0') {
-        return refused(ErrorKind::Encode, "it contains U+0000, which a text column cannot store");
+        return invalid(ErrorKind::Encode, "it contains U+0000, which a text column cannot store");
     }
     let key = format!("{saga}/{id}");
-    if key.len() > MAX_KEY {
-        let why = format!(
-            "the key with the saga name is {} bytes, above the limit of {MAX_KEY}; use a shorter \
-             id or a hash",
+    if key.len() > MAX_KEY_BYTES {
+        let reason = format!(
+            "the key with the saga name is {} bytes, above the limit of {MAX_KEY_BYTES}; use a \
+             shorter id or a hash",
             key.len()
         );
-        return refused(ErrorKind::TooLarge, &why);
+        return invalid(ErrorKind::TooLarge, &reason);
     }
     Ok(key)
 }
 
-/// The id in a key, if it is one of that saga's.
+/// The instance id in `key`, if the key belongs to `saga`.
 pub(super) fn id_in<'k>(saga: &str, key: &'k str) -> Option<&'k str> {
     key.strip_prefix(saga)?.strip_prefix('/').filter(|id| !id.is_empty())
 }
 
-/// What is wrong with a saga's name for keys, if anything.
-pub(super) fn name_fault(saga: &str) -> Option<String> {
+/// The instance id in `key`, or the whole key if it has another format.
+pub(super) fn id_or_key<'k>(saga: &str, key: &'k str) -> &'k str {
+    id_in(saga, key).unwrap_or(key)
+}
+
+/// The reason why a saga's name cannot be part of a key, if any.
+pub(super) fn name_error(saga: &str) -> Option<String> {
     if saga.contains(['/', '\0']) {
         Some("the saga name must not contain a slash or U+0000".into())
-    } else if saga.len() > MAX_NAME {
-        Some(format!("the saga name is {} bytes, above the limit of {MAX_NAME}", saga.len()))
+    } else if saga.len() > MAX_NAME_BYTES {
+        Some(format!("the saga name is {} bytes, above the limit of {MAX_NAME_BYTES}", saga.len()))
     } else {
         None
     }
 }
 
-/// What a list of steps is recognised by: its SHA-256.
+/// The SHA-256 of the step names, in hexadecimal. It is stored with every instance.
 pub(super) fn fingerprint<'n>(steps: impl IntoIterator<Item = &'n str>) -> String {
     let mut hash = Sha256::new();
     for step in steps {
-        // With its length before it, so that no two lists read the same.
+        // The length prefix keeps `["a", "b"]` distinct from `["ab"]`.
         hash.update((step.len() as u64).to_be_bytes());
         hash.update(step);
     }

@@ -1,244 +1,354 @@
-//! Holding an instance: renewing the lease while something runs, and writing under its fence.
+//! An instance leased by this process: lease renewal and fenced writes.
 
 use std::{
     pin::pin,
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, SystemTime},
 };
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{SagaClaim, SagaStore, SagaWrite, StoredSaga, engine::Engine, held::Held};
+use super::{
+    engine::Engine,
+    journal::{Journal, NextAction},
+    key,
+    store::{ClaimedSaga, SagaClaim, SagaNext, SagaStore, SagaWrite, StoredSaga},
+};
 use crate::{
     error::{Error, Result},
     runtime::{Backoff, store_call::bounded_as},
 };
 
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The delay before an instance that cannot be resumed is due again.
+const POSTPONE_DELAY: Duration = Duration::from_secs(60);
 
-/// How long a store that is away is asked again to write what has happened.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Patience {
-    For(Duration),
-    /// For as long as somebody waits for it.
-    Unbounded,
+pub(super) struct LeasedInstance<'e, S> {
+    pub(super) engine: &'e Engine<S>,
+    pub(super) claim: SagaClaim,
+    pub(super) id: Arc<str>,
+    pub(super) journal: Journal,
+    /// When the last claim or write was sent. The store's lease started no earlier.
+    pub(super) leased_at: Instant,
+    deadline_at: Option<SystemTime>,
+    /// The time of the claim on the store's clock, and on the local one.
+    claimed_at: (SystemTime, Instant),
 }
 
-impl Patience {
-    /// Asks a store, and again while it is away.
-    pub(super) async fn asks<T, F>(self, doing: &str, question: impl Fn() -> F) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let began = Instant::now();
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-        loop {
-            match bounded_as(doing, &question).await {
-                Err(error) if error.is_transient() && !self.is_over(began) => {
-                    tracing::debug!(%error, "{doing}: retrying");
-                    backoff.pause().await;
-                }
-                answered => return answered,
+impl<'e, S: SagaStore> LeasedInstance<'e, S> {
+    /// Reads a claimed instance, and counts the crashes since its last write. `claimed_at` is when
+    /// the claim was sent.
+    ///
+    /// # Errors
+    /// Unreadable state. The instance is then postponed, with its state unchanged.
+    pub(super) async fn open(
+        engine: &'e Engine<S>,
+        claimed: ClaimedSaga,
+        claimed_at: Instant,
+    ) -> Result<Self> {
+        let ClaimedSaga { claim, stored } = claimed;
+        let mut journal = match engine.read_journal(&stored) {
+            Ok(journal) => journal,
+            Err(error) => {
+                let next = SagaNext::After(POSTPONE_DELAY);
+                let write = SagaWrite::new(stored.status, stored.state, next);
+                return Err(release_after_error(engine, &claim, &write, error).await);
             }
+        };
+        journal.set_start_time(stored.created_at);
+        if let Some(action) = engine.next_action(&journal) {
+            journal.count_crashes(action, stored.claims);
         }
+        Ok(Self {
+            engine,
+            claim,
+            id: key::id_or_key(&engine.saga, &stored.key).into(),
+            journal,
+            leased_at: claimed_at,
+            deadline_at: stored.deadline_at,
+            claimed_at: (stored.read_at, claimed_at),
+        })
     }
 
-    fn is_over(self, began: Instant) -> bool {
-        match self {
-            Self::For(bound) => began.elapsed() >= bound,
-            Self::Unbounded => false,
-        }
+    /// The current time on the store's clock.
+    pub(super) fn now(&self) -> SystemTime {
+        let (store_time, local_time) = self.claimed_at;
+        store_time + local_time.elapsed()
     }
-}
 
-/// Why what has happened is not written.
-pub(super) enum NotWritten {
-    /// The store is away.
-    Away(Error),
-    /// It refuses that, and trying again does not help.
-    Refused(Error),
-}
-
-impl NotWritten {
-    pub(super) fn into_error(self) -> Error {
-        match self {
-            Self::Away(error) | Self::Refused(error) => error,
-        }
+    /// The time until the saga's deadline, if it has one.
+    pub(super) fn time_left(&self, now: SystemTime) -> Option<Duration> {
+        self.deadline_at.map(|deadline| deadline.duration_since(now).unwrap_or_default())
     }
-}
 
-/// What became of a write whose answer was lost.
-#[derive(PartialEq)]
-pub(super) enum Landed {
-    Yes,
-    /// And the claim is still held.
-    No,
-    /// The claim was lost.
-    Lost,
-}
-
-/// Counted for as long as it is there: something that has happened and is not written.
-struct Unwritten<'a>(&'a AtomicUsize);
-
-impl<'a> Unwritten<'a> {
-    fn new(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
+    pub(super) fn next_action(&self) -> Option<NextAction> {
+        self.engine.next_action(&self.journal)
     }
-}
 
-impl Drop for Unwritten<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    pub(super) fn start_attempt(&mut self, action: NextAction) {
+        self.journal.start_attempt(action, self.now());
     }
-}
 
-impl<S: SagaStore> Engine<S> {
-    /// Runs something while the lease is renewed. `None` where it was lost, or may have been: what
-    /// ran is dropped then, since another process may run it as well. `fenced` is whether what runs
-    /// takes no effect by itself, and so is let to its end unless the lease is known to be lost.
-    pub(super) async fn under_lease<T>(
+    /// Runs `work` while renewing the lease. If the lease is lost, drops `work` and returns `None`.
+    pub(super) async fn while_renewing<T>(
         &self,
-        held: &Held,
-        fenced: bool,
+        fencing: Fencing,
         work: impl Future<Output = T>,
     ) -> Option<T> {
         let mut work = pin!(work);
         tokio::select! {
             biased;
-            ended = &mut work => Some(ended),
-            () = self.renew_until_lost(held, fenced) => None,
+            output = &mut work => Some(output),
+            () = self.renew_until_lost(fencing) => None,
         }
     }
 
-    async fn renew_until_lost(&self, held: &Held, fenced: bool) {
-        let (claim, lease) = (&held.claim, self.settings.lease);
-        let mut leased = held.leased;
-        let mut next = leased + lease / 3;
+    async fn renew_until_lost(&self, fencing: Fencing) {
+        let (claim, lease) = (&self.claim, self.engine.settings.lease);
+        let is_fenced = fencing == Fencing::Fenced;
+        let mut leased_at = self.leased_at;
+        let mut next_renewal = leased_at + lease / 3;
         loop {
-            // What is not fenced ends with its lease, whatever the store is doing.
-            let bound = |at: Instant| if fenced { at } else { at.min(leased + lease) };
-            sleep_until(bound(next)).await;
-            let asked = Instant::now();
-            if !fenced && asked >= leased + lease {
+            // Unfenced work must end with the lease, even if the store hangs.
+            let expires_at = leased_at + lease;
+            let capped = |at: Instant| if is_fenced { at } else { at.min(expires_at) };
+            sleep_until(capped(next_renewal)).await;
+            let sent_at = Instant::now();
+            if !is_fenced && sent_at >= expires_at {
                 return;
             }
-            let renew = bounded_as("renew a claim", || self.store.renew(claim, lease));
-            match timeout_at(bound(asked + lease / 3), renew).await {
-                Ok(Ok(true)) => leased = asked,
+            let renew = bounded_as("renew a claim", || self.engine.store.renew(claim, lease));
+            match timeout_at(capped(sent_at + lease / 3), renew).await {
+                Ok(Ok(true)) => leased_at = sent_at,
                 Ok(Ok(false)) => return,
                 Ok(Err(error)) => {
                     tracing::debug!(key = claim.key(), %error, "lease renewal failed")
                 }
                 Err(_) => tracing::debug!(key = claim.key(), "lease renewal timed out"),
             }
-            next = Instant::now() + lease / 3;
+            next_renewal = Instant::now() + lease / 3;
         }
     }
 
-    /// Writes where an instance stands; `false` where the claim was lost. A store that is away is
-    /// asked again: nothing that has happened is forgotten for that. One that answers everything but
-    /// this write for longer than a lease has refused it.
-    ///
-    /// # Errors
-    /// A refusal, or a store that is away for longer than the patience.
-    pub(super) async fn write(
-        &self,
-        held: &mut Held,
-        write: &SagaWrite,
-        patience: Patience,
-    ) -> Result<bool, NotWritten> {
-        let asked = Instant::now();
-        let written = self.write_claimed(&held.claim, write, patience).await?;
-        if written {
-            held.leased = asked;
-        }
-        Ok(written)
+    /// Saves the journal, and keeps or releases the lease. Returns `false` if the claim was lost.
+    pub(super) async fn checkpoint(&mut self, next: SagaNext) -> Result<bool> {
+        let write = self.journal.to_write(self.next_action(), next);
+        self.save(&write, RetryBudget::Unbounded).await.map_err(SaveError::into_error)
     }
 
-    async fn write_claimed(
-        &self,
-        claim: &SagaClaim,
+    /// Writes under the fencing token, and retries transient errors within `budget`. Returns
+    /// `false` if the claim was lost.
+    pub(super) async fn save(
+        &mut self,
         write: &SagaWrite,
-        patience: Patience,
-    ) -> Result<bool, NotWritten> {
-        let lease = self.settings.lease;
-        let began = Instant::now();
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-        let mut said = false;
-        let mut refused_since = None;
-        let mut unwritten = None;
+        budget: RetryBudget,
+    ) -> Result<bool, SaveError> {
+        let sent_at = Instant::now();
+        let is_saved = self.write_with_retries(write, budget).await?;
+        if is_saved {
+            self.leased_at = sent_at;
+        }
+        Ok(is_saved)
+    }
+
+    async fn write_with_retries(
+        &self,
+        write: &SagaWrite,
+        budget: RetryBudget,
+    ) -> Result<bool, SaveError> {
+        let Self { engine, claim, .. } = self;
+        let started = Instant::now();
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        let mut has_failed = false;
+        let mut rejected_since = None;
+        let mut unsaved = None;
         loop {
-            let asked = Instant::now();
-            let error = match bounded_as("write a saga", || self.store.write(claim, write)).await {
+            let sent_at = Instant::now();
+            let error = match bounded_as("write a saga", || engine.store.write(claim, write)).await
+            {
                 Ok(true) => return Ok(true),
-                // One that failed before may have been written all the same.
-                Ok(false) if said => {
-                    let landed = self.landed(claim, write, patience).await;
-                    return Ok(landed.map_err(NotWritten::Away)? == Landed::Yes);
+                // An earlier try may have been applied, and have released the claim.
+                Ok(false) if has_failed => {
+                    let status = self.verify_write(write, budget).await;
+                    return Ok(status.map_err(SaveError::Unavailable)? == WriteStatus::Applied);
                 }
-                Ok(false) => return Ok(taken_over(claim)),
+                Ok(false) => {
+                    self.warn_taken_over();
+                    return Ok(false);
+                }
                 Err(error) => error,
             };
             if !error.is_transient() {
-                return Err(NotWritten::Refused(error));
+                return Err(SaveError::Rejected(error));
             }
-            if !std::mem::replace(&mut said, true) {
+            if !std::mem::replace(&mut has_failed, true) {
                 tracing::warn!(
                     key = claim.key(), %error,
                     "cannot save the saga; keeping the claim and retrying until the store recovers"
                 );
             }
-            unwritten.get_or_insert_with(|| Unwritten::new(&self.unwritten));
-            match self.landed(claim, write, Patience::For(Duration::ZERO)).await {
-                Ok(Landed::Yes) => return Ok(true),
-                Ok(Landed::Lost) => return Ok(taken_over(claim)),
-                // A store that answers everything else is not away: it refuses this one.
-                Ok(Landed::No) => {
-                    unwritten = None;
-                    let since = *refused_since.get_or_insert(asked);
-                    if since.elapsed() >= lease || patience.is_over(began) {
-                        return Err(NotWritten::Refused(error));
+            unsaved.get_or_insert_with(|| UnsavedGuard::new(&engine.unsaved));
+            match self.verify_write(write, RetryBudget::For(Duration::ZERO)).await {
+                Ok(WriteStatus::Applied) => return Ok(true),
+                Ok(WriteStatus::ClaimLost) => {
+                    self.warn_taken_over();
+                    return Ok(false);
+                }
+                // Other calls succeed, so this is no outage: the store rejects this write.
+                Ok(WriteStatus::NotApplied) => {
+                    unsaved = None;
+                    let since = *rejected_since.get_or_insert(sent_at);
+                    if since.elapsed() >= engine.settings.lease || budget.is_spent(started) {
+                        return Err(SaveError::Rejected(error));
                     }
                 }
-                Err(_) => refused_since = None,
+                Err(_) => rejected_since = None,
             }
-            if patience.is_over(began) {
-                return Err(NotWritten::Away(error));
+            if budget.is_spent(started) {
+                return Err(SaveError::Unavailable(error));
             }
             backoff.pause().await;
         }
     }
 
-    /// Whether a write whose answer was lost is there.
-    pub(super) async fn landed(
+    /// Reads the row to learn whether a write with an unknown outcome was applied.
+    pub(super) async fn verify_write(
         &self,
-        claim: &SagaClaim,
         write: &SagaWrite,
-        patience: Patience,
-    ) -> Result<Landed> {
-        // What is still under way has the row: whoever renews waits until it has ended, and whoever
-        // only reads does not.
-        let lease = self.settings.lease;
-        let is_held = patience.asks("renew a claim", || self.store.renew(claim, lease)).await?;
-        let found = patience.asks("load a saga", || self.store.find(claim.key())).await?;
-        let is_there = |stored: StoredSaga| {
+        budget: RetryBudget,
+    ) -> Result<WriteStatus> {
+        let (store, claim, lease) = (&self.engine.store, &self.claim, self.engine.settings.lease);
+        // Renew first: a renewal waits for the row lock of a write in progress; a read does not.
+        let is_held = budget.retry("renew a claim", || store.renew(claim, lease)).await?;
+        let found = budget.retry("load a saga", || store.find(claim.key())).await?;
+        let matches_write = |stored: StoredSaga| {
             stored.state == write.state && stored.status == write.status && stored.claims == 0
         };
-        Ok(match found.is_some_and(is_there) {
-            true => Landed::Yes,
-            false if is_held => Landed::No,
-            false => Landed::Lost,
+        Ok(match found.is_some_and(matches_write) {
+            true => WriteStatus::Applied,
+            false if is_held => WriteStatus::NotApplied,
+            false => WriteStatus::ClaimLost,
         })
+    }
+
+    /// Saves the journal and releases the instance with a delay, so that it does not block others.
+    /// Returns `error`.
+    pub(super) async fn postpone(&self, error: Error) -> Error {
+        let write = self.journal.to_write(self.next_action(), SagaNext::After(POSTPONE_DELAY));
+        release_after_error(self.engine, &self.claim, &write, error).await
+    }
+
+    fn warn_taken_over(&self) {
+        tracing::warn!(
+            key = self.claim.key(),
+            "the lease expired and another process has taken over the saga"
+        );
     }
 }
 
-/// Says that a claim is lost, which is a write's `false`.
-fn taken_over(claim: &SagaClaim) -> bool {
-    tracing::warn!(
-        key = claim.key(),
-        "the lease expired and another process has taken over the saga"
+/// Logs and returns `error`. Tries `write` only once, because the lease expires anyway.
+async fn release_after_error<S: SagaStore>(
+    engine: &Engine<S>,
+    claim: &SagaClaim,
+    write: &SagaWrite,
+    error: Error,
+) -> Error {
+    tracing::error!(
+        saga = %engine.saga, id = key::id_or_key(&engine.saga, claim.key()), %error,
+        "cannot resume the saga; leaving it unchanged and retrying in {POSTPONE_DELAY:?}"
     );
-    false
+    if let Err(error) = bounded_as("release a saga", || engine.store.write(claim, write)).await {
+        tracing::debug!(
+            key = claim.key(), %error,
+            "failed to release the saga; its lease will expire"
+        );
+    }
+    error
+}
+
+/// Whether the fencing token protects the effects of some work.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Fencing {
+    /// It takes effect only with a fenced write, so it runs until the store reports the claim lost.
+    Fenced,
+    /// It is cancelled as soon as the lease may have expired, because another process may rerun it.
+    Unfenced,
+}
+
+/// The time for which transient store errors are retried.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RetryBudget {
+    For(Duration),
+    /// Until the future is dropped.
+    Unbounded,
+}
+
+impl RetryBudget {
+    /// Calls the store, and retries transient errors with exponential backoff.
+    pub(super) async fn retry<T, F>(self, operation: &str, call: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let started = Instant::now();
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        loop {
+            match bounded_as(operation, &call).await {
+                Err(error) if error.is_transient() && !self.is_spent(started) => {
+                    tracing::debug!(%error, "{operation}: retrying");
+                    backoff.pause().await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn is_spent(self, started: Instant) -> bool {
+        match self {
+            Self::For(limit) => started.elapsed() >= limit,
+            Self::Unbounded => false,
+        }
+    }
+}
+
+pub(super) enum SaveError {
+    /// The outage outlasted the retry budget.
+    Unavailable(Error),
+    /// The error is permanent, or only this write kept failing for a whole lease or budget.
+    Rejected(Error),
+}
+
+impl SaveError {
+    fn into_error(self) -> Error {
+        match self {
+            Self::Unavailable(error) | Self::Rejected(error) => error,
+        }
+    }
+}
+
+#[derive(PartialEq)]
+pub(super) enum WriteStatus {
+    Applied,
+    /// The claim is still held, so the write can be retried.
+    NotApplied,
+    ClaimLost,
+}
+
+/// Counts an instance in [`Engine::unsaved`] until dropped.
+struct UnsavedGuard<'a>(&'a AtomicUsize);
+
+impl<'a> UnsavedGuard<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for UnsavedGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }

@@ -1,22 +1,28 @@
-//! The saga store of one process, for tests.
+//! The in-memory saga store.
 
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use uuid::Uuid;
 
 use super::{
-    ClaimedSaga, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStatus, SagaStore, SagaWrite,
-    StoredSaga,
+    status::SagaStatus,
+    store::{
+        ClaimedSaga, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga,
+    },
 };
-use crate::{error::Result, outbox::MemoryOutboxStore, util::clock::Clock};
-
-/// Longer than any process lives.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+use crate::{
+    error::Result,
+    outbox::MemoryOutboxStore,
+    util::{
+        clock::{CENTURY, Clock},
+        sync::Mutex,
+    },
+};
 
 /// An in-memory saga store for tests. Instances are shared by clones and lost when the process
 /// exits. Leases, due times and fencing behave as in the SQL stores. It uses tokio's clock, so it
@@ -58,20 +64,7 @@ impl MemorySagaStore {
         self
     }
 
-    fn rows(&self) -> MutexGuard<'_, BTreeMap<String, Row>> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn take(row: &mut Row, now: SystemTime, lease: Duration) -> ClaimedSaga {
-        let token = Uuid::new_v4().to_string();
-        row.token = Some(token.clone());
-        row.saga.claims += 1;
-        row.saga.version += 1;
-        row.saga.due_at = Some(after(now, lease));
-        ClaimedSaga { claim: SagaClaim::new(row.saga.key.as_str(), token), stored: row.read(now) }
-    }
-
-    fn put(&self, row: &mut Row, write: &SagaWrite, now: SystemTime) -> Result<()> {
+    fn apply(&self, row: &mut Row, write: &SagaWrite, now: SystemTime) -> Result<()> {
         if let Some(outbox) = &self.outbox {
             outbox.add_all(&write.records)?;
         }
@@ -81,7 +74,7 @@ impl MemorySagaStore {
         row.saga.claims = 0;
         row.saga.updated_at = now;
         (row.token, row.saga.due_at) = match write.next {
-            SagaNext::After(wait) => (None, Some(after(now, wait))),
+            SagaNext::After(delay) => (None, Some(after(now, delay))),
             SagaNext::Keep(lease) => (row.token.take(), Some(after(now, lease))),
             SagaNext::Never => (None, None),
         };
@@ -90,6 +83,18 @@ impl MemorySagaStore {
 }
 
 impl Row {
+    fn claim(&mut self, now: SystemTime, lease: Duration) -> ClaimedSaga {
+        let token = Uuid::new_v4().to_string();
+        self.token = Some(token.clone());
+        self.saga.claims += 1;
+        self.saga.version += 1;
+        self.saga.due_at = Some(after(now, lease));
+        ClaimedSaga {
+            claim: SagaClaim::new(self.saga.key.as_str(), token),
+            stored: self.snapshot(now),
+        }
+    }
+
     fn is_held(&self, now: SystemTime) -> bool {
         self.token.is_some() && self.saga.due_at.is_some_and(|until| until > now)
     }
@@ -102,7 +107,7 @@ impl Row {
         self.token.as_deref() == Some(claim.token())
     }
 
-    fn read(&self, now: SystemTime) -> StoredSaga {
+    fn snapshot(&self, now: SystemTime) -> StoredSaga {
         StoredSaga { is_held: self.is_held(now), read_at: now, ..self.saga.clone() }
     }
 }
@@ -113,15 +118,15 @@ impl Default for MemorySagaStore {
     }
 }
 
-/// A time so much later, however much that is.
-fn after(now: SystemTime, wait: Duration) -> SystemTime {
-    now + wait.min(FOR_EVER)
+/// Adds `delay` without overflowing.
+fn after(now: SystemTime, delay: Duration) -> SystemTime {
+    now + delay.min(CENTURY)
 }
 
 impl fmt::Debug for MemorySagaStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemorySagaStore")
-            .field("instances", &self.rows().len())
+            .field("instances", &self.rows.lock().len())
             .field("sends", &self.outbox.is_some())
             .finish_non_exhaustive()
     }
@@ -130,7 +135,7 @@ impl fmt::Debug for MemorySagaStore {
 impl SagaStore for MemorySagaStore {
     async fn insert(&self, new: &NewSaga, lease: Duration) -> Result<Option<ClaimedSaga>> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         if rows.contains_key(&new.key) {
             return Ok(None);
         }
@@ -166,61 +171,61 @@ impl SagaStore for MemorySagaStore {
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let mut due: Vec<&mut Row> = rows
             .values_mut()
             .filter(|row| row.saga.saga == saga && row.is_due(steps, now))
             .collect();
         due.sort_by_key(|row| row.saga.due_at);
-        Ok(due.into_iter().take(most).map(|row| Self::take(row, now, lease)).collect())
+        Ok(due.into_iter().take(most).map(|row| row.claim(now, lease)).collect())
     }
 
     async fn claim(&self, key: &str, steps: &str, lease: Duration) -> Result<Option<ClaimedSaga>> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let due = rows.get_mut(key).filter(|row| row.is_due(steps, now));
-        Ok(due.map(|row| Self::take(row, now, lease)))
+        Ok(due.map(|row| row.claim(now, lease)))
     }
 
     async fn write(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let Some(row) = rows.get_mut(claim.key()).filter(|row| row.is_held_by(claim)) else {
             return Ok(false);
         };
-        self.put(row, write, now)?;
+        self.apply(row, write, now)?;
         Ok(true)
     }
 
     async fn renew(&self, claim: &SagaClaim, lease: Duration) -> Result<bool> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let held = rows.get_mut(claim.key()).filter(|row| row.is_held_by(claim));
         Ok(held.map(|row| row.saga.due_at = Some(after(now, lease))).is_some())
     }
 
     async fn change(&self, read: &StoredSaga, write: &SagaWrite) -> Result<bool> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let unchanged = |row: &&mut Row| row.saga.version == read.version && !row.is_held(now);
         let Some(row) = rows.get_mut(&read.key).filter(unchanged) else { return Ok(false) };
-        self.put(row, write, now)?;
+        self.apply(row, write, now)?;
         Ok(true)
     }
 
     async fn find(&self, key: &str) -> Result<Option<StoredSaga>> {
         let now = self.clock.now();
-        Ok(self.rows().get(key).map(|row| row.read(now)))
+        Ok(self.rows.lock().get(key).map(|row| row.snapshot(now)))
     }
 
     async fn list(&self, query: &SagaQuery) -> Result<Vec<StoredSaga>> {
         let now = self.clock.now();
-        let rows = self.rows();
+        let rows = self.rows.lock();
         let mut found: Vec<StoredSaga> = rows
             .values()
             .filter(|row| row.saga.saga == query.saga && row.saga.status == query.status)
             .filter(|row| after(row.saga.updated_at, query.unchanged_for) <= now)
-            .map(|row| row.read(now))
+            .map(|row| row.snapshot(now))
             .collect();
         found.sort_by_key(|saga| saga.updated_at);
         found.truncate(query.limit);
@@ -234,16 +239,16 @@ impl SagaStore for MemorySagaStore {
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
         let now = self.clock.now();
-        let rows = self.rows();
+        let rows = self.rows.lock();
         let others = rows.values().filter(|row| {
             row.saga.saga == saga && row.saga.steps != steps && row.saga.due_at.is_some()
         });
-        Ok(others.take(most).map(|row| row.read(now)).collect())
+        Ok(others.take(most).map(|row| row.snapshot(now)).collect())
     }
 
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let before = rows.len();
         rows.retain(|_, row| {
             let is_done =

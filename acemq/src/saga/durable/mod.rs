@@ -1,40 +1,39 @@
-//! Sagas whose state is in a store, and which survive a crash.
+//! Durable sagas, whose instances are persisted and survive a crash.
 //!
-//! An instance is a row: where it stands, what it has done, who holds it and until when. Everything
-//! that drives it is between two writes of that row: `engine` takes what a claim found to what is
-//! written next, `attempt` makes what is between.
+//! An instance is one row: its status, its `journal` and a lease with a fencing token.
+//! [`DurableSaga::run`] or a worker's `poller` claims it, and `runner` takes it through its steps.
+//! Start reading at `Runner::run`.
 
 mod attempt;
 mod builder;
-mod component;
 mod context;
-mod ended;
 mod engine;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) mod fuzzing;
-mod held;
 mod instance;
 mod instances;
 mod journal;
 mod key;
 mod lease;
 mod memory;
+mod poller;
 mod reply;
+mod result;
+mod runner;
 mod saga;
 mod signal;
 mod status;
-mod step_builder;
+mod step_fn;
 mod store;
-mod task;
 #[cfg(test)]
 mod tests;
 mod transaction;
-mod work;
+mod transactional_attempt;
 mod worker;
 mod worker_state;
 
 pub use self::{
-    builder::DurableSagaBuilder,
+    builder::{DurableSagaBuilder, DurableStepBuilder},
     context::StepContext,
     instance::{SagaInstance, SagaStep, SagaStepStatus, StepAttempts},
     instances::{SagaFilter, SagaInstances, SagaResolution},
@@ -42,7 +41,6 @@ pub use self::{
     reply::ReplyOutcome,
     saga::{DurableSaga, SagaBegun},
     status::SagaStatus,
-    step_builder::DurableStepBuilder,
     store::{
         ClaimedSaga, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga,
     },

@@ -1,24 +1,22 @@
-//! The reply to a step's message.
+//! Applies a reply to the message step that awaits it.
 
-use std::time::Duration;
-
-use tokio::time::sleep;
+use std::time::{Duration, SystemTime};
 
 use super::{
-    SagaNext, SagaStore, SagaWrite, StoredSaga,
-    engine::Engine,
-    journal::{Failure, Journal, Stage, Turn},
+    engine::{Engine, Step},
+    journal::{Failure, Journal, NextAction, Stage},
     key,
+    store::{SagaStore, SagaWrite},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    runtime::store_call::bounded_as,
+    runtime::{Backoff, store_call::bounded_as},
 };
 
-/// How often an instance that others change at the same time is read again.
-const TRIES: u32 = 8;
-/// The pauses between: doubling from here on, with jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// The number of tries while the instance is leased or changes concurrently.
+const MAX_UPDATE_TRIES: u32 = 8;
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(1_280);
 
 /// The outcome of [`DurableSaga::reply`](super::DurableSaga::reply).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,136 +36,128 @@ pub enum ReplyOutcome {
     Unknown,
 }
 
-/// What a reply says.
-pub(super) enum Answer {
-    Made(String),
+pub(super) enum Reply {
+    /// The step's output, as JSON.
+    Output(String),
+    /// The reason why the step failed.
     Failed(String),
 }
 
-impl<S: SagaStore> Engine<S> {
-    pub(super) async fn answered(
-        &self,
-        id: &str,
-        step: &str,
-        reply: Answer,
-    ) -> Result<ReplyOutcome> {
-        let key = key::of(&self.saga, id)?;
-        let place = self.place_of(step)?;
-        if let (Answer::Made(made), Some(check)) = (&reply, self.steps[place].check_reply) {
-            check(made).map_err(|error| {
-                let text = format!(
-                    "reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
-                );
-                Error::new(ErrorKind::Decode, text)
-            })?;
+/// Stores `reply` with optimistic locking, and makes the instance due. It takes no lease.
+pub(super) async fn apply<S: SagaStore>(
+    engine: &Engine<S>,
+    id: &str,
+    step: &str,
+    reply: Reply,
+) -> Result<ReplyOutcome> {
+    let saga = &*engine.saga;
+    let key = key::of(saga, id)?;
+    let index = message_step_index(engine, step)?;
+    if let (Reply::Output(output), Some(check)) = (&reply, engine.steps[index].check_reply) {
+        check(output).map_err(|error| {
+            let text = format!(
+                "cannot reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
+            );
+            Error::new(ErrorKind::Decode, text)
+        })?;
+    }
+    let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+    for _ in 0..MAX_UPDATE_TRIES {
+        let Some(stored) = bounded_as("load a saga", || engine.store.find(&key)).await? else {
+            tracing::warn!(%saga, id, step, "ignoring a reply for an unknown saga instance");
+            return Ok(ReplyOutcome::Unknown);
+        };
+        // No version of the saga has a use for this reply, so it must not fail its consumer.
+        if stored.status.is_over() && stored.steps != engine.fingerprint {
+            log_ignored(saga, id, step, ReplyOutcome::Late);
+            return Ok(ReplyOutcome::Late);
         }
-        let mut pause = FIRST_PAUSE;
-        for _ in 0..TRIES {
-            let found = bounded_as("load a saga", || self.store.find(&key)).await?;
-            let Some(stored) = found else {
-                tracing::warn!(saga = %self.saga, id, step, "ignoring a reply for an unknown saga instance");
-                return Ok(ReplyOutcome::Unknown);
-            };
-            // No version of the saga has a use for this reply, so it must not fail its consumer.
-            if stored.status.is_over() && stored.steps != self.fingerprint {
-                self.log(id, step, ReplyOutcome::Late);
-                return Ok(ReplyOutcome::Late);
-            }
-            self.check_steps(&stored)?;
-            let journal = self.journal(&stored)?;
-            let outcome = outcome(&journal, place);
-            if outcome != ReplyOutcome::Continued {
-                self.log(id, step, outcome);
+        engine.check_fingerprint(&stored)?;
+        let journal = engine.read_journal(&stored)?;
+        let outcome = classify(&journal, index);
+        if outcome != ReplyOutcome::Continued {
+            log_ignored(saga, id, step, outcome);
+            return Ok(outcome);
+        }
+        // A lease holder is recording the reply timeout or resending the message, so wait for it.
+        if !stored.is_held {
+            let write = write_for(engine, journal, index, &reply, stored.read_at);
+            if bounded_as("resume a saga", || engine.store.change(&stored, &write)).await? {
+                tracing::debug!(%saga, id, step, "saga reply accepted");
+                engine.signal.instance_changed(&key);
                 return Ok(outcome);
             }
-            // Somebody at it sees to it that nobody has answered in time, or asks once more.
-            if !stored.is_held {
-                let write = self.with_reply(journal, place, &reply, &stored);
-                if bounded_as("resume a saga", || self.store.change(&stored, &write)).await? {
-                    tracing::debug!(saga = %self.saga, id, step, "saga reply accepted");
-                    self.signal.instance_changed(&key);
-                    return Ok(outcome);
-                }
-            }
-            sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
-            pause *= 2;
         }
+        backoff.pause().await;
+    }
+    let text = format!(
+        "cannot reply to the step \"{step}\" of saga {key}: the instance is leased or being \
+         updated; try again"
+    );
+    Err(Error::new(ErrorKind::Timeout, text))
+}
+
+fn message_step_index<S>(engine: &Engine<S>, name: &str) -> Result<usize> {
+    let expects_reply = |step: &Step<S>| step.check_reply.is_some();
+    let index = engine.steps.iter().position(|step| step.name() == name && expects_reply(step));
+    index.ok_or_else(|| {
+        let message_steps = engine.steps.iter().filter(|step| expects_reply(step));
         let text = format!(
-            "reply to the step \"{step}\" of saga {key}: the instance is leased or being updated; \
-             try again"
+            "cannot reply to the step \"{name}\" of saga \"{}\": no step with this name expects a \
+             reply; use one of [{}]",
+            engine.saga,
+            message_steps.map(Step::name).collect::<Vec<_>>().join(", ")
         );
-        Err(Error::new(ErrorKind::Timeout, text))
-    }
+        Error::new(ErrorKind::Config, text)
+    })
+}
 
-    fn place_of(&self, step: &str) -> Result<usize> {
-        let place = self.steps.iter().position(|it| &*it.options.name == step);
-        match place {
-            Some(place) if self.steps[place].check_reply.is_some() => Ok(place),
-            _ => {
-                let waiting = self.steps.iter().filter(|it| it.check_reply.is_some());
-                let waiting: Vec<&str> = waiting.map(|it| &*it.options.name).collect();
-                let text = format!(
-                    "reply to the step \"{step}\" of saga \"{}\": no step with this name expects \
-                     a reply; use one of [{}]",
-                    self.saga,
-                    waiting.join(", ")
-                );
-                Err(Error::new(ErrorKind::Config, text))
-            }
+fn write_for<S>(
+    engine: &Engine<S>,
+    mut journal: Journal,
+    index: usize,
+    reply: &Reply,
+    now: SystemTime,
+) -> SagaWrite {
+    let action = NextAction::Run(index);
+    match reply {
+        Reply::Output(output) => journal.record_success(action, output.clone(), now),
+        Reply::Failed(reason) => {
+            // A failure reply adds no doubt, but the doubt from an earlier timeout remains.
+            let failure = Failure { reason: reason.clone(), in_doubt: false, fatal: true };
+            journal.record_failure(action, failure, now);
+            engine.give_up(&mut journal, action);
         }
     }
+    engine.next_write(&mut journal, now, true)
+}
 
-    fn with_reply(
-        &self,
-        mut journal: Journal,
-        place: usize,
-        reply: &Answer,
-        stored: &StoredSaga,
-    ) -> SagaWrite {
-        let now = stored.read_at;
-        match reply {
-            Answer::Made(made) => journal.done(place, made.clone(), now),
-            Answer::Failed(reason) => {
-                let turn = Turn::Act(place);
-                // One that said no did nothing, whatever became of those before it.
-                let failure = Failure { reason: reason.clone(), in_doubt: false, fatal: true };
-                journal.attempt_failed(turn, failure, now);
-                self.give_up(&mut journal, turn);
-            }
+fn log_ignored(saga: &str, id: &str, step: &str, outcome: ReplyOutcome) {
+    match outcome {
+        ReplyOutcome::Duplicate => {
+            tracing::info!(saga, id, step, "ignoring a duplicate saga reply");
         }
-        let turn = self.turn(&journal);
-        let next = turn.map_or(SagaNext::Never, |_| SagaNext::After(Duration::ZERO));
-        SagaWrite::new(journal.status(turn), journal.write(), next)
-    }
-
-    fn log(&self, id: &str, step: &str, outcome: ReplyOutcome) {
-        let saga = &*self.saga;
-        match outcome {
-            ReplyOutcome::Duplicate => {
-                tracing::info!(saga, id, step, "ignoring a duplicate saga reply");
-            }
-            ReplyOutcome::Late => tracing::warn!(
-                saga,
-                id,
-                step,
-                "ignoring a late reply to a saga step that has already failed"
-            ),
-            _ => tracing::warn!(
-                saga,
-                id,
-                step,
-                "ignoring a reply to a saga step that has not sent its message"
-            ),
-        }
+        ReplyOutcome::Late => tracing::warn!(
+            saga,
+            id,
+            step,
+            "ignoring a late reply to a saga step that has already failed"
+        ),
+        _ => tracing::warn!(
+            saga,
+            id,
+            step,
+            "ignoring a reply to a saga step that has not sent its message"
+        ),
     }
 }
 
-/// What a reply to a step would come to.
-fn outcome(journal: &Journal, place: usize) -> ReplyOutcome {
-    let Some(entry) = journal.steps.get(place) else { return ReplyOutcome::NotAwaited };
+/// The outcome of a reply to the step at `index`.
+fn classify(journal: &Journal, index: usize) -> ReplyOutcome {
+    let Some(entry) = journal.steps.get(index) else { return ReplyOutcome::NotAwaited };
     match entry.stage {
         Stage::Waiting => ReplyOutcome::Continued,
-        // Its message was not answered in time, and another one is about to be sent.
+        // The reply timed out and a retry is pending. A reply to any attempt is accepted.
         Stage::Pending if entry.action.in_doubt && journal.failed.is_none() => {
             ReplyOutcome::Continued
         }

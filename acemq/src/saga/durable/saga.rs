@@ -1,4 +1,4 @@
-//! A saga whose state is in a store.
+//! The public handle of a durable saga.
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -7,12 +7,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ClaimedSaga, JoinsTransaction, NewSaga, ReplyOutcome, SagaInstances, SagaStore, ended,
-    engine::{Driven, Engine},
+    engine::Engine,
+    instances::SagaInstances,
     journal::Journal,
     key,
-    lease::Patience,
-    reply::Answer,
+    lease::{LeasedInstance, RetryBudget},
+    reply::{self, Reply, ReplyOutcome},
+    result,
+    runner::{RunResult, Runner},
+    store::{ClaimedSaga, NewSaga, SagaStore},
+    transaction::JoinsTransaction,
     worker::SagaWorkerBuilder,
 };
 use crate::{
@@ -20,13 +24,12 @@ use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     runtime::store_call::bounded_as,
-    saga::SagaResult,
+    saga::result::SagaResult,
 };
 
-/// How often a run looks for what another process makes of its instance: pauses that double between
-/// these.
-const FIRST_LOOK: Duration = Duration::from_millis(20);
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+/// The range of the doubling interval at which `run` polls an instance that it does not hold.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A saga with input `In` and output `Out` whose instances are persisted and survive a crash. Steps
 /// run in order. If one fails, the completed steps are compensated in reverse order.
@@ -93,7 +96,7 @@ pub struct DurableSaga<In, Out, S> {
 /// Whether [`DurableSaga::begin`] or [`DurableSaga::start`] created an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "an existing instance keeps its original input"]
-#[expect(clippy::exhaustive_enums, reason = "either it is new or it is not")]
+#[expect(clippy::exhaustive_enums, reason = "an instance either is new or exists")]
 pub enum SagaBegun {
     /// An instance with this id already exists and keeps its original input.
     AlreadyThere,
@@ -114,7 +117,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
 
     /// The step names, in order.
     pub fn steps(&self) -> impl Iterator<Item = &str> {
-        self.engine.steps.iter().map(|step| &*step.options.name)
+        self.engine.step_names()
     }
 
     /// Creates an instance and runs it to completion. Workers may take over after a wait or a lost
@@ -138,14 +141,14 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         Out: DeserializeOwned,
     {
         let engine = &*self.engine;
-        let new = self.new_saga(id, input, Journal::begun_by_the_insert)?;
-        let read = Instant::now();
+        let new = self.new_saga(id, input, Journal::with_first_attempt)?;
+        let claimed_at = Instant::now();
         let inserted =
             bounded_as("begin a saga", || engine.store.insert(&new, engine.settings.lease));
         let inserted = inserted.await.map_err(|error| {
             let text = format!(
-                "begin saga {}: the instance may or may not have been created; run the same id \
-                 again: {error}",
+                "cannot begin saga {}: the instance may or may not have been created; run the same \
+                 id again: {error}",
                 new.key
             );
             Error::new(error.kind(), text).with_source(error)
@@ -154,61 +157,55 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             tracing::info!(saga = %engine.saga, id, "saga instance already exists; joining it");
         }
         let journal =
-            Box::pin(self.join(&new.key, inserted.map(|claimed| (claimed, read)))).await?;
-        ended::result(&engine.saga, &new.key, &journal)
+            Box::pin(self.join(&new.key, inserted.map(|claimed| (claimed, claimed_at)))).await?;
+        result::from_journal(&engine.saga, &new.key, &journal)
     }
 
-    /// Drives an instance, or waits while others do, until it is over.
+    /// Waits until the instance has finished, and runs it whenever it can be claimed.
     async fn join(
         &self,
         key: &str,
         mut claimed: Option<(ClaimedSaga, Instant)>,
     ) -> Result<Box<Journal>> {
         let engine = &*self.engine;
-        let patience = Patience::For(engine.settings.lease);
-        let never = CancellationToken::new();
+        let budget = RetryBudget::For(engine.settings.lease);
+        let never_cancelled = CancellationToken::new();
         let mut changes = engine.signal.watch(key);
-        let mut pause = FIRST_LOOK;
+        let mut interval = MIN_POLL_INTERVAL;
         loop {
-            if let Some((claimed, read)) = claimed.take() {
-                match engine.drive(claimed, read, patience, &never).await {
-                    Ok(Driven::Over(_, journal)) => return Ok(journal),
-                    Ok(Driven::Lost | Driven::Waits) => pause = FIRST_LOOK,
-                    Err(error) => return Err(self.interrupted(key, error)),
+            if let Some((claimed, claimed_at)) = claimed.take() {
+                let run = async {
+                    let instance = LeasedInstance::open(engine, claimed, claimed_at).await?;
+                    Runner { instance, budget, stop: &never_cancelled }.run().await
+                };
+                match run.await {
+                    Ok(RunResult::Finished(_, journal)) => return Ok(journal),
+                    Ok(RunResult::LeaseLost | RunResult::Suspended) => interval = MIN_POLL_INTERVAL,
+                    Err(error) => return Err(with_recovery_hint(key, error)),
                 }
             }
-            changes.wait(pause).await;
-            pause = (pause * 2).min(LONGEST_LOOK);
-            let found = patience.asks("load a saga", || engine.store.find(key)).await;
-            let Some(stored) = found.map_err(|error| self.interrupted(key, error))? else {
-                let text = format!("run saga {key}: the instance was removed from the store");
+            changes.wait(interval).await;
+            interval = (interval * 2).min(MAX_POLL_INTERVAL);
+            let found = budget.retry("load a saga", || engine.store.find(key)).await;
+            let Some(stored) = found.map_err(|error| with_recovery_hint(key, error))? else {
+                let text =
+                    format!("cannot run saga {key}: the instance was removed from the store");
                 return Err(Error::new(ErrorKind::NotFound, text));
             };
-            engine.check_steps(&stored)?;
-            let journal = engine.journal(&stored)?;
+            engine.check_fingerprint(&stored)?;
+            let journal = engine.read_journal(&stored)?;
             if stored.status.is_over() {
                 return Ok(Box::new(journal));
             }
             if !stored.is_held && stored.due_at.is_some_and(|due| due <= stored.read_at) {
-                let read = Instant::now();
+                let claimed_at = Instant::now();
                 let lease = engine.settings.lease;
                 let claim = || engine.store.claim(key, &engine.fingerprint, lease);
-                let taken = patience.asks("claim a saga", claim).await;
-                let taken = taken.map_err(|error| self.interrupted(key, error))?;
-                claimed = taken.map(|claimed| (claimed, read));
+                let acquired = budget.retry("claim a saga", claim).await;
+                let acquired = acquired.map_err(|error| with_recovery_hint(key, error))?;
+                claimed = acquired.map(|claimed| (claimed, claimed_at));
             }
         }
-    }
-
-    fn interrupted(&self, key: &str, error: Error) -> Error {
-        if !error.is_transient() {
-            return error;
-        }
-        let text = format!(
-            "run saga {key}: the store is unavailable; run the same id again or let a worker \
-             resume from the last saved state: {error}"
-        );
-        Error::new(error.kind(), text).with_source(error)
     }
 
     /// Creates an instance in the caller's transaction. If that commits, a [`worker`](Self::worker)
@@ -229,7 +226,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     {
         let new = self.new_saga(id, input, |journal| journal)?;
         let is_new = self.engine.store.insert_in(transaction, &new).await?;
-        Ok(self.begun(is_new))
+        Ok(self.on_inserted(is_new))
     }
 
     /// Creates an instance for a [`worker`](Self::worker) to run.
@@ -243,11 +240,11 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         let new = self.new_saga(id, input, |journal| journal)?;
         let inserted =
             bounded_as("begin a saga", || self.engine.store.insert(&new, Duration::ZERO));
-        Ok(self.begun(inserted.await?.is_some()))
+        Ok(self.on_inserted(inserted.await?.is_some()))
     }
 
-    fn begun(&self, is_new: bool) -> SagaBegun {
-        self.engine.signal.arm();
+    fn on_inserted(&self, is_new: bool) -> SagaBegun {
+        self.engine.signal.instance_inserted();
         if is_new { SagaBegun::New } else { SagaBegun::AlreadyThere }
     }
 
@@ -264,7 +261,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// Lists and resolves this saga's instances.
     #[must_use]
     pub fn instances(&self) -> SagaInstances<'_, S> {
-        SagaInstances::heard_by(&self.engine.saga, &self.engine.store, &self.engine.signal)
+        SagaInstances::with_signal(&self.engine.saga, &self.engine.store, &self.engine.signal)
     }
 
     /// Extracts the instance id from a message's correlation id. Returns `None` if the message does
@@ -314,7 +311,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     where
         R: Serialize + ?Sized,
     {
-        self.engine.answered(id, step, Answer::Made(to_json(reply)?)).await
+        reply::apply(&self.engine, id, step, Reply::Output(to_json(reply)?)).await
     }
 
     /// Reports that a waiting message step failed without taking effect. The step is not retried.
@@ -327,14 +324,14 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         step: &str,
         reason: impl Into<String>,
     ) -> Result<ReplyOutcome> {
-        self.engine.answered(id, step, Answer::Failed(reason.into())).await
+        reply::apply(&self.engine, id, step, Reply::Failed(reason.into())).await
     }
 
     fn new_saga(
         &self,
         id: &str,
         input: &In,
-        begin: impl FnOnce(Journal) -> Journal,
+        prepare: impl FnOnce(Journal) -> Journal,
     ) -> Result<NewSaga>
     where
         In: Serialize,
@@ -343,7 +340,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             key: key::of(&self.engine.saga, id)?,
             saga: self.engine.saga.to_string(),
             steps: self.engine.fingerprint.clone(),
-            state: begin(Journal::new(to_json(input)?, self.steps())).write(),
+            state: prepare(Journal::new(to_json(input)?, self.steps())).to_json(),
             deadline: self.engine.settings.deadline,
         })
     }
@@ -357,11 +354,23 @@ impl<In, Out, S> Clone for DurableSaga<In, Out, S> {
 
 impl<In, Out, S> fmt::Debug for DurableSaga<In, Out, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let steps: Vec<&str> = self.engine.steps.iter().map(|step| &*step.options.name).collect();
+        let steps: Vec<&str> = self.engine.step_names().collect();
         f.debug_struct("DurableSaga")
             .field("name", &self.engine.saga)
             .field("steps", &steps)
             .field("settings", &self.engine.settings)
             .finish_non_exhaustive()
     }
+}
+
+/// Extends a transient store error with instructions for resuming the instance.
+fn with_recovery_hint(key: &str, error: Error) -> Error {
+    if !error.is_transient() {
+        return error;
+    }
+    let text = format!(
+        "cannot run saga {key}: the store is unavailable; run the same id again or let a \
+         worker resume from the last saved state: {error}"
+    );
+    Error::new(error.kind(), text).with_source(error)
 }

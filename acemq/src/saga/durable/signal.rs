@@ -1,24 +1,20 @@
-//! How a saga of this process hears that there is something to do.
+//! In-process notifications that wake workers and `run` calls before their next poll.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
 
-/// The first look after a saga was begun in a transaction that may commit soon; each next one waits
-/// twice as long.
-const FIRST_LOOK: Duration = Duration::from_millis(1);
+use crate::util::sync::Mutex;
+
+const MIN_POLL_DELAY: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) struct Signal {
-    changed: watch::Sender<()>,
-    wanted: Mutex<Wanted>,
+    wakeups: watch::Sender<()>,
+    hints: Mutex<PollHints>,
     /// By instance key, for the `run` calls that wait. One channel for all would make each of them
     /// read the store at every other instance's change.
     watched: Mutex<HashMap<String, watch::Sender<()>>>,
@@ -40,96 +36,85 @@ impl InstanceWatch<'_> {
 
 impl Drop for InstanceWatch<'_> {
     fn drop(&mut self) {
-        let mut watched = self.signal.watched();
+        let mut watched = self.signal.watched.lock();
         // Under the lock, so that of two watches dropped together the second finds itself last.
-        drop(std::mem::replace(&mut self.changes, self.signal.listen()));
+        drop(std::mem::replace(&mut self.changes, self.signal.subscribe()));
         if watched.get(self.key).is_some_and(watch::Sender::is_closed) {
             watched.remove(self.key);
         }
     }
 }
 
+/// Reasons to poll before the interval ends.
 #[derive(Debug, Default)]
-struct Wanted {
-    /// When an instance that this process has put down is due.
-    at: Option<Instant>,
-    /// How soon to look for what was begun and may not have committed.
-    look: Option<Duration>,
+struct PollHints {
+    /// The earliest due time of the instances that this process released.
+    due_at: Option<Instant>,
+    /// The next delay of the backoff that polls for a new, possibly uncommitted instance.
+    backoff: Option<Duration>,
 }
 
 impl Signal {
     pub(super) fn new() -> Self {
-        Self {
-            changed: watch::Sender::new(()),
-            wanted: Mutex::default(),
-            watched: Mutex::default(),
-        }
+        Self { wakeups: watch::Sender::new(()), hints: Mutex::default(), watched: Mutex::default() }
     }
 
-    /// Something is due now.
+    /// Makes the workers poll now.
     pub(super) fn wake(&self) {
-        self.changed.send_replace(());
+        self.wakeups.send_replace(());
     }
 
     /// Wakes the worker and the tasks that watch this instance.
     pub(super) fn instance_changed(&self, key: &str) {
         self.wake();
-        if let Some(changed) = self.watched().get(key) {
+        if let Some(changed) = self.watched.lock().get(key) {
             changed.send_replace(());
         }
     }
 
     pub(super) fn watch<'s>(&'s self, key: &'s str) -> InstanceWatch<'s> {
-        let changes = self.watched().entry(key.to_owned()).or_default().subscribe();
+        let changes = self.watched.lock().entry(key.to_owned()).or_default().subscribe();
         InstanceWatch { signal: self, key, changes }
     }
 
-    /// Something was begun in a transaction that may commit soon.
-    pub(super) fn arm(&self) {
-        self.wanted().look = Some(FIRST_LOOK);
+    /// Makes the workers poll with exponential backoff, because the insert may be uncommitted.
+    pub(super) fn instance_inserted(&self) {
+        self.hints.lock().backoff = Some(MIN_POLL_DELAY);
         self.wake();
     }
 
-    /// Something is due after so long.
-    pub(super) fn due_after(&self, wait: Duration) {
-        let Some(at) = Instant::now().checked_add(wait) else { return };
+    /// Makes the workers poll after `delay`.
+    pub(super) fn due_after(&self, delay: Duration) {
+        let Some(at) = Instant::now().checked_add(delay) else { return };
         {
-            let mut wanted = self.wanted();
-            if wanted.at.is_some_and(|earlier| earlier <= at) {
+            let mut hints = self.hints.lock();
+            if hints.due_at.is_some_and(|earlier| earlier <= at) {
                 return;
             }
-            wanted.at = Some(at);
+            hints.due_at = Some(at);
         }
         self.wake();
     }
 
-    pub(super) fn listen(&self) -> watch::Receiver<()> {
-        self.changed.subscribe()
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+        self.wakeups.subscribe()
     }
 
-    /// How long a worker that found nothing rests, at most `poll`.
-    pub(super) fn rest(&self, poll: Duration) -> Duration {
-        let mut wanted = self.wanted();
-        let mut rest = poll;
-        if let Some(look) = wanted.look {
-            rest = rest.min(look);
-            wanted.look = Some(look * 2).filter(|next| *next < poll);
+    /// The delay before an idle worker's next poll, at most `interval`. Advances the backoff.
+    pub(super) fn poll_delay(&self, interval: Duration) -> Duration {
+        let mut hints = self.hints.lock();
+        let mut delay = interval;
+        if let Some(backoff) = hints.backoff {
+            delay = delay.min(backoff);
+            hints.backoff = Some(backoff * 2).filter(|next| *next < interval);
         }
-        if let Some(at) = wanted.at {
+        if let Some(at) = hints.due_at {
             let left = at.saturating_duration_since(Instant::now());
-            rest = rest.min(left.max(FIRST_LOOK));
+            delay = delay.min(left.max(MIN_POLL_DELAY));
             if left.is_zero() {
-                wanted.at = None;
+                hints.due_at = None;
             }
         }
-        rest
-    }
-
-    fn watched(&self) -> MutexGuard<'_, HashMap<String, watch::Sender<()>>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn wanted(&self) -> MutexGuard<'_, Wanted> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+        delay
     }
 }

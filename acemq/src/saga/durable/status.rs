@@ -1,4 +1,4 @@
-//! Where a durable saga stands.
+//! The status of a durable saga instance.
 
 use std::fmt;
 

@@ -1,11 +1,11 @@
-//! What a durable saga asks of a store.
+//! The [`SagaStore`] trait and its types.
 
 use std::{
     future::Future,
     time::{Duration, SystemTime},
 };
 
-use super::SagaStatus;
+use super::status::SagaStatus;
 use crate::{
     error::{Error, ErrorKind, Result},
     outbox::OutboxRecord,
@@ -89,7 +89,8 @@ pub trait SagaStore: Send + Sync + 'static {
     /// Deletes instances completed or compensated more than `older_than` ago and returns the count.
     /// Active and unresolved instances are kept. No other method deletes rows.
     fn purge_finished(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {
-        async { Err(unsupported("purge the finished sagas")) }
+        let text = "cannot purge the finished sagas: not supported by this saga store";
+        async move { Err(Error::new(ErrorKind::Unsupported, text)) }
     }
 
     /// Checks that the store is usable. Workers call it at startup and then once a minute. Succeeds
@@ -153,7 +154,7 @@ impl SagaClaim {
 
 /// An instance that the caller holds.
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "a claim and what it is on")]
+#[expect(clippy::exhaustive_structs, reason = "custom stores construct it")]
 pub struct ClaimedSaga {
     /// The caller's claim.
     pub claim: SagaClaim,
@@ -209,7 +210,7 @@ pub struct SagaWrite {
 
 /// How a write changes the claim and due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "it goes on, waits or is over")]
+#[expect(clippy::exhaustive_enums, reason = "a store must handle every variant")]
 pub enum SagaNext {
     /// Release the claim. The instance is due after this delay.
     After(Duration),
@@ -261,8 +262,4 @@ impl SagaQuery {
     pub fn new(saga: impl Into<String>, status: SagaStatus) -> Self {
         Self { saga: saga.into(), status, unchanged_for: Duration::ZERO, limit: 100 }
     }
-}
-
-fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this saga store"))
 }

@@ -1,12 +1,9 @@
-//! The seam between a durable saga and transactions of the database that its store is in.
+//! The traits of saga stores that support database transactions.
 
 use std::{future::Future, time::Duration};
 
-use super::{NewSaga, SagaClaim, SagaStore, SagaWrite};
-use crate::{
-    error::{Error, Result},
-    handler::CommitError,
-};
+use super::store::{NewSaga, SagaClaim, SagaStore, SagaWrite};
+use crate::{error::Result, handler::CommitError};
 
 /// A saga store that can create an instance in the caller's transaction of type `T`. See
 /// [`DurableSaga::begin`](super::DurableSaga::begin).
@@ -76,12 +73,5 @@ pub trait TransactionalSagaStore: SagaStore {
     /// Default: `false`.
     fn is_contention(&self, _error: &(dyn std::error::Error + 'static)) -> bool {
         false
-    }
-}
-
-/// What came of a commit that was not answered with a plain yes.
-pub(super) fn why(error: &CommitError) -> &Error {
-    match error {
-        CommitError::RolledBack(error) | CommitError::Unknown(error) => error,
     }
 }

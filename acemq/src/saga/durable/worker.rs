@@ -1,14 +1,14 @@
-//! What goes on with instances in the background.
+//! The public handle and builder of a saga worker.
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    SagaStore,
     engine::Engine,
-    task::{Core, MOST_AT_ONCE, Settings},
-    worker_state::{SagaWorkerCounters, SagaWorkerState},
+    poller::Poller,
+    store::SagaStore,
+    worker_state::{MAX_CONCURRENCY, SagaWorkerCounters, SagaWorkerState, Settings, Shared},
 };
 use crate::{
     connection::Client,
@@ -17,10 +17,10 @@ use crate::{
     util::clock::CENTURY,
 };
 
-const CONCURRENCY: usize = 10;
-const POLL: Duration = Duration::from_secs(1);
-const SHORTEST_POLL: Duration = Duration::from_millis(1);
-const DRAIN: Duration = Duration::from_secs(20);
+const DEFAULT_CONCURRENCY: usize = 10;
+const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A worker builder, returned by [`DurableSaga::worker`](super::DurableSaga::worker).
 #[must_use = "a worker does nothing until it is started"]
@@ -39,12 +39,16 @@ pub struct SagaWorkerBuilder<S> {
 /// that its steps use. An [owning](SagaWorkerBuilder::owned_by) client closes it automatically.
 #[must_use = "dropping a worker stops it"]
 pub struct SagaWorker {
-    core: Arc<Core>,
+    shared: Arc<Shared>,
 }
 
 impl<S: SagaStore> SagaWorkerBuilder<S> {
     pub(super) fn new(engine: Arc<Engine<S>>) -> Self {
-        let settings = Settings { concurrency: CONCURRENCY, poll: POLL, drain: DRAIN };
+        let settings = Settings {
+            concurrency: DEFAULT_CONCURRENCY,
+            poll: DEFAULT_POLL_INTERVAL,
+            drain: DEFAULT_DRAIN_TIMEOUT,
+        };
         Self { engine, settings, client: None }
     }
 
@@ -53,14 +57,14 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
     /// An instance that crashed twice at the same step waits for the others and then runs alone, so
     /// that another crash does not affect them.
     pub fn concurrency(mut self, instances: usize) -> Self {
-        self.settings.concurrency = instances.clamp(1, MOST_AT_ONCE as usize);
+        self.settings.concurrency = instances.clamp(1, MAX_CONCURRENCY as usize);
         self
     }
 
     /// Sets the idle polling interval. Instances started, replied to or released in this process
     /// wake the worker earlier. Default 1 second, with 10% jitter.
     pub fn poll(mut self, interval: Duration) -> Self {
-        self.settings.poll = interval.max(SHORTEST_POLL);
+        self.settings.poll = interval.max(MIN_POLL_INTERVAL);
         self
     }
 
@@ -79,12 +83,12 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
 
     /// Starts the worker. Must be called inside a tokio runtime.
     pub fn start(self) -> SagaWorker {
-        let core = Arc::new(Core::new(&self.engine.saga, self.settings));
-        if self.client.is_some_and(|client| !client.register(Phase::Producers, &core)) {
-            core.lifecycle.closing.cancel();
+        let shared = Arc::new(Shared::new(&self.engine.saga, self.settings));
+        if self.client.is_some_and(|client| !client.register(Phase::Producers, &shared)) {
+            shared.lifecycle.closing.cancel();
         }
-        core.start(self.engine);
-        SagaWorker { core }
+        Poller::spawn(&shared, self.engine);
+        SagaWorker { shared }
     }
 }
 
@@ -92,19 +96,19 @@ impl SagaWorker {
     /// The current state.
     #[must_use]
     pub fn state(&self) -> SagaWorkerState {
-        self.core.state.borrow().clone()
+        self.shared.state.borrow().clone()
     }
 
     /// Watches the state.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<SagaWorkerState> {
-        self.core.state.subscribe()
+        self.shared.state.subscribe()
     }
 
     /// A snapshot of the counters.
     #[must_use]
     pub fn counters(&self) -> SagaWorkerCounters {
-        self.core.counts.read()
+        self.shared.counters.snapshot()
     }
 
     /// Stops claiming instances, waits for running steps and releases their instances to other
@@ -118,21 +122,21 @@ impl SagaWorker {
     /// # Cancellation
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.core.shutdown(Instant::now() + self.core.settings.drain).await
+        self.shared.shutdown(Instant::now() + self.shared.settings.drain).await
     }
 }
 
 impl Drop for SagaWorker {
     fn drop(&mut self) {
-        self.core.lifecycle.warn_if_running("worker of saga", &self.core.saga);
-        self.core.lifecycle.stop();
+        self.shared.lifecycle.warn_if_running("worker of saga", &self.shared.saga);
+        self.shared.lifecycle.stop();
     }
 }
 
 impl fmt::Debug for SagaWorker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SagaWorker")
-            .field("settings", &self.core.settings)
+            .field("settings", &self.shared.settings)
             .field("state", &self.state())
             .field("counters", &self.counters())
             .finish_non_exhaustive()

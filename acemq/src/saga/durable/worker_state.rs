@@ -1,6 +1,25 @@
-//! What a worker is doing, and what it has done.
+//! A worker's state, counters and health, shared by its handle, its task and its client.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::{sync::watch, time::Instant};
+
+use crate::{
+    error::{Error, ErrorKind, Result},
+    runtime::{Component, ComponentKind, Condition, Lifecycle, Report},
+    util::{BoxFuture, counted},
+};
+
+/// Far above any connection pool's size, and small enough to acquire every slot at once.
+pub(super) const MAX_CONCURRENCY: u32 = 1 << 20;
+/// Limits the listing of stranded instances: those started with a different list of steps.
+pub(super) const MAX_STRANDED: usize = 20;
 
 /// The state returned by [`SagaWorker::state`](super::SagaWorker::state).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +61,7 @@ pub struct SagaWorkerCounters {
 }
 
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct Counters {
     pub(super) taken: AtomicU64,
     pub(super) completed: AtomicU64,
     pub(super) compensated: AtomicU64,
@@ -52,8 +71,8 @@ pub(super) struct Counts {
     pub(super) other_steps: AtomicU64,
 }
 
-impl Counts {
-    pub(super) fn read(&self) -> SagaWorkerCounters {
+impl Counters {
+    pub(super) fn snapshot(&self) -> SagaWorkerCounters {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         SagaWorkerCounters {
             taken: read(&self.taken),
@@ -64,5 +83,92 @@ impl Counts {
             failed: read(&self.failed),
             other_steps: read(&self.other_steps),
         }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    pub(super) concurrency: usize,
+    pub(super) poll: Duration,
+    pub(super) drain: Duration,
+}
+
+pub(super) struct Shared {
+    pub(super) saga: Arc<str>,
+    pub(super) settings: Settings,
+    pub(super) state: watch::Sender<SagaWorkerState>,
+    pub(super) lifecycle: Lifecycle,
+    pub(super) counters: Counters,
+}
+
+impl Shared {
+    pub(super) fn new(saga: &Arc<str>, settings: Settings) -> Self {
+        Self {
+            saga: Arc::clone(saga),
+            settings,
+            state: watch::Sender::new(SagaWorkerState::Starting),
+            lifecycle: Lifecycle::default(),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Notifies the watchers only if the state changes.
+    pub(super) fn set_state(&self, state: SagaWorkerState) {
+        self.state.send_if_modified(|current| {
+            let has_changed = *current != state;
+            *current = state;
+            has_changed
+        });
+    }
+
+    /// Reports the unfinished instances that this worker cannot resume.
+    fn stranded(&self) -> Option<Condition> {
+        let count = self.counters.snapshot().other_steps;
+        let at_least = if count == MAX_STRANDED as u64 { "at least " } else { "" };
+        (count > 0).then(|| {
+            Condition::Degraded(format!(
+                "cannot resume {at_least}{} started with different steps; run a worker with the \
+                 original steps, or use `acemq saga resolve --abandon`",
+                counted(count, "instance")
+            ))
+        })
+    }
+}
+
+impl Component for Shared {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.lifecycle.shutdown(deadline).await;
+            if !self.lifecycle.has_timed_out() {
+                return Ok(());
+            }
+            let text = format!(
+                "cannot close the worker of saga \"{}\" gracefully: the drain timeout expired; \
+                 unfinished steps were cancelled and will be rerun when their leases expire",
+                self.saga
+            );
+            Err(Error::new(ErrorKind::Timeout, text))
+        })
+    }
+
+    fn report(&self) -> Option<Report> {
+        if self.lifecycle.is_closing() {
+            return None;
+        }
+        let condition = match &*self.state.borrow() {
+            SagaWorkerState::Active | SagaWorkerState::Starting => {
+                self.stranded().unwrap_or(Condition::Up(None))
+            }
+            SagaWorkerState::Failing { reason } => Condition::Degraded(format!(
+                "the saga store is failing and instances are waiting: {reason}"
+            )),
+            SagaWorkerState::Stopped => Condition::Exited,
+        };
+        Some(Report::new(ComponentKind::SagaWorker, &self.saga, condition))
+    }
+
+    fn in_flight(&self) -> Option<String> {
+        let is_running = *self.state.borrow() != SagaWorkerState::Stopped;
+        is_running.then(|| format!("the worker of the saga \"{}\"", self.saga))
     }
 }

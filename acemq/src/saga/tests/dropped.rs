@@ -1,4 +1,4 @@
-//! A run that nobody waits for any more.
+//! Cancelled runs.
 
 use std::{
     future::poll_fn,
@@ -16,7 +16,7 @@ type Made = Result<u32, HandlerError>;
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// Polls a run so often, and gives its result if that was enough.
+/// Polls a run at most `times` times, and returns its result if it finished.
 pub(super) async fn polled<T>(run: &mut RunSaga<T>, times: usize) -> Option<SagaResult<T>> {
     let mut left = times;
     poll_fn(|cx| {
@@ -24,7 +24,7 @@ pub(super) async fn polled<T>(run: &mut RunSaga<T>, times: usize) -> Option<Saga
         left = after;
         match Pin::new(&mut *run).poll(cx) {
             Poll::Ready(result) => Poll::Ready(Some(result)),
-            // Right where it waits, and not when it could go on.
+            // Return now, without waiting for the next wakeup.
             Poll::Pending if left == 0 => Poll::Ready(None),
             Poll::Pending => Poll::Pending,
         }
@@ -32,7 +32,7 @@ pub(super) async fn polled<T>(run: &mut RunSaga<T>, times: usize) -> Option<Saga
     .await
 }
 
-/// A step that ends when it is let to.
+/// A step that finishes when it is notified.
 fn held(
     trace: &Trace,
     what: &'static str,
@@ -68,7 +68,7 @@ async fn a_dropped_run_lets_the_step_in_hand_end_and_undoes_what_was_done() {
     let mut run = saga.run(1);
     assert!(polled(&mut run, 1).await.is_none());
     drop(run);
-    // Nothing is undone while it is not known whether the step succeeds.
+    // Compensation waits for the outcome of the running step.
     let mut drained = pin!(saga.drain());
     for _ in 0..10 {
         assert!(futures_util::poll!(drained.as_mut()).is_pending());

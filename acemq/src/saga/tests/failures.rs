@@ -1,10 +1,10 @@
-//! What is a failure of a step, and how often it is tried.
+//! Step failures and retries.
 
 use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A step that fails as told on its first attempts, and then succeeds.
+/// A step that returns the errors in `script`, and then succeeds.
 fn scripted<const N: usize>(
     trace: &Trace,
     script: [fn() -> HandlerError; N],
@@ -85,7 +85,7 @@ async fn a_step_that_takes_too_long_has_failed_and_may_have_been_done() {
     assert_eq!(began.elapsed().as_secs(), 5);
     assert_eq!(trace.all(), ["reserve 1", "release 2"]);
     assert!(result.failure().unwrap().is_in_doubt());
-    // Nothing is unresolved that was to be undone, and yet somebody has to look.
+    // No compensation failed, but the in-doubt step needs attention.
     assert!(!result.has_unresolved() && result.needs_attention());
     assert_eq!(
         result.to_string(),
@@ -188,7 +188,7 @@ async fn a_step_is_tried_again_with_what_it_was_given_and_waits_as_the_policy_sa
     let result = saga.run(1).await;
     assert_eq!(result.output(), Some(&2));
     assert_eq!(trace.all(), ["attempt, given 1"; 3]);
-    // Also a wait that a message would spend in the broker.
+    // Even a delay that a consumer would spend in a retry queue is slept in the process.
     assert_eq!(began.elapsed().as_secs(), 120);
     assert_eq!(log.lines_with(&["INFO", "step=one", "busy", "failed; retrying"]).len(), 2);
 }

@@ -17,7 +17,7 @@ mod failures;
 mod model;
 mod settings;
 
-/// What happened, in its order.
+/// The recorded events, in order.
 #[derive(Clone, Default)]
 struct Trace(Arc<Mutex<Vec<String>>>);
 
@@ -35,7 +35,7 @@ impl Trace {
     }
 }
 
-/// A step that succeeds and is noted, and makes one more than it was given.
+/// A step that records its call and returns its input plus one.
 fn noted(
     trace: &Trace,
     what: &'static str,
@@ -47,7 +47,7 @@ fn noted(
     }
 }
 
-/// A compensation that succeeds and is noted.
+/// A compensation that records its call and succeeds.
 fn undone(
     trace: &Trace,
     what: &'static str,
@@ -105,7 +105,7 @@ async fn the_finished_steps_are_compensated_last_first_each_given_what_it_made()
         .build()
         .unwrap();
     let result = saga.run(1).await;
-    // The step that failed has made nothing that could be undone.
+    // The failed step has no output to compensate.
     assert_eq!(trace.all(), ["pay 1", "reserve 2", "release 3", "refund 2"]);
     assert!(!result.is_complete() && result.output().is_none());
     assert_eq!(result.failed_at(), Some("book"));

@@ -1,4 +1,4 @@
-//! Any saga, whatever fails in it and wherever its run is dropped, against a model.
+//! Property tests that compare runs with random failures and cancellations against a model.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -7,7 +7,7 @@ use proptest::{collection::vec, prelude::*};
 use super::{dropped::polled, *};
 use crate::util::BoxFuture;
 
-/// How one attempt goes.
+/// The outcome of one attempt.
 #[derive(Clone, Copy, Debug)]
 enum Attempt {
     Succeeds,
@@ -17,7 +17,7 @@ enum Attempt {
     Hangs,
 }
 
-/// How a function of the user's goes, attempt by attempt.
+/// The outcomes of a function's successive attempts.
 type Script = [Attempt; 3];
 
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ struct Planned {
     in_doubt: Option<Script>,
 }
 
-/// What is to happen, and to be in the result.
+/// The trace and result that the model predicts.
 #[derive(Debug, Default, PartialEq)]
 struct Expected {
     trace: Vec<String>,
@@ -69,8 +69,8 @@ fn planned() -> impl Strategy<Value = Planned> {
     )
 }
 
-/// The model's attempts at one function: how many it takes, of at most `may_begin`, and what is
-/// then known of it: done, or not, or in doubt.
+/// Predicts the number of attempts at one function, at most `may_begin`, and its result. The error
+/// is whether the failure is in doubt.
 fn tries(script: Script, attempts: u32, may_begin: usize) -> (u32, Result<(), bool>) {
     let mut in_doubt = false;
     let mut made = 0;
@@ -86,7 +86,7 @@ fn tries(script: Script, attempts: u32, may_begin: usize) -> (u32, Result<(), bo
     (made, Err(in_doubt))
 }
 
-/// What happens to a run that begins no more than so many attempts at its steps.
+/// Predicts a run that is cancelled after `may_begin` step attempts have started.
 fn expected(plan: &[Planned], mut may_begin: usize) -> Expected {
     let mut expected = Expected::default();
     let mut undo: Vec<(usize, &str, usize, Script)> = Vec::new();
@@ -127,7 +127,7 @@ fn expected(plan: &[Planned], mut may_begin: usize) -> Expected {
     expected
 }
 
-/// A function that goes as its script says, and makes one more than it is given.
+/// A function that follows its script, and returns its input plus one on success.
 fn scripted(
     trace: &Trace,
     what: &'static str,
@@ -197,7 +197,6 @@ fn happened(trace: &Trace, result: &SagaResult<usize>) -> Expected {
     }
 }
 
-/// A runtime whose clock is paused.
 fn paused() -> tokio::runtime::Runtime {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap()

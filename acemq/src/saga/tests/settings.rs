@@ -1,4 +1,4 @@
-//! What a saga is built of.
+//! Builder validation and accessors.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn settings_that_cannot_work_are_refused() {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
     }
     let error = second("one").unwrap_err();
-    assert_eq!(error.to_string(), "build the saga \"s\": duplicate step name \"one\"");
+    assert_eq!(error.to_string(), "cannot build the saga \"s\": duplicate step name \"one\"");
     assert!(second("two").is_ok());
 }
 

@@ -1,8 +1,7 @@
 use super::{store::Down, *};
 use crate::util::BoxFuture;
 
-/// A run that is dropped where it is, as a crash leaves it: at the so-manieth step or compensation
-/// that it begins.
+/// Simulates a crash by dropping a run once it has started `noted` steps and compensations.
 async fn crash_at(saga: &Numbers, trace: &Trace, noted: usize) {
     let running = saga.run("o-1", &1);
     tokio::pin!(running);
@@ -18,7 +17,7 @@ async fn crash_at(saga: &Numbers, trace: &Trace, noted: usize) {
     }
 }
 
-/// Notes that it begins, and takes a while.
+/// A function that records its start, and then sleeps.
 fn slowly<T: Send + 'static>(
     trace: &Trace,
     what: &'static str,
@@ -55,7 +54,7 @@ async fn a_crash_at_any_step_or_compensation_goes_on_from_where_it_stood() {
     for place in 1..=expected.len() {
         let mut expected = expected.to_vec();
         if expected[place - 1] == "ship 3" {
-            // It says that it did nothing, and the attempt that nobody saw the end of does not.
+            // The rerun fails cleanly, but the crashed attempt leaves the step in doubt.
             expected.insert(place, "undo ship 3");
         }
         let trace = Trace::default();
@@ -65,7 +64,7 @@ async fn a_crash_at_any_step_or_compensation_goes_on_from_where_it_stood() {
         let _worker = saga.worker().start();
         until(&saga, "o-1", SagaStatus::Compensated).await;
         assert!(began.elapsed() >= LEASE - 10 * SECOND, "the lease was not over");
-        // What was under way runs again and is told so; nothing else does.
+        // Only the interrupted function is rerun, as attempt 2.
         let mut all: Vec<String> = trace.all();
         let again = all.remove(place);
         assert_eq!(again, format!("{} #2", expected[place - 1]));
@@ -131,7 +130,7 @@ async fn two_workers_never_both_hold_an_instance_and_who_lost_its_lease_cannot_w
             let (gate, store) = (Arc::clone(&gate), store.clone());
             async move {
                 if step.attempt() == 1 {
-                    // Cut off from the store, and so from its lease, until another has taken over.
+                    // The outage prevents renewals, so the lease expires.
                     store.is(Down::Yes);
                     gate.notified().await;
                 }
@@ -150,7 +149,7 @@ async fn two_workers_never_both_hold_an_instance_and_who_lost_its_lease_cannot_w
         tokio::time::sleep(SECOND).await;
     }
     tokio::time::sleep(2 * LEASE).await;
-    // By then the first has given up its step: it may be another's.
+    // The first worker cancelled its step when the lease expired.
     assert_eq!(first.counters().lost, 1);
     store.is(Down::No);
     let instance = until(&saga, "o-1", SagaStatus::Completed).await;

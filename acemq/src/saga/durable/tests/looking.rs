@@ -1,6 +1,6 @@
 use super::*;
 
-/// A saga whose third step fails, and whose second cannot be undone until it is told that it can.
+/// A saga whose third step fails, and whose second compensation fails while `mended` is zero.
 fn stuck(store: MemorySagaStore, trace: &Trace, mended: &Arc<AtomicU32>) -> Numbers {
     let (noting, mended) = (trace.clone(), Arc::clone(mended));
     let release = move |given: u32, step: StepContext| {
@@ -41,7 +41,7 @@ async fn an_unresolved_step_is_resolved_by_hand_with_a_note_or_compensated_once_
         assert_eq!(instances.resolve(id, step, "").await.unwrap(), expected);
         assert_eq!(instances.retry_compensation(id, step).await.unwrap(), expected);
     }
-    // Nothing asks about it, so there is nothing to run once more.
+    // The step has no in-doubt handler, so there is no compensation to retry.
     let again = instances.retry_compensation("o-1", "ship").await.unwrap();
     assert_eq!(again, SagaResolution::NotUnresolved);
     assert_eq!(
@@ -89,7 +89,7 @@ async fn instances_are_listed_by_where_they_stand_and_how_long_they_have() {
     assert_eq!(listed(SagaFilter::new().going_on()).await, ["a", "c"]);
     assert_eq!(listed(SagaFilter::new()).await, ["a", "c", "b"]);
 
-    // What is over goes, when it is old enough, and nothing else does.
+    // Only finished instances that are old enough are purged.
     assert_eq!(store.purge_finished(SECOND).await.unwrap(), 0);
     tokio::time::sleep(SECOND).await;
     assert_eq!(store.purge_finished(SECOND).await.unwrap(), 1);
@@ -111,7 +111,7 @@ async fn the_maintenance_removes_what_is_over_and_leaves_what_is_not() {
     mq.close().await.unwrap();
 }
 
-/// Writes a state by hand.
+/// Starts an instance and overwrites its stored state.
 async fn tampered(store: &MemorySagaStore, saga: &Numbers, id: &str, state: String) {
     let _ = saga.start(id, &1).await.unwrap();
     let stored = store.find(&format!("order/{id}")).await.unwrap().unwrap();
@@ -139,9 +139,9 @@ async fn a_hostile_state_is_an_error_that_names_its_instance_and_holds_up_nobody
         steps(r#"{"name": "pay", "stage": "done"}"#),
         steps(&format!("{pending}, {ahead}")),
         good.replace("\"input\"", "\"failed\": 7, \"input\""),
-        // Its steps are others than its row says.
+        // The steps do not match the row's fingerprint.
         steps(pending),
-        // What a step is given is not its type.
+        // The input does not have the first step's type.
         good.replace("\"input\":\"1\"", "\"input\":\"\\\"a\\\"\""),
         good.replace("\"input\":\"1\"", &format!("\"input\":\"{}\"", "[".repeat(100_000))),
     ];

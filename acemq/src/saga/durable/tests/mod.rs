@@ -29,7 +29,7 @@ pub(super) use self::store::Spy;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const LEASE: Duration = Duration::from_secs(60);
 
-/// What happened, in its order.
+/// The recorded events, in order.
 #[derive(Clone, Default)]
 pub(super) struct Trace(Arc<Mutex<Vec<String>>>);
 
@@ -47,7 +47,7 @@ impl Trace {
     }
 }
 
-/// A step that succeeds and is noted, and makes one more than it was given.
+/// A step that records its call and returns its input plus one.
 pub(super) fn noted(
     trace: &Trace,
 ) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + use<> {
@@ -58,7 +58,7 @@ pub(super) fn noted(
     }
 }
 
-/// A compensation that succeeds and is noted.
+/// A compensation that records its call and succeeds.
 pub(super) fn undone(
     trace: &Trace,
 ) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<(), HandlerError>> + use<> {
@@ -69,7 +69,7 @@ pub(super) fn undone(
     }
 }
 
-/// A step that fails so often, and then succeeds.
+/// A step that fails `times` times, and then succeeds.
 pub(super) fn fails_at_first(
     trace: &Trace,
     times: u32,
@@ -96,7 +96,7 @@ pub(super) async fn hangs<T>(_: u32, _: StepContext) -> Result<T, HandlerError> 
 
 pub(super) type Numbers<S = MemorySagaStore> = DurableSaga<u32, u32, S>;
 
-/// Pay, reserve and ship, each of which can be undone.
+/// Pay, reserve and ship, each with a compensation.
 pub(super) fn three_steps<S: SagaStore>(store: S, trace: &Trace) -> Numbers<S> {
     Saga::durable("order", store)
         .step("pay", noted(trace))
@@ -109,7 +109,7 @@ pub(super) fn three_steps<S: SagaStore>(store: S, trace: &Trace) -> Numbers<S> {
         .unwrap()
 }
 
-/// Waits until an instance stands there.
+/// Waits until an instance has `status`.
 pub(super) async fn until<S: SagaStore>(
     saga: &Numbers<S>,
     id: &str,

@@ -4,7 +4,7 @@ use crate::{
     outbox::{MemoryOutboxStore, OutboxRecord, OutboxStore as _},
 };
 
-/// What a step asks somebody else for.
+/// A message step that records its call and sends one request.
 fn asking(
     trace: &Trace,
 ) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<[OutboxRecord; 1], HandlerError>> + use<>
@@ -18,7 +18,7 @@ fn asking(
     }
 }
 
-/// Pay, ask for a room by message, ship.
+/// Pay, book a room by message, and ship.
 fn with_a_room<S: SagaStore>(store: S, trace: &Trace, retry: RetryPolicy) -> Numbers<S> {
     Saga::durable("trip", store)
         .step("pay", noted(trace))
@@ -70,7 +70,7 @@ async fn duplicate_late_early_and_strange_replies_are_ignored_and_told() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
-    // Nobody drives it yet.
+    // No worker is running yet.
     let _ = saga.start("t-1", &1).await.unwrap();
     let early = saga.reply("t-1", "room", &7).await.unwrap();
     assert_eq!(early, ReplyOutcome::NotAwaited);
@@ -102,7 +102,7 @@ async fn a_reply_after_the_timeout_is_ignored_while_the_doubt_is_seen_to() {
     let instance = until(&saga, "t-1", SagaStatus::Compensated).await;
     assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Late);
     assert_eq!(log.lines_with(&["WARN", "step that has already failed", "t-1"]).len(), 1);
-    // Asked for, and asked once more since nobody knows; then the payment goes back.
+    // The step's message, the in-doubt handler's message, and then the refund.
     assert_eq!(trace.all(), ["pay 1 #1", "ask room 2 #1", "ask room 2 #1", "undo pay 2 #1"]);
     let room = instance.step("room").unwrap();
     assert!(room.is_in_doubt && room.status == SagaStepStatus::Compensated, "{room:?}");
@@ -116,7 +116,7 @@ async fn a_message_that_is_not_answered_is_sent_again_and_either_reply_counts() 
     let saga = with_a_room(Spy::sending(&outbox), &trace, retry);
     let _worker = waiting(&saga).await;
     tokio::time::sleep(65 * SECOND).await;
-    // Late for the first message, before the second has gone out.
+    // The first attempt has timed out, and the retry is not sent yet.
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
     assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Continued);
     until(&saga, "t-1", SagaStatus::Completed).await;

@@ -1,4 +1,4 @@
-//! A store that counts what is asked of it, and fails when it is told to.
+//! A store that records its calls and injects faults.
 
 use super::*;
 use crate::handler::CommitError;
@@ -10,21 +10,21 @@ pub(crate) struct Spy {
     calls: Arc<Mutex<Vec<&'static str>>>,
     is_down: Arc<Mutex<Down>>,
     fault: Arc<Mutex<Option<Fault>>>,
-    /// A commit that was not answered and is still under way.
+    /// A commit whose response was lost, and that is not applied yet.
     under_way: Arc<Mutex<Option<(SagaClaim, SagaWrite)>>>,
 }
 
-/// What is refused, of what is asked about which instance, and what is to be written.
+/// Chooses an error from a call's method name, key and write.
 type Fault = Box<dyn Fn(&str, &str, Option<&SagaWrite>) -> Option<ErrorKind> + Send>;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Down {
     No,
-    /// Everything fails, and nothing is done.
+    /// Every call fails without effect.
     Yes,
-    /// Everything is done, and its answer is lost.
+    /// The next write is applied, but its response is lost.
     Deaf,
-    /// Everything panics.
+    /// Every call panics.
     Panicking,
 }
 
@@ -66,7 +66,7 @@ impl Spy {
         *self.fault.lock().unwrap() = None;
     }
 
-    /// Fails where it is to, and hangs instead of timing out.
+    /// Returns the injected error. For a timeout, hangs instead.
     async fn faulty(&self, call: &'static str, key: &str, write: Option<&SagaWrite>) -> Result<()> {
         let fault = self.fault.lock().unwrap().as_ref().and_then(|fault| fault(call, key, write));
         match fault {
@@ -125,7 +125,7 @@ impl SagaStore for Spy {
         self.faulty("renew", claim.key(), None).await?;
         let under_way = self.under_way.lock().unwrap().take();
         if let Some((claim, write)) = under_way {
-            // It had the row, and whoever renews waits for that.
+            // A renewal waits for the pending commit's row lock.
             let _ = self.inner.write(&claim, &write).await?;
         }
         self.ask("renew", self.inner.renew(claim, lease)).await
@@ -158,7 +158,7 @@ impl SagaStore for Spy {
     }
 }
 
-/// Each commit is one whose answer is lost while it is under way.
+/// Every commit loses its response, and is applied by the next renewal.
 impl TransactionalSagaStore for Spy {
     type Transaction = ();
     type Hold = ();
@@ -197,7 +197,7 @@ async fn a_store_that_is_down_is_a_typed_error_that_says_what_is_known() {
     assert!(trace.all().is_empty());
     assert_eq!(saga.start("o-1", &1).await.unwrap_err().kind(), ErrorKind::Store);
 
-    // While it runs: the write is tried again for a lease, and what was written last stands.
+    // An outage during a step: the write is retried for one lease, and the saved state remains.
     store.is(Down::No);
     let cut = {
         let (store, trace) = (store.clone(), trace.clone());

@@ -23,7 +23,7 @@ async fn a_retry_waits_in_the_store_and_nobody_holds_the_instance_meanwhile() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    // Whoever waited dies, which neither shortens the wait nor forgets the attempt.
+    // A crash of the worker neither shortens the delay nor resets the attempt count.
     drop(worker);
     let _other = saga.worker().start();
     until(&saga, "o-1", SagaStatus::Completed).await;
@@ -34,7 +34,7 @@ async fn a_retry_waits_in_the_store_and_nobody_holds_the_instance_meanwhile() {
 // promise: SG-9
 #[tokio::test(start_paused = true)]
 async fn past_its_deadline_a_saga_goes_backward_however_it_is_spent() {
-    // In a step.
+    // The deadline passes during a step.
     let trace = Trace::default();
     let saga = Saga::durable("order", MemorySagaStore::new())
         .deadline(10 * SECOND)
@@ -51,7 +51,7 @@ async fn past_its_deadline_a_saga_goes_backward_however_it_is_spent() {
     assert_eq!(trace.all(), ["pay 1 #1", "undo reserve 2 #1", "undo pay 2 #1"]);
     assert!(result.failure().unwrap().is_in_doubt());
 
-    // Between attempts.
+    // The deadline passes between attempts.
     let saga = Saga::durable("order", MemorySagaStore::new())
         .deadline(10 * SECOND)
         .step("pay", fails::<u32>)
@@ -63,7 +63,7 @@ async fn past_its_deadline_a_saga_goes_backward_however_it_is_spent() {
     assert!(began.elapsed() >= 10 * SECOND && began.elapsed() < 12 * SECOND);
     assert!(result.failure().unwrap().reason().contains("deadline of 10s"), "{result}");
 
-    // While nobody was there.
+    // The deadline passes while no worker is running.
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let saga = Saga::durable("order", store)
         .deadline(10 * SECOND)

@@ -1,4 +1,4 @@
-//! Stores that misbehave, and instances that cannot be gone on with.
+//! Faulty stores, and instances that cannot be resumed.
 
 use std::sync::atomic::AtomicBool;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// A number that some programs cannot read.
+/// A number that fails to deserialize while `IS_PICKY` is set.
 #[derive(Debug, serde::Serialize)]
 struct Picky(u32);
 
@@ -21,7 +21,7 @@ impl<'de> serde::Deserialize<'de> for Picky {
     }
 }
 
-/// What is put aside, for a minute.
+/// Whether a write postpones its instance.
 fn is_put_aside(write: &SagaWrite) -> bool {
     write.next == SagaNext::After(MINUTE)
 }
@@ -90,7 +90,7 @@ async fn a_write_that_is_refused_is_no_crash_and_goes_on_once_it_is_not() {
         let pay = instance.step("pay").unwrap();
         assert_eq!((pay.attempts.crashed, pay.compensation.crashed), (0, 0), "{pay:?}");
         assert!(!instance.is_held && !instance.status.is_over(), "{instance:?}");
-        // What ran and is not written may have been done.
+        // A step whose outcome was not saved is in doubt.
         assert_eq!(pay.is_in_doubt, !undoes);
         assert!(worker.counters().failed >= 15, "{:?}", worker.counters());
         store.refuses_nothing();
@@ -208,7 +208,7 @@ async fn a_step_ends_with_its_lease_and_not_later() {
         .timeout(10 * LEASE)
         .build()
         .unwrap();
-    // Renewals hang until somebody gives up on them.
+    // Renewals hang until they time out.
     store.refuses(|call, _, _| (call == "renew").then_some(ErrorKind::Timeout));
     let _ = tokio::time::timeout(LEASE + LEASE / 2, saga.run("o-1", &1)).await;
     assert_eq!((trace.count("59"), trace.count("61")), (1, 0));

@@ -119,7 +119,7 @@ async fn closing_lets_the_step_in_hand_end_and_puts_the_rest_down_at_once() {
     let instance = saga.instances().find("o-1").await.unwrap().unwrap();
     assert!(!instance.is_held);
     assert_eq!(instance.step("pay").unwrap().status, SagaStepStatus::Done);
-    // Nothing counts as crashed.
+    // A graceful shutdown does not count as a crash.
     let _worker = saga.worker().start();
     until(&saga, "o-1", SagaStatus::Completed).await;
     assert_eq!(trace.all(), ["pay #1", "ship 2 #1"]);
@@ -185,7 +185,7 @@ async fn another_list_of_steps_is_refused_by_name_and_left_as_it_is_while_others
     assert_eq!(worker.counters().other_steps, 1);
     let after = store.find("order/o-old").await.unwrap().unwrap();
     assert_eq!((before.state, before.version), (after.state, after.version));
-    // A program with the old list finishes it.
+    // A worker with the old steps finishes it.
     let _old_worker = old.worker().start();
     until(&old, "o-old", SagaStatus::Completed).await;
 }
@@ -203,6 +203,27 @@ async fn store_panic_does_not_stop_worker() {
     assert!(matches!(&state, SagaWorkerState::Failing { reason } if reason.contains("panicked")));
     store.is(Down::No);
     until(&saga, "o-1", SagaStatus::Completed).await;
+}
+
+// promise: SG-7
+#[tokio::test(start_paused = true)]
+async fn store_panic_during_save_does_not_rerun_step() {
+    let (store, trace) = (Spy::new(), Trace::default());
+    let pay = {
+        let (store, pay) = (store.clone(), noted(&trace));
+        move |input: u32, step: StepContext| {
+            store.is(Down::Panicking);
+            pay(input, step)
+        }
+    };
+    let saga = Saga::durable("order", store.clone()).step("pay", pay).build().unwrap();
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let worker = saga.worker().start();
+    tokio::time::sleep(10 * SECOND).await;
+    assert!(matches!(worker.state(), SagaWorkerState::Failing { .. }));
+    store.is(Down::No);
+    until(&saga, "o-1", SagaStatus::Completed).await;
+    assert_eq!(trace.all(), ["pay 1 #1"]);
 }
 
 #[tokio::test(start_paused = true)]

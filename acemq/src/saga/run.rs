@@ -1,4 +1,4 @@
-//! A run, and what becomes of it when nobody waits for it any more.
+//! The future of an in-process run, which compensates in the background if it is dropped.
 
 use std::{
     fmt,
@@ -11,7 +11,10 @@ use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{Instrument as _, field::Empty};
 
-use super::{journal::Journal, path::Path, result::SagaResult};
+use super::{
+    execution::{Chain, Execution},
+    result::SagaResult,
+};
 use crate::util::BoxFuture;
 
 /// The future returned by [`Saga::run`](super::Saga::run).
@@ -23,49 +26,37 @@ use crate::util::BoxFuture;
 #[must_use = "a saga runs by awaiting it"]
 pub struct RunSaga<T: 'static> {
     saga: Arc<str>,
-    /// The run, until it has ended.
+    /// `None` once the run has finished or panicked.
     running: Option<BoxFuture<'static, SagaResult<T>>>,
-    /// Where it goes on when nobody waits for it any more, if it has begun.
+    /// The runtime that finishes a dropped run. `None` before the first poll.
     runtime: Option<Handle>,
-    unheard: CancellationToken,
-    left: TaskTracker,
+    cancelled: CancellationToken,
+    cancelled_runs: TaskTracker,
 }
 
 impl<T: 'static> RunSaga<T> {
     pub(super) fn new<In>(
         saga: Arc<str>,
-        path: Arc<dyn Path<In, T>>,
+        chain: Arc<dyn Chain<In, T>>,
         input: In,
-        left: TaskTracker,
+        cancelled_runs: TaskTracker,
     ) -> Self
     where
         In: Send + 'static,
         T: Send,
     {
-        let unheard = CancellationToken::new();
+        let cancelled = CancellationToken::new();
         let name = Arc::clone(&saga);
-        let stop = unheard.clone();
+        let stop = cancelled.clone();
         let running = async move {
             let span = tracing::info_span!("saga", saga = %name, outcome = Empty);
             let result =
-                drive(path, input, Journal::new(name, stop)).instrument(span.clone()).await;
+                Execution::new(name, stop).run(&*chain, input).instrument(span.clone()).await;
             span.record("outcome", outcome(&result));
             result
         };
-        Self { saga, running: Some(Box::pin(running)), runtime: None, unheard, left }
+        Self { saga, running: Some(Box::pin(running)), runtime: None, cancelled, cancelled_runs }
     }
-}
-
-async fn drive<In, T>(
-    path: Arc<dyn Path<In, T>>,
-    input: In,
-    mut journal: Journal,
-) -> SagaResult<T> {
-    let output = path.go(input, &mut journal).await;
-    if let Err(failure) = &output {
-        journal.compensate(failure).await;
-    }
-    journal.into_result(output)
 }
 
 fn outcome<T>(result: &SagaResult<T>) -> &'static str {
@@ -82,7 +73,7 @@ impl<T: 'static> Future for RunSaga<T> {
     type Output = SagaResult<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<SagaResult<T>> {
-        // One that panics is not put back, and so not polled again.
+        // Taken out while it is polled, so that `drop` does not resume a run that panicked.
         let Some(mut running) = self.running.take() else { return Poll::Pending };
         if self.runtime.is_none() {
             self.runtime = Handle::try_current().ok();
@@ -99,12 +90,12 @@ impl<T: 'static> Future for RunSaga<T> {
 impl<T: 'static> Drop for RunSaga<T> {
     fn drop(&mut self) {
         let (Some(running), Some(runtime)) = (self.running.take(), &self.runtime) else { return };
-        self.unheard.cancel();
+        self.cancelled.cancel();
         tracing::info!(
             saga = %self.saga,
             "saga run cancelled; finishing the current step, then compensating"
         );
-        self.left.spawn_on(async move { drop(running.await) }, runtime);
+        self.cancelled_runs.spawn_on(async move { drop(running.await) }, runtime);
     }
 }
 

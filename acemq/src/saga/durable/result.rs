@@ -1,0 +1,58 @@
+//! Converts the journal of a finished instance to a [`SagaResult`].
+
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+
+use super::journal::{Entry, Journal, Stage};
+use crate::{
+    codec::from_json,
+    error::{Error, HandlerError, Result},
+    saga::{
+        failure::{StepFailure, StepPhase},
+        result::SagaResult,
+    },
+};
+
+pub(super) fn from_journal<Out: DeserializeOwned>(
+    saga: &Arc<str>,
+    key: &str,
+    journal: &Journal,
+) -> Result<SagaResult<Out>> {
+    let output = match journal.failed {
+        Some(index) => Err(failure(&journal.steps[index], StepPhase::Action)),
+        None => Ok(decode_output(key, journal)?),
+    };
+    let completed = journal.step_names().take(journal.failed.unwrap_or(journal.steps.len()));
+    let reversed = || journal.steps.iter().rev();
+    let compensated =
+        reversed().filter(|entry| matches!(entry.stage, Stage::Undone | Stage::Resolved));
+    let unresolved = reversed().filter(|entry| entry.needs_resolution() && entry.undo.begun > 0);
+    Ok(SagaResult {
+        saga: Arc::clone(saga),
+        output,
+        completed: completed.map(str::to_owned).collect(),
+        compensated: compensated.map(|entry| entry.name.clone()).collect(),
+        unresolved: unresolved.map(|entry| failure(entry, StepPhase::Compensation)).collect(),
+    })
+}
+
+fn decode_output<Out: DeserializeOwned>(key: &str, journal: &Journal) -> Result<Out> {
+    let output = journal.steps.last().and_then(|entry| entry.made.as_deref());
+    from_json(output.unwrap_or("null")).map_err(|error| {
+        let text = format!(
+            "cannot decode the output of saga {key}: the saga is complete, but the stored value \
+             does not match its output type: {error}"
+        );
+        Error::new(error.kind(), text)
+    })
+}
+
+fn failure(entry: &Entry, phase: StepPhase) -> StepFailure {
+    let is_action = phase == StepPhase::Action;
+    let log = if is_action { &entry.action } else { &entry.undo };
+    let reason = log.reason.clone().unwrap_or_else(|| "no reason given".to_owned());
+    let error =
+        if log.fatal { HandlerError::fatal(reason) } else { HandlerError::transient(reason) };
+    StepFailure::new(entry.name.as_str().into(), phase, log.begun, log.in_doubt && is_action, error)
+}

@@ -1,0 +1,247 @@
+//! Type-erased step and compensation functions, which take and return JSON.
+
+use std::{marker::PhantomData, sync::Arc, time::Duration};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{
+    context::StepContext,
+    store::{SagaClaim, SagaWrite},
+    transaction::TransactionalSagaStore,
+};
+use crate::{
+    codec::{from_json, to_json},
+    error::{Error, HandlerError, Result},
+    handler::CommitError,
+    outbox::OutboxRecord,
+    util::BoxFuture,
+};
+
+/// The outcome of a call in which the user's function returned no error.
+pub(super) enum CallOutcome<T> {
+    Output(T),
+    /// The function was not called, because its input cannot be decoded.
+    UnreadableInput(Error),
+    /// The function succeeded, but its output cannot be encoded.
+    UnwritableOutput(Error),
+}
+
+type CallFuture<T> = BoxFuture<'static, Result<CallOutcome<T>, HandlerError>>;
+pub(super) type JsonFn<T> = Arc<dyn Fn(&str, StepContext) -> CallFuture<T> + Send + Sync>;
+
+/// A step, compensation or in-doubt handler.
+pub(super) enum StepFn<S> {
+    Local(JsonFn<String>),
+    Message(JsonFn<Vec<OutboxRecord>>),
+    Transactional(Arc<dyn TransactionalFn<S>>),
+}
+
+impl<S> StepFn<S> {
+    /// Whether its effects commit with the saga's progress, so that an interrupted call has none.
+    pub(super) fn is_fenced(&self) -> bool {
+        match self {
+            Self::Local(_) => false,
+            Self::Message(_) | Self::Transactional(_) => true,
+        }
+    }
+}
+
+pub(super) fn local<S, T, R, F, Fut>(function: F) -> StepFn<S>
+where
+    T: DeserializeOwned,
+    R: Serialize,
+    F: Fn(T, StepContext) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+{
+    let call = move |input: &str, context: StepContext| -> CallFuture<String> {
+        let input = match from_json(input) {
+            Ok(input) => input,
+            Err(error) => return unreadable_input(error),
+        };
+        let running = function(input, context);
+        Box::pin(async move { running.await.map(|output| encode_output(&output)) })
+    };
+    StepFn::Local(Arc::new(call))
+}
+
+pub(super) fn message<S, T, R, F, Fut>(function: F) -> StepFn<S>
+where
+    T: DeserializeOwned,
+    R: IntoIterator<Item = OutboxRecord>,
+    F: Fn(T, StepContext) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+{
+    let call = move |input: &str, context: StepContext| -> CallFuture<Vec<OutboxRecord>> {
+        let input = match from_json(input) {
+            Ok(input) => input,
+            Err(error) => return unreadable_input(error),
+        };
+        let running = function(input, context);
+        Box::pin(async move { Ok(CallOutcome::Output(running.await?.into_iter().collect())) })
+    };
+    StepFn::Message(Arc::new(call))
+}
+
+fn unreadable_input<T: Send + 'static>(error: Error) -> CallFuture<T> {
+    Box::pin(std::future::ready(Ok(CallOutcome::UnreadableInput(error))))
+}
+
+fn encode_output<R: Serialize>(output: &R) -> CallOutcome<String> {
+    match to_json(output) {
+        Ok(json) => CallOutcome::Output(json),
+        Err(error) => CallOutcome::UnwritableOutput(error),
+    }
+}
+
+/// A function that runs in a transaction. The trait hides the bound `S: TransactionalSagaStore`,
+/// which other steps do not need.
+pub(super) trait TransactionalFn<S>: Send + Sync {
+    fn begin<'a>(
+        &'a self,
+        store: &'a S,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Box<dyn OpenTransaction<S> + 'a>>>;
+
+    fn is_contention(&self, store: &S, error: &(dyn std::error::Error + 'static)) -> bool;
+}
+
+/// An open transaction, with the function to call in it.
+pub(super) trait OpenTransaction<S>: Send {
+    /// Calls the function. The caller applies the timeout.
+    fn call<'a>(
+        &'a mut self,
+        input: &'a str,
+        context: StepContext,
+    ) -> BoxFuture<'a, Result<CallOutcome<String>, HandlerError>>;
+
+    /// Commits the function's writes together with `write`. Returns `false` if the claim was lost.
+    fn commit<'a>(
+        self: Box<Self>,
+        claim: &'a SagaClaim,
+        write: &'a SagaWrite,
+    ) -> BoxFuture<'a, Result<bool, CommitError>>
+    where
+        Self: 'a;
+
+    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, ()>
+    where
+        Self: 'a;
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
+}
+
+struct TypedFn<F, T, R>(F, PhantomData<fn(T) -> R>);
+
+struct TypedTransaction<'a, F, T, R, S: TransactionalSagaStore> {
+    function: &'a F,
+    store: &'a S,
+    /// `None` while the function owns it, and after the function has failed.
+    transaction: Option<S::Transaction>,
+    hold: S::Hold,
+    types: PhantomData<fn(T) -> R>,
+}
+
+pub(super) fn transactional<S, T, R, F, Fut>(function: F) -> StepFn<S>
+where
+    S: TransactionalSagaStore,
+    T: DeserializeOwned + 'static,
+    R: Serialize + Send + 'static,
+    F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
+{
+    StepFn::Transactional(Arc::new(TypedFn(function, PhantomData)))
+}
+
+impl<S, T, R, F, Fut> TransactionalFn<S> for TypedFn<F, T, R>
+where
+    S: TransactionalSagaStore,
+    T: DeserializeOwned + 'static,
+    R: Serialize + Send + 'static,
+    F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
+{
+    fn begin<'a>(
+        &'a self,
+        store: &'a S,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Box<dyn OpenTransaction<S> + 'a>>> {
+        Box::pin(async move {
+            let (transaction, hold) = store.open_with_timeout(timeout).await?;
+            let opened: Box<dyn OpenTransaction<S> + 'a> = Box::new(TypedTransaction {
+                function: &self.0,
+                store,
+                transaction: Some(transaction),
+                hold,
+                types: PhantomData::<fn(T) -> R>,
+            });
+            Ok(opened)
+        })
+    }
+
+    fn is_contention(&self, store: &S, error: &(dyn std::error::Error + 'static)) -> bool {
+        store.is_contention(error)
+    }
+}
+
+impl<S, T, R, F, Fut> OpenTransaction<S> for TypedTransaction<'_, F, T, R, S>
+where
+    S: TransactionalSagaStore,
+    T: DeserializeOwned,
+    R: Serialize + Send,
+    F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync,
+    Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
+{
+    fn call<'a>(
+        &'a mut self,
+        input: &'a str,
+        context: StepContext,
+    ) -> BoxFuture<'a, Result<CallOutcome<String>, HandlerError>> {
+        let input: T = match from_json(input) {
+            Ok(input) => input,
+            Err(error) => return unreadable_input(error),
+        };
+        let Some(transaction) = self.transaction.take() else {
+            return Box::pin(async {
+                Err(HandlerError::fatal("the transaction was already used"))
+            });
+        };
+        let running = (self.function)(input, context, transaction);
+        Box::pin(async move {
+            let (output, transaction) = running.await?;
+            self.transaction = Some(transaction);
+            Ok(encode_output(&output))
+        })
+    }
+
+    fn commit<'a>(
+        self: Box<Self>,
+        claim: &'a SagaClaim,
+        write: &'a SagaWrite,
+    ) -> BoxFuture<'a, Result<bool, CommitError>>
+    where
+        Self: 'a,
+    {
+        let Self { store, transaction, hold, .. } = *self;
+        Box::pin(async move {
+            match transaction {
+                Some(transaction) => store.commit(hold, transaction, claim, write).await,
+                None => Ok(false),
+            }
+        })
+    }
+
+    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, ()>
+    where
+        Self: 'a,
+    {
+        let Self { store, transaction, hold, .. } = *self;
+        Box::pin(async move {
+            drop(transaction);
+            store.roll_back(hold).await;
+        })
+    }
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_conflict(error)
+    }
+}
