@@ -5,26 +5,13 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 
 use super::ClaimCheckStore;
-use crate::{error::Result, util::BoxFuture};
+use crate::{error::Result, util::erased_trait};
 
-/// [`ClaimCheckStore`] with boxed futures, method for method.
-trait ErasedClaimCheckStore: Send + Sync {
-    fn put(&self, payload: Bytes) -> BoxFuture<'_, Result<String>>;
-    fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Bytes>>;
-    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<()>>;
-}
-
-impl<S: ClaimCheckStore> ErasedClaimCheckStore for S {
-    fn put(&self, payload: Bytes) -> BoxFuture<'_, Result<String>> {
-        Box::pin(ClaimCheckStore::put(self, payload))
-    }
-
-    fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Bytes>> {
-        Box::pin(ClaimCheckStore::get(self, key))
-    }
-
-    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<()>> {
-        Box::pin(ClaimCheckStore::delete(self, key))
+erased_trait! {
+    trait ErasedClaimCheckStore for ClaimCheckStore {
+        async fn put(&self, payload: Bytes) -> Result<String>;
+        async fn get(&self, key: &'a str) -> Result<Bytes>;
+        async fn delete(&self, key: &'a str) -> Result<()>;
     }
 }
 

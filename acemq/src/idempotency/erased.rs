@@ -3,82 +3,23 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{Claim, IdempotencyStore, Lease};
-use crate::{error::Result, util::BoxFuture};
+use crate::{error::Result, util::erased_trait};
 
-/// [`IdempotencyStore`] with boxed futures, method for method.
-pub(crate) trait ErasedIdempotencyStore: Send + Sync {
-    fn claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<bool>>;
-    fn is_confirmed<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<bool>>;
-    fn confirm<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<()>>;
-    fn confirm_batch<'a>(&'a self, leases: &'a [Lease]) -> BoxFuture<'a, Result<()>>;
-    fn release<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<()>>;
-    fn try_claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Claim>>;
-    fn try_claim_batch<'a>(
-        &'a self,
-        keys: &'a [&'a str],
-    ) -> BoxFuture<'a, Result<Vec<Option<Claim>>>>;
-    fn renew<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<bool>>;
-    fn check(&self) -> BoxFuture<'_, Result<()>>;
-    fn lease(&self) -> Option<Duration>;
-    fn retention(&self) -> Option<Duration>;
-    fn purge_expired(&self) -> BoxFuture<'_, Result<u64>>;
-    fn size(&self) -> BoxFuture<'_, Result<u64>>;
-}
-
-impl<S: IdempotencyStore> ErasedIdempotencyStore for S {
-    fn claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(IdempotencyStore::claim(self, key))
-    }
-
-    fn is_confirmed<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(IdempotencyStore::is_confirmed(self, key))
-    }
-
-    fn confirm<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<()>> {
-        Box::pin(IdempotencyStore::confirm(self, lease))
-    }
-
-    fn confirm_batch<'a>(&'a self, leases: &'a [Lease]) -> BoxFuture<'a, Result<()>> {
-        Box::pin(IdempotencyStore::confirm_batch(self, leases))
-    }
-
-    fn release<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<()>> {
-        Box::pin(IdempotencyStore::release(self, lease))
-    }
-
-    fn try_claim<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Claim>> {
-        Box::pin(IdempotencyStore::try_claim(self, key))
-    }
-
-    fn try_claim_batch<'a>(
-        &'a self,
-        keys: &'a [&'a str],
-    ) -> BoxFuture<'a, Result<Vec<Option<Claim>>>> {
-        Box::pin(IdempotencyStore::try_claim_batch(self, keys))
-    }
-
-    fn renew<'a>(&'a self, lease: &'a Lease) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(IdempotencyStore::renew(self, lease))
-    }
-
-    fn check(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(IdempotencyStore::check(self))
-    }
-
-    fn lease(&self) -> Option<Duration> {
-        IdempotencyStore::lease(self)
-    }
-
-    fn retention(&self) -> Option<Duration> {
-        IdempotencyStore::retention(self)
-    }
-
-    fn purge_expired(&self) -> BoxFuture<'_, Result<u64>> {
-        Box::pin(IdempotencyStore::purge_expired(self))
-    }
-
-    fn size(&self) -> BoxFuture<'_, Result<u64>> {
-        Box::pin(IdempotencyStore::size(self))
+erased_trait! {
+    pub(crate) trait ErasedIdempotencyStore for IdempotencyStore {
+        async fn claim(&self, key: &'a str) -> Result<bool>;
+        async fn is_confirmed(&self, key: &'a str) -> Result<bool>;
+        async fn confirm(&self, lease: &'a Lease) -> Result<()>;
+        async fn confirm_batch(&self, leases: &'a [Lease]) -> Result<()>;
+        async fn release(&self, lease: &'a Lease) -> Result<()>;
+        async fn try_claim(&self, key: &'a str) -> Result<Claim>;
+        async fn try_claim_batch(&self, keys: &'a [&'a str]) -> Result<Vec<Option<Claim>>>;
+        async fn renew(&self, lease: &'a Lease) -> Result<bool>;
+        async fn check(&self) -> Result<()>;
+        async fn purge_expired(&self) -> Result<u64>;
+        async fn size(&self) -> Result<u64>;
+        fn lease(&self) -> Option<Duration>;
+        fn retention(&self) -> Option<Duration>;
     }
 }
 

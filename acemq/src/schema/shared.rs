@@ -3,41 +3,15 @@
 use std::{fmt, sync::Arc};
 
 use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, once::Once};
-use crate::{error::Result, util::BoxFuture};
+use crate::{error::Result, util::erased_trait};
 
-/// [`SchemaRegistry`] with boxed futures, method for method.
-trait ErasedSchemaRegistry: Send + Sync {
-    fn register<'a>(
-        &'a self,
-        subject: &'a str,
-        format: &'a SchemaFormat,
-        definition: &'a str,
-    ) -> BoxFuture<'a, Result<SchemaId>>;
-    fn by_id(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<RegisteredSchema>>>;
-    fn versions<'a>(&'a self, subject: &'a str) -> BoxFuture<'a, Result<Vec<RegisteredSchema>>>;
-    fn latest<'a>(&'a self, subject: &'a str) -> BoxFuture<'a, Result<Option<RegisteredSchema>>>;
-}
-
-impl<R: SchemaRegistry> ErasedSchemaRegistry for R {
-    fn register<'a>(
-        &'a self,
-        subject: &'a str,
-        format: &'a SchemaFormat,
-        definition: &'a str,
-    ) -> BoxFuture<'a, Result<SchemaId>> {
-        Box::pin(SchemaRegistry::register(self, subject, format, definition))
-    }
-
-    fn by_id(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<RegisteredSchema>>> {
-        Box::pin(SchemaRegistry::by_id(self, id))
-    }
-
-    fn versions<'a>(&'a self, subject: &'a str) -> BoxFuture<'a, Result<Vec<RegisteredSchema>>> {
-        Box::pin(SchemaRegistry::versions(self, subject))
-    }
-
-    fn latest<'a>(&'a self, subject: &'a str) -> BoxFuture<'a, Result<Option<RegisteredSchema>>> {
-        Box::pin(SchemaRegistry::latest(self, subject))
+erased_trait! {
+    trait ErasedSchemaRegistry for SchemaRegistry {
+        async fn register(&self, subject: &'a str, format: &'a SchemaFormat, definition: &'a str)
+            -> Result<SchemaId>;
+        async fn by_id(&self, id: SchemaId) -> Result<Option<RegisteredSchema>>;
+        async fn versions(&self, subject: &'a str) -> Result<Vec<RegisteredSchema>>;
+        async fn latest(&self, subject: &'a str) -> Result<Option<RegisteredSchema>>;
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use crate::{
     error::Result,
     handler::{CommitError, TransactionClaim},
-    util::BoxFuture,
+    util::erased_trait,
 };
 
 /// Stores consumer checkpoints by stream and reader name.
@@ -118,40 +118,11 @@ pub trait TransactionalCheckpointStore: StreamCheckpointStore {
     fn set_handler_timeout(&mut self, _timeout: Duration) {}
 }
 
-/// [`StreamCheckpointStore`] with boxed futures, as far as a consumer uses it.
-pub(super) trait ErasedCheckpoints: Send + Sync {
-    fn load<'a>(&'a self, stream: &'a str, reader: &'a str) -> BoxFuture<'a, Result<Option<u64>>>;
-    fn load_or_insert<'a>(
-        &'a self,
-        stream: &'a str,
-        reader: &'a str,
-        next: u64,
-    ) -> BoxFuture<'a, Result<u64>>;
-    fn save<'a>(&'a self, stream: &'a str, reader: &'a str, next: u64)
-    -> BoxFuture<'a, Result<()>>;
-}
-
-impl<S: StreamCheckpointStore> ErasedCheckpoints for S {
-    fn load<'a>(&'a self, stream: &'a str, reader: &'a str) -> BoxFuture<'a, Result<Option<u64>>> {
-        Box::pin(StreamCheckpointStore::load(self, stream, reader))
-    }
-
-    fn load_or_insert<'a>(
-        &'a self,
-        stream: &'a str,
-        reader: &'a str,
-        next: u64,
-    ) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(StreamCheckpointStore::load_or_insert(self, stream, reader, next))
-    }
-
-    fn save<'a>(
-        &'a self,
-        stream: &'a str,
-        reader: &'a str,
-        next: u64,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(StreamCheckpointStore::save(self, stream, reader, next))
+erased_trait! {
+    pub(super) trait ErasedCheckpoints for StreamCheckpointStore {
+        async fn load(&self, stream: &'a str, reader: &'a str) -> Result<Option<u64>>;
+        async fn load_or_insert(&self, stream: &'a str, reader: &'a str, next: u64) -> Result<u64>;
+        async fn save(&self, stream: &'a str, reader: &'a str, next: u64) -> Result<()>;
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 mod counted;
 mod digest;
+mod erased;
 mod small_string;
 pub(crate) mod sync;
 #[doc(hidden)]
@@ -10,6 +11,8 @@ pub mod text_file;
 
 use std::pin::Pin;
 
-pub(crate) use self::{counted::counted, digest::sha256_hex, small_string::SmallString};
+pub(crate) use self::{
+    counted::counted, digest::sha256_hex, erased::erased_trait, small_string::SmallString,
+};
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
