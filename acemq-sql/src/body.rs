@@ -5,7 +5,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 const UTF8: &str = "utf-8";
 const BASE64: &str = "base64";
 
-/// What goes into `body`, and into `body_encoding`.
+/// Returns the values of `body` and `body_encoding`.
 pub(crate) fn write(bytes: &[u8]) -> (String, &'static str) {
     match std::str::from_utf8(bytes) {
         // PostgreSQL's text cannot hold U+0000.
@@ -14,7 +14,7 @@ pub(crate) fn write(bytes: &[u8]) -> (String, &'static str) {
     }
 }
 
-/// The bytes of a row, or what is wrong with it.
+/// Decodes a stored body, or describes why it is invalid.
 pub(crate) fn read(body: Vec<u8>, encoding: &str) -> Result<Vec<u8>, String> {
     match encoding {
         UTF8 => Ok(body),

@@ -2,6 +2,7 @@
 //!
 //! A checkpoint never moves backwards: each update compares offsets in the same statement.
 
+pub(crate) mod sql;
 mod transactional;
 
 use std::{fmt, time::Duration};
@@ -9,16 +10,17 @@ use std::{fmt, time::Duration};
 use acemq::{Error, ErrorKind, Result, StreamCheckpointStore};
 use sqlx::Pool;
 
+use self::sql::{CheckpointsSql, CheckpointsSyntax};
 use crate::{
-    database::{CheckpointsSql, Dialect, DialectOf, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     session::Session,
-    store_table::{StoreSql, StoreTable},
+    store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
-    transaction::Turn,
+    transaction::WriteLock,
 };
 
-/// The longest name in bytes; the columns are that wide.
+/// The width of the name columns, in bytes.
 const MAX_NAME: usize = 255;
 
 /// Stores stream checkpoints in the application's database, one row per reader. Cheap to clone.
@@ -73,8 +75,7 @@ const MAX_NAME: usize = 255;
 /// ```
 pub struct SqlStreamCheckpoints<DB: SqlDatabase> {
     table: StoreTable<DB, CheckpointsSql>,
-    /// Where only one transaction at a time can write: who is next, in order and without polling.
-    turn: Turn,
+    write_lock: WriteLock,
     handler_timeout: Option<Duration>,
 }
 
@@ -82,57 +83,27 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
     /// Creates a store on the table `acemq_stream_checkpoint`.
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
-        Self { table: StoreTable::new(pool), turn: Turn::of::<DB>(), handler_timeout: None }
+        Self {
+            table: StoreTable::new(pool),
+            write_lock: WriteLock::of::<DB>(),
+            handler_timeout: None,
+        }
     }
 
-    /// Sets the table name, used verbatim. Default `acemq_stream_checkpoint`.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn table(mut self, name: &str) -> Result<Self> {
-        self.table.set_name(name)?;
-        Ok(self)
-    }
+    table_methods!("acemq_stream_checkpoint", "the table");
 
-    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
-    /// SQLite). Defaults to the connection's.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn schema(mut self, name: &str) -> Result<Self> {
-        self.table.set_schema(name)?;
-        Ok(self)
-    }
-
-    /// Returns the SQL that creates the table, for a migration.
-    #[must_use]
-    pub fn schema_statements(&self) -> Vec<String> {
-        self.table.schema_statements()
-    }
-
-    /// Creates the table if it does not exist, for development and tests.
-    ///
-    /// # Errors
-    /// - [`ErrorKind::Refused`] if the database user lacks permission.
-    /// - [`ErrorKind::NotFound`] if the database schema is missing.
-    /// - [`ErrorKind::Config`] if an existing table is incompatible.
-    /// - [`ErrorKind::Store`] if the database fails.
-    pub async fn create_table_if_absent(&self) -> Result<()> {
-        self.table.create_if_absent().await
-    }
-
-    async fn look_up(
+    async fn load_next(
         &self,
         session: &mut Session<DB>,
         sql: &CheckpointsSql,
         stream: &str,
         reader: &str,
     ) -> Result<Option<u64>> {
-        let doing = || self.table.doing(&format!("look up reader {reader:?} of {stream:?}"));
+        let context = || self.table.context(&format!("look up reader {reader:?} of {stream:?}"));
         let load = self.table.statement(&sql.load).text(stream).text(reader);
-        let rows = session.fetch(load).await.map_err(failed(doing))?;
+        let rows = session.fetch(load).await.map_err(failed(context))?;
         let last = rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0));
-        // Below 0 is a reader that begins with the first message.
+        // An offset of -1 means that the reader starts at the first message.
         Ok(last.map(|last| u64::try_from(last).map_or(0, |last| last + 1)))
     }
 }
@@ -141,46 +112,47 @@ impl<DB: SqlDatabase> StreamCheckpointStore for SqlStreamCheckpoints<DB> {
     async fn load(&self, stream: &str, reader: &str) -> Result<Option<u64>> {
         check_names(stream, reader)?;
         let (mut session, sql) = self.table.prepared("look up a reader").await?;
-        self.look_up(&mut session, &sql, stream, reader).await
+        self.load_next(&mut session, &sql, stream, reader).await
     }
 
     async fn load_or_insert(&self, stream: &str, reader: &str, next: u64) -> Result<u64> {
         check_names(stream, reader)?;
-        let doing = || {
-            self.table.doing(&format!("create a checkpoint for reader {reader:?} in {stream:?}"))
+        let context = || {
+            self.table.context(&format!("create a checkpoint for reader {reader:?} in {stream:?}"))
         };
         let before = before(next)?;
         let (mut session, sql) = self.table.prepared("create a checkpoint").await?;
         let insert = self.table.statement(&sql.insert).text(stream).text(reader).integer(before);
-        session.run(insert).await.map_err(failed(doing))?;
-        let place = self.look_up(&mut session, &sql, stream, reader).await?;
-        place.ok_or_else(|| {
-            Error::new(ErrorKind::Store, format!("{}: it was deleted concurrently", doing()))
+        session.run(insert).await.map_err(failed(context))?;
+        let stored = self.load_next(&mut session, &sql, stream, reader).await?;
+        stored.ok_or_else(|| {
+            Error::new(ErrorKind::Store, format!("{}: it was deleted concurrently", context()))
         })
     }
 
     async fn save(&self, stream: &str, reader: &str, next: u64) -> Result<()> {
         check_names(stream, reader)?;
-        let doing =
-            || self.table.doing(&format!("save the checkpoint of reader {reader:?} in {stream:?}"));
+        let context = || {
+            self.table.context(&format!("save the checkpoint of reader {reader:?} in {stream:?}"))
+        };
         let before = before(next)?;
         let (mut session, sql) = self.table.prepared("save a checkpoint").await?;
         let save = self.table.statement(&sql.save).text(stream).text(reader).integer(before);
-        session.run(save).await.map_err(failed(doing)).map(drop)
+        session.run(save).await.map_err(failed(context)).map(drop)
     }
 
     async fn forget(&self, stream: &str, reader: &str) -> Result<bool> {
         check_names(stream, reader)?;
-        let doing = || self.table.doing(&format!("remove reader {reader:?} of {stream:?}"));
+        let context = || self.table.context(&format!("remove reader {reader:?} of {stream:?}"));
         let (mut session, sql) = self.table.prepared("remove a reader").await?;
         let forget = self.table.statement(&sql.forget).text(stream).text(reader);
-        Ok(session.run(forget).await.map_err(failed(doing))? > 0)
+        Ok(session.run(forget).await.map_err(failed(context))? > 0)
     }
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
     const DEFAULT_TABLE: &'static str = "acemq_stream_checkpoint";
-    const CALLED: &'static str = "stream checkpoint table";
+    const LABEL: &'static str = "stream checkpoint table";
 
     type Options = ();
 
@@ -189,11 +161,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::checkpoints_schema(table)
+        DialectOf::<DB>::syntax(table, &Layout::default()).checkpoints_ddl()
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {
-        DialectOf::<DB>::checkpoints_sql(table, layout)
+        Self::build(&DialectOf::<DB>::syntax(table, layout))
     }
 }
 
@@ -201,7 +173,7 @@ impl<DB: SqlDatabase> Clone for SqlStreamCheckpoints<DB> {
     fn clone(&self) -> Self {
         Self {
             table: self.table.clone(),
-            turn: self.turn.clone(),
+            write_lock: self.write_lock.clone(),
             handler_timeout: self.handler_timeout,
         }
     }
@@ -213,15 +185,15 @@ impl<DB: SqlDatabase> fmt::Debug for SqlStreamCheckpoints<DB> {
     }
 }
 
-/// The last offset before one, as its column holds it: -1 before the first.
+/// The stored form of a position: the offset before `next`, or -1 at the start.
 fn before(next: u64) -> Result<i64> {
-    next.checked_sub(1).map_or(Ok(-1), whole)
+    next.checked_sub(1).map_or(Ok(-1), signed_offset)
 }
 
-/// An offset as its column holds it.
-fn whole(offset: u64) -> Result<i64> {
+fn signed_offset(offset: u64) -> Result<i64> {
     offset.try_into().map_err(|_| {
-        let fault = format!("save offset {offset}: offsets must fit a signed 64-bit integer");
+        let fault =
+            format!("cannot save offset {offset}: offsets must fit a signed 64-bit integer");
         Error::new(ErrorKind::Config, fault)
     })
 }

@@ -3,29 +3,30 @@
 use acemq::{Error, ErrorKind};
 use sqlx::error::DatabaseError;
 
-/// The file, or the connection to it, may not be written to.
+/// The file or the connection is read-only.
 const SQLITE_READONLY: &str = "8";
 /// The file is not a database.
 const SQLITE_NOTADB: &str = "26";
 
-/// An error that says what was being done, and what the database said.
-pub(crate) fn failed(doing: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| error(&doing(), cause, None)
+/// Converts a database error. `context` returns the start of the message, such as "cannot claim
+/// records".
+pub(crate) fn failed(context: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
+    move |cause| error(&context(), cause, None)
 }
 
 /// Like [`failed`], and names the table `privileges` that the operation needs if it is refused.
 pub(crate) fn failed_needing(
     privileges: &'static str,
-    doing: impl FnOnce() -> String,
+    context: impl FnOnce() -> String,
 ) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| error(&doing(), cause, Some(privileges))
+    move |cause| error(&context(), cause, Some(privileges))
 }
 
-fn error(doing: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
+fn error(context: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
     if let Some((kind, what)) = explained(&cause) {
-        return Error::new(kind, format!("{doing}: {what}")).with_source(cause);
+        return Error::new(kind, format!("{context}: {what}")).with_source(cause);
     }
-    let mut text = format!("{doing}: {cause}");
+    let mut text = format!("{context}: {cause}");
     let Some(refusal) = cause.as_database_error() else {
         return Error::new(ErrorKind::Store, text).with_quoted_source(cause);
     };
@@ -69,7 +70,7 @@ fn explained(error: &sqlx::Error) -> Option<(ErrorKind, &'static str)> {
     })
 }
 
-/// What somebody has to change before the same call can succeed is told from what passes.
+/// Distinguishes errors that need an operator from transient ones, which are `Store`.
 fn kind(error: &dyn DatabaseError) -> ErrorKind {
     #[cfg(feature = "mysql")]
     if let Some(error) = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>() {
@@ -101,7 +102,7 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
             _ => ErrorKind::Store,
         };
     }
-    // SQLite has no code of its own for it.
+    // SQLite has no error code for a missing table.
     if error.message().starts_with("no such table") {
         ErrorKind::NotFound
     } else if error.code().as_deref() == Some(SQLITE_READONLY) {

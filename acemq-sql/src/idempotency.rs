@@ -5,6 +5,7 @@
 
 mod batch;
 mod counts;
+pub(crate) mod sql;
 mod transactional;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -13,26 +14,27 @@ use acemq::{Claim, Error, ErrorKind, IdempotencyStore, Lease, Result};
 use sqlx::Pool;
 
 pub use self::counts::IdempotencyCounts;
+use self::sql::{IdempotencySql, IdempotencySyntax};
 use crate::{
-    database::{Dialect, DialectOf, IdempotencySql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     name::HolderName,
     session::Session,
     statement::Statement,
-    store_table::{StoreSql, StoreTable},
+    store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     time::micros,
-    transaction::Turn,
+    transaction::WriteLock,
 };
 
 const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
-/// A lease or retention of nothing would let everybody own everything.
-const SHORTEST: Duration = Duration::from_millis(1);
-/// The longest key in bytes; the column is that wide.
+/// With a lease or retention of zero, every claim would succeed.
+const MIN_DURATION: Duration = Duration::from_millis(1);
+/// The width of the key column, in bytes.
 const MAX_KEY: usize = 255;
-/// How often a claim is tried while others claim and release the key under its hands.
-const TRIES: usize = 3;
+/// Bounds the retries of a claim that races with other consumers.
+const MAX_ATTEMPTS: usize = 3;
 const CONFIRMED: &str = "CONFIRMED";
 
 /// An idempotency store in the application's database. Cheap to clone.
@@ -66,8 +68,7 @@ pub struct SqlIdempotency<DB: SqlDatabase> {
     lease: Duration,
     retention: Duration,
     name: HolderName,
-    /// Where only one transaction at a time can write: who is next, in order and without polling.
-    turn: Turn,
+    write_lock: WriteLock,
     handler_timeout: Option<Duration>,
 }
 
@@ -80,60 +81,26 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             lease: DEFAULT_LEASE,
             retention: DEFAULT_RETENTION,
             name: HolderName::new(),
-            turn: Turn::of::<DB>(),
+            write_lock: WriteLock::of::<DB>(),
             handler_timeout: None,
         }
     }
 
-    /// Sets the table name, used verbatim. Default `acemq_idempotency`.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn table(mut self, name: &str) -> Result<Self> {
-        self.table.set_name(name)?;
-        Ok(self)
-    }
-
-    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
-    /// SQLite). Defaults to the connection's.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn schema(mut self, name: &str) -> Result<Self> {
-        self.table.set_schema(name)?;
-        Ok(self)
-    }
+    table_methods!("acemq_idempotency", "the table and its index");
 
     /// Sets how long a claim lasts before another consumer may take it over. Default 5 minutes; at
     /// least 1 ms, at most the retention.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
-        self.lease = lease.max(SHORTEST);
+        self.lease = lease.max(MIN_DURATION);
         self
     }
 
     /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
-        self.retention = retention.max(SHORTEST);
+        self.retention = retention.max(MIN_DURATION);
         self
-    }
-
-    /// Returns the SQL that creates the table and its index, for a migration.
-    #[must_use]
-    pub fn schema_statements(&self) -> Vec<String> {
-        self.table.schema_statements()
-    }
-
-    /// Creates the table if it does not exist, for development and tests.
-    ///
-    /// # Errors
-    /// - [`ErrorKind::Refused`] if the database user lacks permission.
-    /// - [`ErrorKind::NotFound`] if the database schema is missing.
-    /// - [`ErrorKind::Config`] if an existing table is incompatible.
-    /// - [`ErrorKind::Store`] if the database fails.
-    pub async fn create_table_if_absent(&self) -> Result<()> {
-        self.table.create_if_absent().await
     }
 
     /// Like [`purge_expired`](IdempotencyStore::purge_expired), but calls `progress` with the
@@ -148,11 +115,11 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         self.table.purge("purge expired keys", |sql| Some(&sql.purge), None, progress).await
     }
 
-    fn held_for(&self) -> Duration {
+    fn effective_lease(&self) -> Duration {
         self.lease.min(self.retention)
     }
 
-    fn warn_of_taking_over(&self, key: &str) {
+    fn warn_about_takeover(&self, key: &str) {
         tracing::warn!(
             key,
             table = %self.table.table(),
@@ -160,17 +127,17 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         );
     }
 
-    /// What the row says: nothing, its state, and whether that has expired.
-    async fn look(
+    /// Returns whether the key is confirmed and whether it has expired, if it has a row.
+    async fn state_of(
         &self,
         session: &mut Session<DB>,
         sql: &IdempotencySql,
         key: &str,
     ) -> Result<Option<(bool, bool)>> {
         let rows = session
-            .fetch(self.table.statement(&sql.look).text(key))
+            .fetch(self.table.statement(&sql.select).text(key))
             .await
-            .map_err(failed(|| self.table.doing(&format!("look up key {key:?}"))))?;
+            .map_err(failed(|| self.table.context(&format!("look up key {key:?}"))))?;
         let Some(row) = rows.first() else { return Ok(None) };
         let confirmed = DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED);
         Ok(Some((confirmed, DialectOf::<DB>::integer(row, 1) == Some(1))))
@@ -185,7 +152,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         check_key(key)?;
         let (mut session, sql) = self.table.prepared("look up a key").await?;
-        Ok(self.look(&mut session, &sql, key).await? == Some((true, false)))
+        Ok(self.state_of(&mut session, &sql, key).await? == Some((true, false)))
     }
 
     async fn confirm(&self, lease: &Lease) -> Result<()> {
@@ -196,7 +163,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         session
             .run(confirm)
             .await
-            .map_err(failed(|| self.table.doing(&format!("confirm key {:?}", lease.key()))))?;
+            .map_err(failed(|| self.table.context(&format!("confirm key {:?}", lease.key()))))?;
         Ok(())
     }
 
@@ -209,19 +176,19 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         }
         let (mut session, sql) = self.table.prepared("confirm keys").await?;
         let keys = leases.iter().map(|lease| lease.key().to_owned()).collect();
-        let confirm = Statement::new(&sql.confirm_batch).in_one_piece();
+        let confirm = Statement::new(&sql.confirm_batch).inlined();
         let confirmed = session
             .run(confirm.list(keys).integer(micros(self.retention)))
             .await
             .map_err(failed(|| {
-                self.table.doing(&match leases {
+                self.table.context(&match leases {
                     [lease] => format!("confirm key {:?}", lease.key()),
                     _ => format!("confirm {} keys", leases.len()),
                 })
             }))?;
         drop(session);
         if confirmed != leases.len() as u64 {
-            // Some of their rows were purged meanwhile: those have to be made again.
+            // Some rows were purged in the meantime, and must be inserted again.
             for lease in leases {
                 self.confirm(lease).await?;
             }
@@ -235,39 +202,39 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         session
             .run(release)
             .await
-            .map_err(failed(|| self.table.doing(&format!("release key {:?}", lease.key()))))?;
+            .map_err(failed(|| self.table.context(&format!("release key {:?}", lease.key()))))?;
         Ok(())
     }
 
     async fn try_claim(&self, key: &str) -> Result<Claim> {
         check_key(key)?;
-        let doing = || self.table.doing(&format!("claim key {key:?}"));
+        let context = || self.table.context(&format!("claim key {key:?}"));
         let (mut session, sql) = self.table.prepared("claim a key").await?;
         let token = self.name.token();
         let with_values = |sql: &Arc<str>| {
             let statement = self.table.statement(sql).text(key).text(token.as_str());
-            statement.integer(micros(self.held_for()))
+            statement.integer(micros(self.effective_lease()))
         };
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let inserted = session.fetch(with_values(&sql.insert)).await;
-            if !inserted.map_err(failed(doing))?.is_empty() {
+            if !inserted.map_err(failed(context))?.is_empty() {
                 return Ok(Claim::Owned(Lease::new(key, token)));
             }
-            let Some((confirmed, expired)) = self.look(&mut session, &sql, key).await? else {
+            let Some((confirmed, expired)) = self.state_of(&mut session, &sql, key).await? else {
                 continue;
             };
             if !expired {
                 return Ok(if confirmed { Claim::AlreadyConfirmed } else { Claim::InProgress });
             }
             let taken = session.run(with_values(&sql.take_over)).await;
-            if taken.map_err(failed(doing))? == 1 {
+            if taken.map_err(failed(context))? == 1 {
                 if !confirmed {
-                    self.warn_of_taking_over(key);
+                    self.warn_about_takeover(key);
                 }
                 return Ok(Claim::Owned(Lease::new(key, token)));
             }
         }
-        // Others claim and release it all the time: whoever has it now is at work.
+        // The key is contended, so another consumer is working on it.
         Ok(Claim::InProgress)
     }
 
@@ -278,10 +245,9 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     async fn renew(&self, lease: &Lease) -> Result<bool> {
         let (mut session, sql) = self.table.prepared("renew a claim").await?;
         let renew = self.table.statement(&sql.renew).text(lease.key()).text(lease.token());
-        let renewed =
-            session.run(renew.integer(micros(self.held_for()))).await.map_err(failed(|| {
-                self.table.doing(&format!("renew the claim on key {:?}", lease.key()))
-            }))?;
+        let renewed = session.run(renew.integer(micros(self.effective_lease()))).await.map_err(
+            failed(|| self.table.context(&format!("renew the claim on key {:?}", lease.key()))),
+        )?;
         Ok(renewed == 1)
     }
 
@@ -290,7 +256,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     }
 
     fn lease(&self) -> Option<Duration> {
-        Some(self.held_for())
+        Some(self.effective_lease())
     }
 
     fn retention(&self) -> Option<Duration> {
@@ -306,7 +272,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         let rows = session
             .fetch(self.table.statement(&sql.size))
             .await
-            .map_err(failed(|| self.table.doing("count the keys")))?;
+            .map_err(failed(|| self.table.context("count the keys")))?;
         Ok(rows
             .first()
             .and_then(|row| DialectOf::<DB>::integer(row, 0))
@@ -317,7 +283,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
 
 impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
     const DEFAULT_TABLE: &'static str = "acemq_idempotency";
-    const CALLED: &'static str = "idempotency table";
+    const LABEL: &'static str = "idempotency table";
 
     type Options = ();
 
@@ -329,11 +295,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::idempotency_schema(table)
+        DialectOf::<DB>::syntax(table, &Layout::default()).idempotency_ddl()
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {
-        DialectOf::<DB>::idempotency_sql(table, layout)
+        Self::build(&DialectOf::<DB>::syntax(table, layout))
     }
 }
 
@@ -344,7 +310,7 @@ impl<DB: SqlDatabase> Clone for SqlIdempotency<DB> {
             lease: self.lease,
             retention: self.retention,
             name: self.name.clone(),
-            turn: self.turn.clone(),
+            write_lock: self.write_lock.clone(),
             handler_timeout: self.handler_timeout,
         }
     }
@@ -354,7 +320,7 @@ impl<DB: SqlDatabase> fmt::Debug for SqlIdempotency<DB> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.table
             .debug("SqlIdempotency", f)
-            .field("lease", &self.held_for())
+            .field("lease", &self.effective_lease())
             .field("retention", &self.retention)
             .finish_non_exhaustive()
     }

@@ -13,14 +13,14 @@ use crate::{
     table::{Kind, Layout},
 };
 
-/// How many rows one insert has: their values stay far below what a statement may have.
-const ROWS_A_STATEMENT: usize = 1_000;
-/// How many bytes of values one insert has, unless a single record has more.
-const BYTES_A_STATEMENT: u64 = 1 << 20;
-/// What a statement has beside its values, generously.
-const BESIDE_THE_VALUES: u64 = 4_096;
+/// Keeps an insert far below the databases' parameter limits.
+const MAX_ROWS: usize = 1_000;
+/// The size limit of an insert's values. A larger record is inserted alone.
+const MAX_BYTES: u64 = 1 << 20;
+/// An upper bound on the size of a statement without its values.
+const STATEMENT_OVERHEAD: u64 = 4_096;
 
-/// The insert of any number of rows, in parts: up to `VALUES`, one row, and the end.
+/// A multi-row insert: `head`, then `row` for each record, then `tail`.
 #[derive(Debug)]
 pub struct Insert {
     head: String,
@@ -33,33 +33,33 @@ pub struct Insert {
     /// If a known id fails the statement: the clause that ignores it instead, for other clients.
     ignore_duplicates: Option<&'static str>,
     has_uuids: bool,
-    /// The same for one row.
+    /// The complete statement for one row.
     one: Arc<str>,
-    /// The columns that may be too small for what is put in, and how many bytes they hold.
-    small: Vec<SmallColumn>,
-    /// The largest statement that the database takes, in bytes.
-    largest: Option<u64>,
+    /// The columns with a size limit.
+    limited: Vec<LimitedColumn>,
+    /// The database's statement size limit, in bytes.
+    max_statement: Option<u64>,
     /// Whether different ids can collide under the table's collation.
     pub(crate) has_loose_ids: bool,
-    /// Ids. Returns id, exchange, routing key and headers of the rows that an insert collided with.
+    /// `$1` ids. Returns the id, exchange, routing key and headers of the rows that an insert
+    /// collided with.
     pub(crate) known: Arc<str>,
-    /// The same before the insert, on tables whose key does not reject a duplicate id.
+    /// Like `known`, but run before the insert, if the table's key allows duplicate ids.
     pub(crate) existing: Option<Arc<str>>,
 }
 
-/// The columns that are inserted.
 pub(crate) const COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
     content_type, headers, created_at, attempts)";
 
-/// A record as the columns hold it: id, exchange, routing key, body, its encoding, content type,
-/// headers, and the explicit time or nothing.
+/// A record's id, exchange, routing key, body, body encoding, content type, headers and explicit
+/// time, which may be empty.
 pub(crate) type Values = [String; VALUES];
 const VALUES: usize = 8;
 const BODY: usize = 3;
 const HEADERS: usize = 6;
 
 #[derive(Debug)]
-struct SmallColumn {
+struct LimitedColumn {
     name: &'static str,
     value: usize,
     bytes: u64,
@@ -77,11 +77,11 @@ impl Insert {
         let columns = ["id", "exchange_name", "routing_key", "headers"].map(|it| syntax.text(it));
         let (table, in_list) = (syntax.table_by_id(), syntax.id_in_list());
         let find = format!("SELECT {} FROM {table} WHERE {in_list}", columns.join(", "));
-        let small =
+        let limited =
             [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
                 let column = layout.column(name)?;
                 let declared = column.declared.clone();
-                Some(SmallColumn { name, value, bytes: column.bytes?, declared })
+                Some(LimitedColumn { name, value, bytes: column.bytes?, declared })
             });
         let mut insert = Self {
             head,
@@ -90,8 +90,8 @@ impl Insert {
             ignore_duplicates: None,
             has_uuids: layout.is("id", Kind::Uuid),
             one: Arc::from(""),
-            small: small.collect(),
-            largest: layout.largest_statement,
+            limited: limited.collect(),
+            max_statement: layout.max_statement_bytes,
             has_loose_ids: layout.column("id").is_some_and(|id| id.loose.is_some()),
             known: format!("{find}{}", S::LATEST).into(),
             existing: layout.is_keyed_by_time().then(|| find.into()),
@@ -120,20 +120,19 @@ impl Insert {
         Ok((format!("{}{}", self.one, self.ignore_duplicates.unwrap_or_default()), values))
     }
 
-    /// The inserts of records, in few statements. All are looked at first: where one does not
-    /// fit, none has been sent.
+    /// Groups records into inserts. Validates all of them before any is sent.
     pub(crate) fn batches<'r, DB: SqlDatabase>(
         &self,
         records: &'r [OutboxRecord],
     ) -> Result<Vec<(&'r [OutboxRecord], Statement)>> {
         let mut batches = Vec::new();
-        let most = self.largest.unwrap_or(u64::MAX).saturating_sub(BESIDE_THE_VALUES);
-        let most = most.min(BYTES_A_STATEMENT);
+        let limit = self.max_statement.unwrap_or(u64::MAX).saturating_sub(STATEMENT_OVERHEAD);
+        let limit = limit.min(MAX_BYTES);
         let (mut first, mut rows, mut bytes) = (0, Vec::new(), 0);
         for (n, record) in records.iter().enumerate() {
             let values = values::<DB>(record);
             let more = self.check::<DB>(record, &values)?;
-            if rows.len() == ROWS_A_STATEMENT || (bytes + more > most && n > first) {
+            if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) {
                 batches.push((&records[first..n], self.statement(std::mem::take(&mut rows))));
                 (first, bytes) = (n, 0);
             }
@@ -149,7 +148,7 @@ impl Insert {
     fn statement(&self, rows: Vec<Values>) -> Statement {
         let statement = match rows.len() {
             1 => Statement::new(&self.one),
-            count => Statement::new(&self.rows(count)).planned_each_time(),
+            count => Statement::new(&self.rows(count)).uncached(),
         };
         rows.into_iter().flatten().fold(statement, Statement::text)
     }
@@ -167,23 +166,23 @@ impl Insert {
         format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
     }
 
-    /// Refuses a record that the table or the database has no room for: some databases would cut
-    /// it, others end the transaction or the connection. Says how many bytes it takes.
+    /// Returns the record's size on the wire, or rejects it if it exceeds a limit. The database
+    /// might otherwise truncate it, abort the transaction or close the connection.
     fn check<DB: SqlDatabase>(&self, record: &OutboxRecord, values: &Values) -> Result<u64> {
         let too_large = |fault: String| {
-            let doing = format!("add record {} to the outbox", record.id());
-            Error::new(ErrorKind::TooLarge, format!("{doing}: {fault}"))
+            let context = format!("cannot add record {} to the outbox", record.id());
+            Error::new(ErrorKind::TooLarge, format!("{context}: {fault}"))
         };
         // The column would reject another id, or change its spelling.
         let id = record.id();
         if self.has_uuids && !Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id) {
             let text = format!(
-                "add record {id} to the outbox: column id holds UUIDs; use a lower-case \
+                "cannot add record {id} to the outbox: column id holds UUIDs; use a lower-case \
                  hyphenated UUID as the message id, or leave it unset"
             );
             return Err(Error::new(ErrorKind::Encode, text));
         }
-        for SmallColumn { name, value, bytes, declared } in &self.small {
+        for LimitedColumn { name, value, bytes, declared } in &self.limited {
             let length = values[*value].len() as u64;
             if length > *bytes {
                 return Err(too_large(format!(
@@ -193,11 +192,13 @@ impl Insert {
             }
         }
         let sent = values.iter().map(|value| DialectOf::<DB>::sent_bytes(value)).sum::<u64>();
-        match self.largest {
-            Some(largest) if sent + BESIDE_THE_VALUES > largest => Err(too_large(format!(
-                "the INSERT is {sent} bytes plus overhead, over the database's limit of \
-                 {largest}; raise max_allowed_packet or send a smaller message"
-            ))),
+        match self.max_statement {
+            Some(max_statement) if sent + STATEMENT_OVERHEAD > max_statement => {
+                Err(too_large(format!(
+                    "the INSERT is {sent} bytes plus overhead, over the database's limit of \
+                     {max_statement}; raise max_allowed_packet or send a smaller message"
+                )))
+            }
             _ => Ok(sent),
         }
     }

@@ -31,7 +31,9 @@ mod failure;
 mod idempotency;
 mod insert;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
-mod lead;
+mod leader_lock;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod logging;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod name;
@@ -46,12 +48,11 @@ mod session;
 mod sqlite;
 mod statement;
 mod store_table;
+mod sync;
 mod syntax;
 mod table;
 mod time;
 mod transaction;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-mod unheard;
 
 pub use crate::{
     checkpoints::SqlStreamCheckpoints,

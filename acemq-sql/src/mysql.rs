@@ -5,7 +5,7 @@
 //!
 //! Statements are sent as text with inlined values. Cancelling sqlx during a prepare desynchronizes
 //! the connection and permanently costs the pool a slot; text also allows several statements per
-//! round trip. The text contains message bodies and must not be logged: see [`unheard`].
+//! round trip. The text contains message bodies and must not be logged: see [`without_logging`].
 //!
 //! Writes use the primary key at READ COMMITTED, so they take no gap locks, lock in a consistent
 //! order and never touch uncommitted rows. The isolation level is set per statement, never per
@@ -13,7 +13,7 @@
 
 mod checkpoints;
 mod idempotency;
-mod look;
+mod introspect;
 mod outbox;
 mod saga;
 mod schemas;
@@ -36,30 +36,24 @@ use tokio::sync::Mutex;
 
 use self::text::{literal, literal_size, with_question_marks, with_values};
 use crate::{
-    database::{
-        CheckpointsSql, Dialect, Failure, IdempotencySql, OutboxOptions, SagaSql, SchemasSql,
-        SqlDatabase, read_rows,
-    },
-    insert::Insert,
-    lead,
-    outbox::sql::OutboxSyntax,
+    database::{Dialect, Failure, SqlDatabase, StoreSyntax, read_rows},
+    leader_lock,
+    logging::without_logging,
     statement::{Statement, Value},
     table::{Layout, Table},
     time,
-    unheard::unheard,
 };
 
-/// The same in every session, whatever its zone.
+/// Independent of the session's time zone.
 const NOW: &str = "UTC_TIMESTAMP(6)";
 
-/// For the next statement alone, and sent with it.
+/// Applies only to the next statement, and is sent with it.
 const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ";
 
-/// Whether the server takes no writes. Since MariaDB 12, `read_only` is a word instead of a flag.
+/// Whether the server is read-only. Since MariaDB 12, `read_only` is a word instead of a flag.
 const READ_ONLY: &str = "(CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only)";
 
-/// The tables that we make: every Unicode character, compared byte for byte and to the last space,
-/// with transactions.
+/// Table options: transactions, all of Unicode, and binary comparison without space padding.
 const OPTIONS: &str = "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 \
     /*M! COLLATE=utf8mb4_nopad_bin */ /*!80000 COLLATE=utf8mb4_0900_bin */";
 
@@ -72,62 +66,22 @@ pub struct MySqlDialect;
 
 impl Dialect<MySql> for MySqlDialect {
     const WRITES_BEFORE_READING: bool = false;
-    // The isolation level, where the statement that it was for did not come to run.
-    const SETS_THE_SESSION: bool = true;
+    // `READ_COMMITTED` stays pending if the statement after it never runs.
+    const CHANGES_SESSION: bool = true;
 
-    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl OutboxSyntax + 't {
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl StoreSyntax + 't {
         syntax::MySqlSyntax { table, layout }
     }
 
-    fn outbox_insert(table: &Table, layout: &Layout, _: &OutboxOptions) -> Insert {
-        outbox::insert(table, layout)
-    }
-
-    fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-        outbox::schema(table, options)
-    }
-
-    fn idempotency_sql(table: &Table, layout: &Layout) -> IdempotencySql {
-        idempotency::statements(table, layout)
-    }
-
-    fn idempotency_schema(table: &Table) -> Vec<String> {
-        idempotency::schema(table)
-    }
-
-    fn saga_sql(table: &Table, layout: &Layout) -> SagaSql {
-        saga::statements(table, layout)
-    }
-
-    fn saga_schema(table: &Table) -> Vec<String> {
-        saga::schema(table)
-    }
-
-    fn schemas_sql(table: &Table, _: &Layout) -> SchemasSql {
-        schemas::statements(table)
-    }
-
-    fn schemas_schema(table: &Table) -> Vec<String> {
-        schemas::schema(table)
-    }
-
-    fn checkpoints_sql(table: &Table, layout: &Layout) -> CheckpointsSql {
-        checkpoints::statements(table, layout)
-    }
-
-    fn checkpoints_schema(table: &Table) -> Vec<String> {
-        checkpoints::schema(table)
-    }
-
-    async fn look(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Layout> {
-        look::look(connection, table).await
+    async fn introspect(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Layout> {
+        introspect::introspect(connection, table).await
     }
 
     async fn unsupported_setting(
         connection: &mut MySqlConnection,
         needs_read_committed: bool,
     ) -> sqlx::Result<Option<&'static str>> {
-        look::unsupported_setting(connection, needs_read_committed).await
+        introspect::unsupported_setting(connection, needs_read_committed).await
     }
 
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
@@ -153,21 +107,21 @@ impl Dialect<MySql> for MySqlDialect {
         _: &Arc<Mutex<()>>,
         wait: Duration,
     ) -> sqlx::Result<Option<RelayLock>> {
-        // The names of locks are the server's, and at most 64 characters long.
+        // Lock names are server-wide, and at most 64 characters long.
         let schema = table.schema().map_or_else(|| "DATABASE()".to_owned(), literal);
         let name = format!("CONCAT({schema}, '.', {})", literal(table.name()));
         // MySQL 9 has no SHA1.
         let take = format!(
             "SET SESSION wait_timeout = {}; SELECT GET_LOCK(CONCAT('acemq-relay-', \
              /*M! SHA1({name}) */ /*!80000 LEFT(SHA2({name}, 256), 40) */), 0), {READ_ONLY}",
-            lead::SILENCE
+            leader_lock::SESSION_TIMEOUT_SECS
         );
-        let sql = lead::LockSql {
+        let sql = leader_lock::LockSql {
             take: Statement::new(&take.into()),
-            keep: Statement::new(&format!("SELECT 1, {READ_ONLY}").into()),
+            heartbeat: Statement::new(&format!("SELECT 1, {READ_ONLY}").into()),
             release: Statement::new(&"DO RELEASE_ALL_LOCKS()".into()),
         };
-        lead::by_session::<MySql>(pool, sql, wait).await
+        leader_lock::acquire::<MySql>(pool, sql, wait).await
     }
 
     fn time(time: SystemTime) -> String {
@@ -195,7 +149,7 @@ impl Dialect<MySql> for MySqlDialect {
 
     async fn run(connection: &mut MySqlConnection, statement: Statement) -> sqlx::Result<u64> {
         let sql = AssertSqlSafe(with_values(&statement));
-        Ok(unheard(connection.execute(sqlx::raw_sql(sql))).await?.rows_affected())
+        Ok(without_logging(connection.execute(sqlx::raw_sql(sql))).await?.rows_affected())
     }
 
     async fn fetch(
@@ -203,7 +157,7 @@ impl Dialect<MySql> for MySqlDialect {
         statement: Statement,
     ) -> sqlx::Result<Vec<MySqlRow>> {
         let sql = AssertSqlSafe(with_values(&statement));
-        unheard(connection.fetch_all(sqlx::raw_sql(sql))).await
+        without_logging(connection.fetch_all(sqlx::raw_sql(sql))).await
     }
 
     fn read_time(row: &MySqlRow, column: usize) -> Option<SystemTime> {
@@ -217,7 +171,7 @@ fn number(error: &sqlx::Error) -> Option<u16> {
     Some(error.as_database_error()?.try_downcast_ref::<MySqlDatabaseError>()?.number())
 }
 
-/// A column as its bytes, whatever character set the session would have it in.
+/// Reads a column as bytes, independent of the session's character set.
 fn cast(column: &str) -> String {
     format!("CAST({column} AS BINARY)")
 }
@@ -229,16 +183,18 @@ mod tests {
 
     use super::*;
     use crate::{
-        database::Claim,
-        outbox::{sql::OutboxSql, variant::ADDING},
+        database::{Claim, OutboxOptions},
+        outbox::{
+            sql::{OutboxSql, OutboxSyntax},
+            variant::ADDING,
+        },
     };
 
     async fn run(connection: &mut MySqlConnection, sql: &str) {
         MySqlDialect::run(connection, Statement::new(&sql.into())).await.unwrap();
     }
 
-    /// How the server goes about the first statement of some: the index it uses, and what else it
-    /// has to do.
+    /// The index and the `Extra` column in the plan of the first statement.
     async fn plan(connection: &mut MySqlConnection, statement: Statement) -> (String, String) {
         let sql = statement.sql.trim_start_matches(READ_COMMITTED);
         let first = sql.split(';').next().unwrap_or_default();
@@ -265,9 +221,9 @@ mod tests {
         let mut connection = MySqlConnection::connect(url).await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
-        let schema = MySqlDialect::outbox_schema(&table, &options);
+        let schema = MySqlDialect::syntax(&table, &Layout::default()).outbox_ddl(&options);
         let [ours, by_key] = schema.try_into().unwrap();
-        // As Rails makes it: without the column of what is due, and so without its index.
+        // Rails creates neither the generated column nor its index.
         let due = ours.find("due_10").unwrap()..ours.find("INDEX `o_pending`").unwrap();
         let rails = ours.replace(", INDEX `o_due` (due_10, created_at, id)", "");
         let rails = rails.replace(&ours[due], "");
@@ -286,8 +242,8 @@ mod tests {
             )
             .await;
             run(&mut connection, "ANALYZE TABLE o").await;
-            let look = MySqlDialect::look(&mut connection, &table).await.unwrap();
-            let layout = ADDING.check(&table, look, &[]).unwrap();
+            let found = MySqlDialect::introspect(&mut connection, &table).await.unwrap();
+            let layout = ADDING.check(&table, found, &[]).unwrap();
             let sql = OutboxSql::build(&MySqlDialect::syntax(&table, &layout), &layout, 10);
 
             let Claim::Picked(pick) = &sql.claim else { panic!("MySQL picks first") };
@@ -297,8 +253,8 @@ mod tests {
                 (&sql.by_key, "o_key"),
                 (&sql.after_key, "o_key"),
             ] {
-                let look = Statement::new(in_order).integer(100).text("a").text("b");
-                let (key, extra) = plan(&mut connection, look).await;
+                let select = Statement::new(in_order).integer(100).text("a").text("b");
+                let (key, extra) = plan(&mut connection, select).await;
                 assert_eq!(key, index, "{in_order}");
                 assert!(!extra.contains("filesort"), "the backlog is sorted: {extra}");
             }

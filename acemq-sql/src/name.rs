@@ -2,16 +2,15 @@
 
 use uuid::Uuid;
 
-/// The longest part of a host's name that is kept: a claim's token has 64 characters to fit in.
+/// Truncates the host name, so that a token fits its 64-character column.
 const MAX_HOST: usize = 20;
 
-/// A store's own name: the first part of the tokens of its claims.
+/// Identifies a store instance. It is the prefix of the store's fencing tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HolderName(String);
 
 impl HolderName {
-    /// A name that no other store has, and that tells an operator where to look:
-    /// `host:process:random`.
+    /// A unique name that an operator can trace: `host:process:random`.
     pub(crate) fn new() -> Self {
         let host = gethostname::gethostname();
         let host: String = host
@@ -30,7 +29,7 @@ impl HolderName {
         format!("{}/{}", self.0, &random[..20])
     }
 
-    /// The name in a token: all of it where another library made it.
+    /// The holder's name in a token, or the whole token if another library wrote it.
     pub(crate) fn of(token: &str) -> &str {
         token.split('/').next().unwrap_or(token)
     }

@@ -20,7 +20,12 @@ use acemq::{Error, ErrorKind, OutboxRecord, OutboxSignal, RelayLock, Result};
 use sqlx::Pool;
 use tokio::sync::Mutex;
 
-use self::{claim::LastKey, local_leases::LocalLeases, sql::OutboxSql, variant::Variant};
+use self::{
+    claim::LastKey,
+    local_leases::LocalLeases,
+    sql::{OutboxSql, OutboxSyntax},
+    variant::Variant,
+};
 pub use self::{inspection::OutboxInspection, operations::RecordState};
 use crate::{
     database::{Dialect, DialectOf, OutboxOptions, SqlDatabase},
@@ -32,8 +37,8 @@ use crate::{
     transaction::OpenTransaction,
 };
 
-/// How often a relay that stands by asks whether the lock of the active one is free.
-pub(crate) const ASK: Duration = Duration::from_millis(250);
+/// How often a standby relay tries to acquire the leader lock.
+pub(crate) const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A transactional outbox in the application's database.
 ///
@@ -80,8 +85,8 @@ pub struct SqlOutbox<DB: SqlDatabase> {
     /// The leader lock of a relaxed relay on a table without leases.
     lock: Mutex<Option<RelayLock>>,
     warned: Once,
-    /// Whose guard the one active relay has, on a database that only this process can see.
-    alone: Arc<Mutex<()>>,
+    /// The leader lock of an in-memory database.
+    local_lock: Arc<Mutex<()>>,
 }
 
 /// The `INSERT` for one record, for a database client other than `sqlx`. All values are text.
@@ -108,7 +113,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),
-            alone: Arc::default(),
+            local_lock: Arc::default(),
         }
     }
 
@@ -152,8 +157,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.with(|options| options.indexed_by_key = true)
     }
 
-    pub(crate) fn with(mut self, choose: impl FnOnce(&mut OutboxOptions)) -> Self {
-        self.table.choose(choose);
+    pub(crate) fn with(mut self, configure: impl FnOnce(&mut OutboxOptions)) -> Self {
+        self.table.configure(configure);
         self.adding = self.table.with_statements();
         self
     }
@@ -233,14 +238,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ) -> Result<()> {
         let open =
             DialectOf::<DB>::in_transaction(&mut *connection).await.map_err(failed(|| {
-                format!("add record {} to the outbox: check for an open transaction", record.id())
+                format!("cannot check for an open transaction to add record {}", record.id())
             }))?;
         if !open {
             return Err(Error::new(
                 ErrorKind::Unsupported,
                 format!(
-                    "add record {} to the outbox: the connection has no open transaction, so the \
-                     record would commit by itself; begin one first",
+                    "cannot add record {} to the outbox: the connection has no open transaction, \
+                     so the record would commit by itself; begin one first",
                     record.id()
                 ),
             ));
@@ -260,7 +265,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// See [`add`](Self::add).
     pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
-        let sql = match self.adding.looked_at() {
+        let sql = match self.adding.cached_sql() {
             Some(sql) => sql,
             None => self.adding.inspected("inspect the table").await?,
         };
@@ -303,7 +308,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ) -> Result<()> {
         let sql = self.adding.sql_to_write_first(&mut *connection).await?;
         let inserted = self.insert_with(&sql, &mut *connection, records).await;
-        // What the table's shape says comes before what the insert made of it.
+        // An incompatible table explains a failed insert, so that error takes precedence.
         self.adding.sql(connection).await?;
         inserted?;
         for record in records {
@@ -315,7 +320,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
 impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
     const DEFAULT_TABLE: &'static str = "acemq_outbox";
-    const CALLED: &'static str = "outbox";
+    const LABEL: &'static str = "outbox";
 
     type Options = OutboxOptions;
 
@@ -324,7 +329,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
     }
 
     fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-        DialectOf::<DB>::outbox_schema(table, options)
+        DialectOf::<DB>::syntax(table, &Layout::default()).outbox_ddl(options)
     }
 
     fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
@@ -334,7 +339,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
 
 impl<DB: SqlDatabase> StoreSql<DB> for Insert {
     const DEFAULT_TABLE: &'static str = <OutboxSql as StoreSql<DB>>::DEFAULT_TABLE;
-    const CALLED: &'static str = <OutboxSql as StoreSql<DB>>::CALLED;
+    const LABEL: &'static str = <OutboxSql as StoreSql<DB>>::LABEL;
 
     type Options = OutboxOptions;
 
@@ -348,7 +353,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for Insert {
     }
 
     fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-        DialectOf::<DB>::outbox_schema(table, options)
+        DialectOf::<DB>::syntax(table, &Layout::default()).outbox_ddl(options)
     }
 
     fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
@@ -360,7 +365,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for Insert {
                  colliding record fails; use a binary collation"
             );
         }
-        DialectOf::<DB>::outbox_insert(table, layout, options)
+        DialectOf::<DB>::syntax(table, layout).insert(options)
     }
 }
 
@@ -375,14 +380,14 @@ impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
         Self {
             table: self.table.clone(),
             adding: self.adding.clone(),
-            // Two relays on two clones are two relays.
+            // Relays on different clones must be distinguishable.
             name: HolderName::new(),
             signal: self.signal.clone(),
             last_key: LastKey::default(),
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),
-            alone: Arc::clone(&self.alone),
+            local_lock: Arc::clone(&self.local_lock),
         }
     }
 }

@@ -9,8 +9,8 @@
 
 mod checkpoints;
 mod idempotency;
-mod lock;
-mod look;
+mod introspect;
+mod leader_lock;
 mod notify;
 mod outbox;
 mod saga;
@@ -31,17 +31,11 @@ use sqlx::{
 use tokio::sync::Mutex;
 
 use crate::{
-    database::{
-        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, SagaSql, SchemasSql, SqlDatabase,
-        bound,
-    },
-    insert::Insert,
-    lead,
-    outbox::sql::OutboxSyntax,
+    database::{Dialect, SqlDatabase, StoreSyntax, bound},
+    logging::without_logging,
     statement::{Planned, Statement},
     table::{Layout, Table, Times},
     time,
-    unheard::unheard,
 };
 
 impl SqlDatabase for Postgres {
@@ -54,65 +48,25 @@ pub struct PostgresDialect;
 impl Dialect<Postgres> for PostgresDialect {
     const WRITES_BEFORE_READING: bool = false;
 
-    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl OutboxSyntax + 't {
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl StoreSyntax + 't {
         syntax::PostgresSyntax { table, layout }
     }
 
-    fn outbox_insert(table: &Table, layout: &Layout, options: &OutboxOptions) -> Insert {
-        outbox::insert(table, layout, options)
-    }
-
-    fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-        outbox::schema(table, options)
-    }
-
-    fn idempotency_sql(table: &Table, layout: &Layout) -> IdempotencySql {
-        idempotency::statements(table, layout)
-    }
-
-    fn idempotency_schema(table: &Table) -> Vec<String> {
-        idempotency::schema(table)
-    }
-
-    fn saga_sql(table: &Table, layout: &Layout) -> SagaSql {
-        saga::statements(table, layout)
-    }
-
-    fn saga_schema(table: &Table) -> Vec<String> {
-        saga::schema(table)
-    }
-
-    fn schemas_sql(table: &Table, layout: &Layout) -> SchemasSql {
-        schemas::statements(table, layout)
-    }
-
-    fn schemas_schema(table: &Table) -> Vec<String> {
-        schemas::schema(table)
-    }
-
-    fn checkpoints_sql(table: &Table, layout: &Layout) -> CheckpointsSql {
-        checkpoints::statements(table, layout)
-    }
-
-    fn checkpoints_schema(table: &Table) -> Vec<String> {
-        checkpoints::schema(table)
-    }
-
-    fn keeps_statements(pool: &PgPool) -> bool {
-        // The only way in which sqlx tells. It panics on a host or user that does not fit into a URL
-        // as it is, such as the folder of a socket.
+    fn has_statement_cache(pool: &PgPool) -> bool {
+        // sqlx exposes the cache size only through the URL. Building it panics on a host or user
+        // that is invalid in a URL, such as a socket directory.
         let options =
             (*pool.connect_options()).clone().host("host").username("user").to_url_lossy();
         !options.query_pairs().any(|(name, size)| name == "statement-cache-capacity" && size == "0")
     }
 
-    async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Layout> {
-        look::look(connection, table).await
+    async fn introspect(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Layout> {
+        introspect::introspect(connection, table).await
     }
 
     async fn in_transaction(connection: &mut PgConnection) -> sqlx::Result<bool> {
-        // The server's own answer: a savepoint is refused outside a transaction and harms none. Both
-        // statements go in one piece, so that no await stands between them.
+        // A savepoint fails outside a transaction and is harmless inside one. Both statements are
+        // sent together, so that cancellation cannot separate them.
         let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
         match sqlx::raw_sql(savepoint).execute(connection).await {
             Ok(_) => Ok(true),
@@ -138,7 +92,7 @@ impl Dialect<Postgres> for PostgresDialect {
         _: &Arc<Mutex<()>>,
         wait: Duration,
     ) -> sqlx::Result<Option<RelayLock>> {
-        lead::by_session::<Postgres>(pool, lock::statements(table), wait).await
+        crate::leader_lock::acquire::<Postgres>(pool, leader_lock::statements(table), wait).await
     }
 
     async fn check_listening(pool: &PgPool, table: &Table) -> acemq::Result<()> {
@@ -158,9 +112,11 @@ impl Dialect<Postgres> for PostgresDialect {
     }
 
     async fn run(connection: &mut PgConnection, statement: Statement) -> sqlx::Result<u64> {
-        if statement.planned == Planned::InOnePiece {
+        if statement.planned == Planned::Inlined {
             let sql = AssertSqlSafe(text::with_values(&statement));
-            return Ok(unheard(connection.execute(sqlx::raw_sql(sql))).await?.rows_affected());
+            return Ok(without_logging(connection.execute(sqlx::raw_sql(sql)))
+                .await?
+                .rows_affected());
         }
         let query = bound!(Postgres, statement, |list: Vec<String>| list);
         Ok(query.execute(connection).await?.rows_affected())
@@ -170,15 +126,14 @@ impl Dialect<Postgres> for PostgresDialect {
         connection: &mut PgConnection,
         statement: Statement,
     ) -> sqlx::Result<Vec<PgRow>> {
-        if statement.planned == Planned::InOnePiece {
+        if statement.planned == Planned::Inlined {
             let sql = AssertSqlSafe(text::with_values(&statement));
-            return unheard(connection.fetch_all(sqlx::raw_sql(sql))).await;
+            return without_logging(connection.fetch_all(sqlx::raw_sql(sql))).await;
         }
         let query = bound!(Postgres, statement, |list: Vec<String>| list);
         query.fetch_all(connection).await
     }
 
-    /// As text or as bytes, whichever way it came.
     fn bytes(row: &PgRow, column: usize) -> Option<Vec<u8>> {
         let value = row.try_get_raw(column).ok()?;
         Some(value.as_bytes().ok()?.to_vec())
@@ -189,7 +144,7 @@ impl Dialect<Postgres> for PostgresDialect {
     }
 }
 
-/// A time that is written, in the columns' type.
+/// The current time for writing, in the columns' type.
 fn written(times: Times) -> &'static str {
     match times {
         Times::Zoned | Times::Session => "clock_timestamp()",
@@ -197,7 +152,7 @@ fn written(times: Times) -> &'static str {
     }
 }
 
-/// A time that columns are compared with.
+/// The current time for comparing, in the columns' type.
 fn compared(times: Times) -> &'static str {
     match times {
         Times::Zoned | Times::Session => "statement_timestamp()",
@@ -224,8 +179,8 @@ mod tests {
         *,
     };
     use crate::{
-        database::{Claim, Failure},
-        outbox::sql::OutboxSql,
+        database::{Claim, Failure, OutboxOptions},
+        outbox::sql::{OutboxSql, OutboxSyntax},
         statement::Value,
     };
 
@@ -233,7 +188,6 @@ mod tests {
         sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await.unwrap();
     }
 
-    /// How PostgreSQL goes about a statement.
     async fn plan(connection: &mut PgConnection, statement: Statement) -> String {
         let sql = text::with_values(&statement);
         let explain = match sql.split_once(BY_INDEX) {
@@ -250,7 +204,7 @@ mod tests {
         let mut connection = PgConnection::connect(database.url()).await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
-        for statement in PostgresDialect::outbox_schema(&table, &options) {
+        for statement in PostgresDialect::syntax(&table, &Layout::default()).outbox_ddl(&options) {
             run(&mut connection, &statement).await;
         }
         let fill = |published_at: &str| {
@@ -261,11 +215,11 @@ mod tests {
                  {published_at}, 0 FROM generate_series(1, 20000)"
             )
         };
-        // Looked at while nothing waits, then filled.
+        // The statistics show no backlog, but the table has one.
         run(&mut connection, &fill("now()")).await;
         run(&mut connection, "VACUUM ANALYZE o").await;
         run(&mut connection, &fill("NULL")).await;
-        let layout = PostgresDialect::look(&mut connection, &table).await.unwrap();
+        let layout = PostgresDialect::introspect(&mut connection, &table).await.unwrap();
         let sql = OutboxSql::build(&PostgresDialect::syntax(&table, &layout), &layout, 10);
 
         let Claim::AtOnce(claim) = &sql.claim else { panic!("a claim is one statement") };

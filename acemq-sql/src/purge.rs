@@ -13,21 +13,21 @@ use crate::{
     time::micros,
 };
 
-/// How many rows one statement removes: it holds its locks briefly.
-const REMOVED_A_STATEMENT: u32 = 1_000;
+/// Small, so that each statement holds its locks briefly.
+const BATCH_ROWS: u32 = 1_000;
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
-    /// Removes rows by a change whose target comes first and, where there is one, an age then; and
-    /// says how many they were, also after each batch.
+    /// Deletes rows in batches, and returns their number. `older_than` becomes the statement's
+    /// `$2`, and `progress` gets the running total after each batch.
     pub(crate) async fn purge(
         &self,
-        doing: &str,
+        operation: &str,
         purge: fn(&S) -> Option<&Batch>,
         older_than: Option<Duration>,
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<u64> {
-        let most = i64::from(REMOVED_A_STATEMENT);
-        let what = || self.doing(doing);
+        let limit = i64::from(BATCH_ROWS);
+        let context = || self.context(operation);
         let aged = |statement: Statement| match older_than {
             Some(age) => statement.integer(micros(age)),
             None => statement,
@@ -35,20 +35,19 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let mut purged = 0;
         loop {
             let started = Instant::now();
-            let (mut session, sql) = self.prepared(doing).await?;
+            let (mut session, sql) = self.prepared(operation).await?;
             let Some(purge) = purge(&sql) else { return Ok(0) };
-            let pick = purge.pick(most).map(aged);
-            let Some(target) = session.target(pick, most).await.map_err(failed(what))? else {
+            let pick = purge.pick(limit).map(aged);
+            let Some(target) = session.target(pick, limit).await.map_err(failed(context))? else {
                 return Ok(purged);
             };
-            let removed = session.run(aged(purge.change(target))).await.map_err(failed(what))?;
+            let removed = session.run(aged(purge.change(target))).await.map_err(failed(context))?;
             purged += removed;
             progress(purged);
-            if removed < REMOVED_A_STATEMENT.into() {
+            if removed < BATCH_ROWS.into() {
                 return Ok(purged);
             }
-            // Whoever waits for a lock or a connection has its turn: where there is one writer at
-            // a time, none of the others would get in between.
+            // Yields the connection and the locks. On SQLite, other writers would otherwise starve.
             drop(session);
             sleep(started.elapsed()).await;
         }

@@ -3,6 +3,7 @@
 //! Any worker may claim an instance from `due_at` on. That column is the lease expiry of a claimed
 //! instance, the due time of a waiting one, and null for a finished one.
 
+pub(crate) mod sql;
 mod store;
 mod transactional;
 
@@ -11,19 +12,20 @@ use std::fmt;
 use acemq::{ClaimedSaga, Error, ErrorKind, Result, SagaClaim, SagaNext, SagaStatus, StoredSaga};
 use sqlx::Pool;
 
+use self::sql::{SagaSql, SagaSyntax};
 use crate::{
-    database::{Dialect, DialectOf, SagaSql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     name::HolderName,
     outbox::SqlOutbox,
     statement::Statement,
-    store_table::{StoreSql, StoreTable},
+    store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     time::micros,
-    transaction::Turn,
+    transaction::WriteLock,
 };
 
-/// What a statement has beside the state, generously.
-const BESIDE_THE_STATE: u64 = 4_096;
+/// An upper bound on the size of a statement without the state.
+const STATEMENT_OVERHEAD: u64 = 4_096;
 
 /// Stores durable saga instances in the application's database. Cheap to clone.
 ///
@@ -71,14 +73,13 @@ pub struct SqlSagaStore<DB: SqlDatabase> {
     table: StoreTable<DB, Prepared>,
     outbox: Option<SqlOutbox<DB>>,
     name: HolderName,
-    /// Where only one transaction at a time can write: who is next, in order and without polling.
-    turn: Turn,
+    write_lock: WriteLock,
 }
 
-/// The statements, and what fits into them.
+/// The statements and their size limits.
 struct Prepared {
     sql: SagaSql,
-    /// How many bytes of a state fit: into the column, and on the way.
+    /// The limits of the `state` column and of a statement, in bytes.
     column: Option<u64>,
     sent: Option<u64>,
 }
@@ -91,28 +92,11 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
             table: StoreTable::new(pool),
             outbox: None,
             name: HolderName::new(),
-            turn: Turn::of::<DB>(),
+            write_lock: WriteLock::of::<DB>(),
         }
     }
 
-    /// Sets the table name, used verbatim. Default `acemq_saga`.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn table(mut self, name: &str) -> Result<Self> {
-        self.table.set_name(name)?;
-        Ok(self)
-    }
-
-    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
-    /// SQLite). Defaults to the connection's.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn schema(mut self, name: &str) -> Result<Self> {
-        self.table.set_schema(name)?;
-        Ok(self)
-    }
+    table_methods!("acemq_saga", "the table and its indexes");
 
     /// Sets the outbox, which steps that send messages require. It must be in the same database and
     /// have a relay. Messages commit together with the saga's progress.
@@ -154,28 +138,11 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         }
         Ok(latest.into_iter().max_by_key(|stored| stored.created_at).map(|stored| stored.steps))
     }
-
-    /// Returns the SQL that creates the table and its indexes, for a migration.
-    #[must_use]
-    pub fn schema_statements(&self) -> Vec<String> {
-        self.table.schema_statements()
-    }
-
-    /// Creates the table if it does not exist, for development and tests.
-    ///
-    /// # Errors
-    /// - [`ErrorKind::Refused`] if the database user lacks permission.
-    /// - [`ErrorKind::NotFound`] if the database schema is missing.
-    /// - [`ErrorKind::Config`] if an existing table is incompatible.
-    /// - [`ErrorKind::Store`] if the database fails.
-    pub async fn create_table_if_absent(&self) -> Result<()> {
-        self.table.create_if_absent().await
-    }
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     const DEFAULT_TABLE: &'static str = "acemq_saga";
-    const CALLED: &'static str = "saga table";
+    const LABEL: &'static str = "saga table";
 
     type Options = ();
 
@@ -184,32 +151,33 @@ impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::saga_schema(table)
+        DialectOf::<DB>::syntax(table, &Layout::default()).saga_ddl()
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {
         Self {
-            sql: DialectOf::<DB>::saga_sql(table, layout),
+            sql: SagaSql::build(&DialectOf::<DB>::syntax(table, layout)),
             column: layout.column("state").and_then(|column| column.bytes),
-            sent: layout.largest_statement,
+            sent: layout.max_statement_bytes,
         }
     }
 }
 
 impl Prepared {
-    /// Refuses a state that the table or the database has no room for: some databases would cut it,
-    /// others end the connection.
+    /// Rejects a state that exceeds a limit. The database might otherwise truncate it or close the
+    /// connection.
     fn check<DB: SqlDatabase>(&self, key: &str, state: &str) -> Result<()> {
         let refused = |fault: String| {
-            let text =
-                format!("write saga {key}: {fault}; return smaller step outputs, or references");
+            let text = format!(
+                "cannot write saga {key}: {fault}; return smaller step outputs, or references"
+            );
             Err(Error::new(ErrorKind::TooLarge, text))
         };
         let bytes = state.len() as u64;
         if self.column.is_some_and(|holds| bytes > holds) {
             return refused(format!("its state is {bytes} bytes, too large for column `state`"));
         }
-        let sent = DialectOf::<DB>::sent_bytes(state) + BESIDE_THE_STATE;
+        let sent = DialectOf::<DB>::sent_bytes(state) + STATEMENT_OVERHEAD;
         match self.sent {
             Some(largest) if sent > largest => refused(format!(
                 "the statement is {sent} bytes, over the max_allowed_packet of {largest}"
@@ -219,23 +187,23 @@ impl Prepared {
     }
 }
 
-/// What becomes of a claim, as the statements take it: a span, and which of three ways.
+/// Binds the last two parameters of [`SagaSql::write`].
 fn next(statement: Statement, next: SagaNext) -> Statement {
-    let (span, way) = match next {
+    let (span, mode) = match next {
         SagaNext::Keep(lease) => (micros(lease), 0),
         SagaNext::After(wait) => (micros(wait), 1),
         SagaNext::Never => (0, 2),
     };
-    statement.integer(span).integer(way)
+    statement.integer(span).integer(mode)
 }
 
-/// A row as [`SagaSql`] has it, and its holder's token.
+/// Reads an instance and its holder's token, in the column order of [`SagaSql`].
 fn read<DB: SqlDatabase>(row: &DB::Row) -> Result<(StoredSaga, Option<String>)> {
     let key = DialectOf::<DB>::text(row, 0).unwrap_or_default();
     let unreadable = |what: &str| {
         Error::new(
             ErrorKind::Decode,
-            format!("read the row of saga {key}: its {what} cannot be read"),
+            format!("cannot read the row of saga {key}: its {what} is invalid"),
         )
     };
     let text = |column: usize, name: &str| {
@@ -263,7 +231,6 @@ fn read<DB: SqlDatabase>(row: &DB::Row) -> Result<(StoredSaga, Option<String>)> 
     Ok((stored, DialectOf::<DB>::text(row, 13)))
 }
 
-/// A row that was claimed by that token.
 fn claimed<DB: SqlDatabase>(row: &DB::Row, token: &str) -> Result<ClaimedSaga> {
     let (stored, _) = read::<DB>(row)?;
     Ok(ClaimedSaga { claim: SagaClaim::new(stored.key.as_str(), token), stored })
@@ -275,7 +242,7 @@ impl<DB: SqlDatabase> Clone for SqlSagaStore<DB> {
             table: self.table.clone(),
             outbox: self.outbox.clone(),
             name: self.name.clone(),
-            turn: self.turn.clone(),
+            write_lock: self.write_lock.clone(),
         }
     }
 }

@@ -3,25 +3,26 @@
 //! Schemas are looked up by the fingerprint of their definition. New ids come from a counter row
 //! that stays locked until commit, so they are unique, gapless and in commit order.
 
+pub(crate) mod sql;
+
 use std::fmt;
 
 use acemq::{Error, ErrorKind, RegisteredSchema, Result, SchemaFormat, SchemaId, SchemaRegistry};
 use sqlx::Pool;
 
+use self::sql::{SEQUENCE, SchemasSql, SchemasSyntax};
 use crate::{
-    database::{Dialect, DialectOf, SchemasSql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     session::Session,
     statement::Statement,
-    store_table::{StoreSql, StoreTable},
+    store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     transaction::{Guarded, dialect::Fault},
 };
 
-/// How the name of the table that counts goes on.
-const SEQUENCE: &str = "_seq";
-/// How often a schema is registered while others do the same under its hands.
-const TRIES: usize = 5;
+/// Bounds the retries of a registration that races with others.
+const MAX_ATTEMPTS: usize = 5;
 
 /// A schema registry in the application's database. Cheap to clone.
 ///
@@ -51,12 +52,12 @@ pub struct SqlSchemaRegistry<DB: SqlDatabase> {
 
 struct Prepared {
     sql: SchemasSql,
-    /// The most bytes of a definition, where the column limits them.
-    largest_definition: Option<u64>,
+    /// The size limit of the `definition` column, in bytes.
+    max_definition_bytes: Option<u64>,
 }
 
-/// A schema on its way into the table.
-struct Offer<'a> {
+/// A schema to be registered.
+struct NewSchema<'a> {
     subject: &'a str,
     format: &'a SchemaFormat,
     definition: &'a str,
@@ -70,42 +71,11 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         Self { table: StoreTable::new(pool) }
     }
 
-    /// Sets the table name, used verbatim. Default `acemq_schema_registry`. The counter table adds
-    /// the suffix `_seq`.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn table(mut self, name: &str) -> Result<Self> {
-        self.table.set_name(name)?;
-        Ok(self)
-    }
-
-    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
-    /// SQLite). Defaults to the connection's.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
-    pub fn schema(mut self, name: &str) -> Result<Self> {
-        self.table.set_schema(name)?;
-        Ok(self)
-    }
-
-    /// Returns the SQL that creates the tables, the index and the counter row, for a migration.
-    #[must_use]
-    pub fn schema_statements(&self) -> Vec<String> {
-        self.table.schema_statements()
-    }
-
-    /// Creates the tables if they do not exist, for development and tests.
-    ///
-    /// # Errors
-    /// - [`ErrorKind::Refused`] if the database user lacks permission.
-    /// - [`ErrorKind::NotFound`] if the database schema is missing.
-    /// - [`ErrorKind::Config`] if an existing table is incompatible.
-    /// - [`ErrorKind::Store`] if the database fails.
-    pub async fn create_table_if_absent(&self) -> Result<()> {
-        self.table.create_if_absent().await
-    }
+    table_methods!(
+        "acemq_schema_registry",
+        "the tables, the index and the counter row",
+        "The counter table adds the suffix `_seq`."
+    );
 
     /// Lists the schemas of all subjects, ordered by id.
     ///
@@ -115,43 +85,43 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         self.schemas("list the schemas", |sql| self.table.statement(&sql.all)).await
     }
 
-    /// The id of a schema that is there.
+    /// Returns the schema's id if it is already registered.
     async fn find(
         &self,
         session: &mut Session<DB>,
         sql: &SchemasSql,
-        offer: &Offer<'_>,
+        new: &NewSchema<'_>,
     ) -> Result<Option<SchemaId>> {
-        let doing = || self.table.doing(&offer.to_string());
-        let find = self.table.statement(&sql.find).text(offer.fingerprint.as_str());
-        let rows = session.fetch(find).await.map_err(failed(doing))?;
+        let context = || self.table.context(&new.to_string());
+        let find = self.table.statement(&sql.find).text(new.fingerprint.as_str());
+        let rows = session.fetch(find).await.map_err(failed(context))?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let id = id::<DB>(row).ok_or_else(|| self.unreadable(&offer.to_string()))?;
+        let id = id::<DB>(row).ok_or_else(|| self.unreadable(&new.to_string()))?;
         let format = DialectOf::<DB>::text(row, 1).unwrap_or_default();
-        if format != offer.format.as_str() {
+        if format != new.format.as_str() {
             return Err(Error::new(
                 ErrorKind::Config,
                 format!(
                     "{} as {}: the definition is already registered as {format}, with id {id}",
-                    doing(),
-                    offer.format
+                    context(),
+                    new.format
                 ),
             ));
         }
         Ok(Some(id))
     }
 
-    /// Registers a schema that is not there, or none where somebody was quicker.
+    /// Inserts a schema. Returns `None` if the caller should retry, as after a lost race.
     async fn add(
         &self,
         sql: &SchemasSql,
-        offer: &Offer<'_>,
+        new: &NewSchema<'_>,
         is_first_try: bool,
     ) -> Result<Option<SchemaId>> {
         let mut connection = Guarded::open(self.table.pool())
             .await
-            .map_err(failed(|| self.table.doing(&offer.to_string())))?;
-        let added = self.add_in(&mut connection, sql, offer).await;
+            .map_err(failed(|| self.table.context(&new.to_string())))?;
+        let added = self.add_in(&mut connection, sql, new).await;
         let added = match added {
             Ok(id) => connection.commit().await.map(|()| id),
             Err(error) => {
@@ -162,12 +132,12 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         match added {
             Ok(id) => {
                 let id = u32::try_from(id).ok().and_then(SchemaId::new);
-                id.map(Some).ok_or_else(|| self.unreadable(&offer.to_string()))
+                id.map(Some).ok_or_else(|| self.unreadable(&new.to_string()))
             }
             // The next try has a new connection.
             Err(error) if is_first_try && Fault::of::<DB>(&error) == Fault::ReadOnly => Ok(None),
-            Err(error) if somebody_was_quicker::<DB>(&error) => Ok(None),
-            Err(error) => Err(failed(|| self.table.doing(&offer.to_string()))(error)),
+            Err(error) if is_insert_race::<DB>(&error) => Ok(None),
+            Err(error) => Err(failed(|| self.table.context(&new.to_string()))(error)),
         }
     }
 
@@ -175,57 +145,56 @@ impl<DB: SqlDatabase> SqlSchemaRegistry<DB> {
         &self,
         connection: &mut Guarded<DB>,
         sql: &SchemasSql,
-        offer: &Offer<'_>,
+        new: &NewSchema<'_>,
     ) -> sqlx::Result<i64> {
         connection.begin().await?;
-        let count = || self.table.statement(&sql.count);
-        if DialectOf::<DB>::run(connection, count()).await? == 0 {
-            DialectOf::<DB>::run(connection, self.table.statement(&sql.begin_count)).await?;
-            DialectOf::<DB>::run(connection, count()).await?;
+        let increment = || self.table.statement(&sql.increment);
+        if DialectOf::<DB>::run(connection, increment()).await? == 0 {
+            DialectOf::<DB>::run(connection, self.table.statement(&sql.create_counter)).await?;
+            DialectOf::<DB>::run(connection, increment()).await?;
         }
         let counted =
-            DialectOf::<DB>::fetch(connection, self.table.statement(&sql.counted)).await?;
+            DialectOf::<DB>::fetch(connection, self.table.statement(&sql.last_id)).await?;
         let id = counted.first().and_then(|row| DialectOf::<DB>::integer(row, 0));
         let id = id.ok_or(sqlx::Error::RowNotFound)?;
-        let insert = self.table.statement(&sql.insert).integer(id).text(offer.fingerprint.as_str());
-        let insert = insert.text(offer.format.as_str()).text(offer.subject).text(offer.definition);
+        let insert = self.table.statement(&sql.insert).integer(id).text(new.fingerprint.as_str());
+        let insert = insert.text(new.format.as_str()).text(new.subject).text(new.definition);
         DialectOf::<DB>::run(connection, insert).await?;
         Ok(id)
     }
 
-    /// Some databases would cut what does not fit.
-    fn check_size(&self, offer: &Offer<'_>, largest: Option<u64>) -> Result<()> {
-        let bytes = offer.definition.len() as u64;
+    /// Some databases would truncate an oversized definition.
+    fn check_size(&self, new: &NewSchema<'_>, largest: Option<u64>) -> Result<()> {
+        let bytes = new.definition.len() as u64;
         match largest {
             Some(largest) if bytes > largest => Err(Error::new(
                 ErrorKind::TooLarge,
                 format!(
                     "{}: its definition is {bytes} bytes, but the column holds {largest}; enlarge \
                      the column",
-                    self.table.doing(&offer.to_string())
+                    self.table.context(&new.to_string())
                 ),
             )),
             _ => Ok(()),
         }
     }
 
-    /// Schemas as a statement returns them.
     async fn schemas(
         &self,
-        doing: &str,
+        operation: &str,
         statement: impl FnOnce(&SchemasSql) -> Statement,
     ) -> Result<Vec<RegisteredSchema>> {
-        let (mut session, prepared) = self.table.prepared(doing).await?;
+        let (mut session, prepared) = self.table.prepared(operation).await?;
         let rows = session.fetch(statement(&prepared.sql)).await;
-        let rows = rows.map_err(failed(|| self.table.doing(doing)))?;
-        let schema = |row| schema::<DB>(row).ok_or_else(|| self.unreadable(doing));
+        let rows = rows.map_err(failed(|| self.table.context(operation)))?;
+        let schema = |row| schema::<DB>(row).ok_or_else(|| self.unreadable(operation));
         rows.iter().map(schema).collect()
     }
 
-    fn unreadable(&self, doing: &str) -> Error {
-        let doing = self.table.doing(doing);
+    fn unreadable(&self, operation: &str) -> Error {
+        let context = self.table.context(operation);
         let fault = "invalid row: the id is below 1 or a text column is unreadable";
-        Error::new(ErrorKind::Config, format!("{doing}: {fault}"))
+        Error::new(ErrorKind::Config, format!("{context}: {fault}"))
     }
 }
 
@@ -238,26 +207,26 @@ impl<DB: SqlDatabase> SchemaRegistry for SqlSchemaRegistry<DB> {
     ) -> Result<SchemaId> {
         RegisteredSchema::check(subject, format, definition)?;
         let fingerprint = RegisteredSchema::fingerprint(definition);
-        let offer = Offer { subject, format, definition, fingerprint };
-        for tried in 1..=TRIES {
-            let (mut session, prepared) = self.table.prepared(&offer.to_string()).await?;
-            if let Some(id) = self.find(&mut session, &prepared.sql, &offer).await? {
+        let new = NewSchema { subject, format, definition, fingerprint };
+        for tried in 1..=MAX_ATTEMPTS {
+            let (mut session, prepared) = self.table.prepared(&new.to_string()).await?;
+            if let Some(id) = self.find(&mut session, &prepared.sql, &new).await? {
                 return Ok(id);
             }
             // A pool may have one connection.
             drop(session);
-            self.check_size(&offer, prepared.largest_definition)?;
-            if let Some(id) = self.add(&prepared.sql, &offer, tried == 1).await? {
+            self.check_size(&new, prepared.max_definition_bytes)?;
+            if let Some(id) = self.add(&prepared.sql, &new, tried == 1).await? {
                 return Ok(id);
             }
         }
         Err(Error::new(
             ErrorKind::Store,
             format!(
-                "{}: the next id or the fingerprint conflicted {TRIES} times; check that last_id \
-                 in {} is not below the highest schema id",
-                self.table.doing(&offer.to_string()),
-                self.table.table().beside(SEQUENCE)
+                "{}: the next id or the fingerprint conflicted {MAX_ATTEMPTS} times; check that \
+                 last_id in {} is not below the highest schema id",
+                self.table.context(&new.to_string()),
+                self.table.table().with_suffix(SEQUENCE)
             ),
         ))
     }
@@ -276,15 +245,15 @@ impl<DB: SqlDatabase> SchemaRegistry for SqlSchemaRegistry<DB> {
     }
 }
 
-/// What is being done with it.
-impl fmt::Display for Offer<'_> {
+/// The operation, for error messages.
+impl fmt::Display for NewSchema<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "register a schema of subject {:?}", self.subject)
     }
 }
 
 /// Whether the fingerprint may exist by now: another writer took it or the id, or won a conflict.
-fn somebody_was_quicker<DB: SqlDatabase>(error: &sqlx::Error) -> bool {
+fn is_insert_race<DB: SqlDatabase>(error: &sqlx::Error) -> bool {
     let taken = error.as_database_error().is_some_and(|refusal| refusal.is_unique_violation());
     taken || Fault::of::<DB>(error) == Fault::Conflict
 }
@@ -302,8 +271,8 @@ fn schema<DB: SqlDatabase>(row: &DB::Row) -> Option<RegisteredSchema> {
 
 impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     const DEFAULT_TABLE: &'static str = "acemq_schema_registry";
-    const CALLED: &'static str = "schema registry";
-    const BESIDE: Option<(&'static str, &'static Shape)> =
+    const LABEL: &'static str = "schema registry";
+    const SECOND_TABLE: Option<(&'static str, &'static Shape)> =
         Some((SEQUENCE, &table::SCHEMA_SEQUENCE));
     const NEEDS_READ_COMMITTED: bool = false;
 
@@ -314,13 +283,13 @@ impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::schemas_schema(table)
+        DialectOf::<DB>::syntax(table, &Layout::default()).schemas_ddl()
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {
         Self {
-            sql: DialectOf::<DB>::schemas_sql(table, layout),
-            largest_definition: layout.column("definition").and_then(|column| column.bytes),
+            sql: SchemasSql::build(&DialectOf::<DB>::syntax(table, layout), table),
+            max_definition_bytes: layout.column("definition").and_then(|column| column.bytes),
         }
     }
 }

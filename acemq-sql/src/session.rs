@@ -15,11 +15,11 @@ use crate::{
 /// How often a statement is repeated on a new connection after a read-only server refused it.
 const RECONNECTS: usize = 2;
 
-/// Goes back to the pool when it is dropped, as it came.
+/// Returns its connection to the pool on drop, unless a session setting may be left behind.
 pub(crate) struct Session<DB: SqlDatabase> {
     pool: Pool<DB>,
     connection: Option<Pooled<DB>>,
-    /// Whether the last statement has come to its end and succeeded.
+    /// Whether the last statement completed successfully.
     clean: bool,
 }
 
@@ -37,7 +37,7 @@ impl<DB: SqlDatabase> Session<DB> {
         Ok(self.connection.insert(connection))
     }
 
-    /// Runs a statement and says how many rows it changed.
+    /// Returns the number of affected rows.
     pub(crate) async fn run(&mut self, statement: Statement) -> sqlx::Result<u64> {
         let mut reconnects = 0..RECONNECTS;
         loop {
@@ -49,7 +49,6 @@ impl<DB: SqlDatabase> Session<DB> {
         }
     }
 
-    /// Runs a statement and reads its rows.
     pub(crate) async fn fetch(&mut self, statement: Statement) -> sqlx::Result<Vec<DB::Row>> {
         let mut reconnects = 0..RECONNECTS;
         loop {
@@ -61,7 +60,7 @@ impl<DB: SqlDatabase> Session<DB> {
         }
     }
 
-    /// Notes a statement's result, and closes the connection if its server is read-only.
+    /// Records a statement's result, and closes the connection if its server is read-only.
     fn left_read_only_server<T>(&mut self, result: &sqlx::Result<T>) -> bool {
         self.clean = result.is_ok();
         let is_read_only =
@@ -73,10 +72,10 @@ impl<DB: SqlDatabase> Session<DB> {
         is_read_only
     }
 
-    /// Makes what is not there.
+    /// Runs DDL, ignoring objects that already exist.
     pub(crate) async fn create(&mut self, statements: Vec<String>) -> sqlx::Result<()> {
         for statement in statements {
-            match self.run(Statement::new(&statement.into()).in_one_piece()).await {
+            match self.run(Statement::new(&statement.into()).inlined()).await {
                 Err(error) if !DialectOf::<DB>::already_exists(&error) => return Err(error),
                 _ => {}
             }
@@ -84,14 +83,14 @@ impl<DB: SqlDatabase> Session<DB> {
         Ok(())
     }
 
-    /// What a change is to work on, as its first value: at most so many rows, or the very rows
-    /// that `pick` chooses; nothing where it finds none.
+    /// The `$1` of a batch change: the ids that `pick` selects, or without it the row limit.
+    /// Returns `None` if `pick` finds no rows.
     pub(crate) async fn target(
         &mut self,
         pick: Option<Statement>,
-        most: i64,
+        limit: i64,
     ) -> sqlx::Result<Option<Value>> {
-        let Some(pick) = pick else { return Ok(Some(Value::Integer(most))) };
+        let Some(pick) = pick else { return Ok(Some(Value::Integer(limit))) };
         let rows = self.fetch(pick).await?;
         let ids: Vec<String> =
             rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
@@ -103,7 +102,7 @@ impl<DB: SqlDatabase> Drop for Session<DB> {
     fn drop(&mut self) {
         if let Some(connection) = &mut self.connection
             && !self.clean
-            && DialectOf::<DB>::SETS_THE_SESSION
+            && DialectOf::<DB>::CHANGES_SESSION
         {
             connection.set_close_on_drop(true);
         }

@@ -6,8 +6,8 @@
 
 mod checkpoints;
 mod idempotency;
-mod lead;
-mod look;
+mod introspect;
+mod leader_lock;
 mod outbox;
 mod saga;
 mod schemas;
@@ -24,18 +24,13 @@ use sqlx::{Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteRow};
 use tokio::sync::Mutex;
 
 use crate::{
-    database::{
-        CheckpointsSql, Dialect, IdempotencySql, OutboxOptions, SagaSql, SchemasSql, SqlDatabase,
-        bound, read_rows,
-    },
-    insert::Insert,
-    outbox::sql::OutboxSyntax,
+    database::{Dialect, SqlDatabase, StoreSyntax, bound, read_rows},
     statement::Statement,
     table::{Layout, Table},
     time,
 };
 
-/// Three digits of milliseconds and three zeros: as wide as what others write.
+/// Milliseconds, padded to the six digits that other libraries write.
 const NOW: &str = "strftime('%Y-%m-%d %H:%M:%f000', 'now')";
 
 impl SqlDatabase for Sqlite {
@@ -49,57 +44,17 @@ impl Dialect<Sqlite> for SqliteDialect {
     // A deferred transaction that has read cannot always write, whatever the busy timeout.
     const WRITES_BEFORE_READING: bool = true;
 
-    fn syntax<'t>(table: &'t Table, _: &'t Layout) -> impl OutboxSyntax + 't {
-        syntax::SqliteSyntax { table }
+    fn syntax<'t>(table: &'t Table, layout: &'t Layout) -> impl StoreSyntax + 't {
+        syntax::SqliteSyntax { table, layout }
     }
 
-    fn outbox_insert(table: &Table, layout: &Layout, _: &OutboxOptions) -> Insert {
-        outbox::insert(table, layout)
-    }
-
-    fn outbox_schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-        outbox::schema(table, options)
-    }
-
-    fn idempotency_sql(table: &Table, layout: &Layout) -> IdempotencySql {
-        idempotency::statements(table, layout)
-    }
-
-    fn idempotency_schema(table: &Table) -> Vec<String> {
-        idempotency::schema(table)
-    }
-
-    fn saga_sql(table: &Table, layout: &Layout) -> SagaSql {
-        saga::statements(table, layout)
-    }
-
-    fn saga_schema(table: &Table) -> Vec<String> {
-        saga::schema(table)
-    }
-
-    fn schemas_sql(table: &Table, _: &Layout) -> SchemasSql {
-        schemas::statements(table)
-    }
-
-    fn schemas_schema(table: &Table) -> Vec<String> {
-        schemas::schema(table)
-    }
-
-    fn checkpoints_sql(table: &Table, _: &Layout) -> CheckpointsSql {
-        checkpoints::statements(table)
-    }
-
-    fn checkpoints_schema(table: &Table) -> Vec<String> {
-        checkpoints::schema(table)
-    }
-
-    async fn look(connection: &mut SqliteConnection, table: &Table) -> sqlx::Result<Layout> {
-        look::look(connection, table).await
+    async fn introspect(connection: &mut SqliteConnection, table: &Table) -> sqlx::Result<Layout> {
+        introspect::introspect(connection, table).await
     }
 
     async fn in_transaction(connection: &mut SqliteConnection) -> sqlx::Result<bool> {
-        // SQLite refuses a transaction within a transaction, and the open one goes on. A deferred
-        // one takes no lock. Both statements in one call, so that no await stands between them.
+        // A nested `BEGIN` fails without affecting the open transaction, and a deferred one takes
+        // no lock. Both statements are sent together, so that cancellation cannot separate them.
         match sqlx::raw_sql("BEGIN DEFERRED; ROLLBACK").execute(connection).await {
             Ok(_) => Ok(false),
             Err(sqlx::Error::Database(error)) if error.message().contains("transaction") => {
@@ -112,10 +67,10 @@ impl Dialect<Sqlite> for SqliteDialect {
     async fn lead(
         pool: &SqlitePool,
         table: &Table,
-        alone: &Arc<Mutex<()>>,
+        local_lock: &Arc<Mutex<()>>,
         wait: Duration,
     ) -> sqlx::Result<Option<RelayLock>> {
-        lead::lead(pool, table, alone, wait).await
+        leader_lock::acquire(pool, table, local_lock, wait).await
     }
 
     fn time(time: SystemTime) -> String {
@@ -140,7 +95,7 @@ impl Dialect<Sqlite> for SqliteDialect {
     read_rows!(Sqlite);
 }
 
-/// A list as SQLite reads one, by `json_each`.
+/// Encodes a list for `json_each`.
 fn json(list: Vec<String>) -> String {
     serde_json::Value::from(list).to_string()
 }
@@ -158,9 +113,12 @@ mod tests {
     use sqlx::Connection;
 
     use super::*;
-    use crate::{database::Claim, outbox::sql::OutboxSql, statement::Statement};
+    use crate::{
+        database::{Claim, OutboxOptions},
+        outbox::sql::{OutboxSql, OutboxSyntax},
+        statement::Statement,
+    };
 
-    /// How SQLite goes about a statement.
     async fn plan(connection: &mut SqliteConnection, sql: &str) -> String {
         let explain = Statement::new(&format!("EXPLAIN QUERY PLAN {sql}").into());
         let rows = SqliteDialect::fetch(connection, explain).await.unwrap();
@@ -172,10 +130,10 @@ mod tests {
         let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
-        for statement in SqliteDialect::outbox_schema(&table, &options) {
+        for statement in SqliteDialect::syntax(&table, &Layout::default()).outbox_ddl(&options) {
             SqliteDialect::run(&mut connection, Statement::new(&statement.into())).await.unwrap();
         }
-        let layout = SqliteDialect::look(&mut connection, &table).await.unwrap();
+        let layout = SqliteDialect::introspect(&mut connection, &table).await.unwrap();
         let sql = OutboxSql::build(&SqliteDialect::syntax(&table, &layout), &layout, 10);
         let Claim::Picked(pick) = &sql.claim else { panic!("SQLite picks first") };
         for (in_order, index, search) in [
@@ -191,7 +149,7 @@ mod tests {
             assert!(!sorts.contains("TEMP B-TREE"), "the backlog is sorted: {plan}");
         }
         let record = OutboxRecord::new("", "k", "text/plain", "", &Envelope::new("t")).unwrap();
-        let insert = SqliteDialect::outbox_insert(&table, &layout, &options);
+        let insert = SqliteDialect::syntax(&table, &layout).insert(&options);
         let adding = plan(&mut connection, &insert.one::<Sqlite>(&record).unwrap().0).await;
         assert!(adding.contains("(published_at=? AND created_at>? AND created_at<?)"), "{adding}");
         for by_id in [

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-/// A value of a statement.
 #[derive(Clone, Debug)]
 pub enum Value {
     Text(String),
@@ -18,39 +17,39 @@ pub struct Statement {
     pub(crate) planned: Planned,
 }
 
-/// When a database plans a statement.
+/// The protocol by which a statement is sent and planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Planned {
-    /// Once: the connection keeps it prepared. Not where the best plan depends on the values or on
-    /// how full the table is: a plan made while it was empty would be kept.
-    Once,
-    /// Each time, with its values apart. It may take two trips, which only a transaction keeps in
-    /// one session where a pooler stands between.
-    EachTime,
-    /// Each time, in one piece: its values are in the text where the database allows it.
-    InOnePiece,
+    /// Prepared and cached by the connection. Unsuitable if the best plan depends on the values or
+    /// the table's size, because a plan for an empty table would be kept.
+    Cached,
+    /// Prepared for each execution. This may take two round trips, so behind a pooler it is safe
+    /// only in a transaction.
+    Uncached,
+    /// Sent in one round trip, with the values inlined if the database allows it.
+    Inlined,
 }
 
 impl Statement {
     pub(crate) fn new(sql: &Arc<str>) -> Self {
-        Self { sql: Arc::clone(sql), values: Vec::new(), planned: Planned::Once }
+        Self { sql: Arc::clone(sql), values: Vec::new(), planned: Planned::Cached }
     }
 
-    /// For what may be run in a transaction of the caller's only.
-    pub(crate) fn planned_each_time(mut self) -> Self {
-        self.planned = Planned::EachTime;
+    /// Only for statements that run in a transaction.
+    pub(crate) fn uncached(mut self) -> Self {
+        self.planned = Planned::Uncached;
         self
     }
 
-    pub(crate) fn in_one_piece(mut self) -> Self {
-        self.planned = Planned::InOnePiece;
+    pub(crate) fn inlined(mut self) -> Self {
+        self.planned = Planned::Inlined;
         self
     }
 
-    /// Where the pool keeps nothing prepared, a statement that would be kept is planned each time.
-    pub(crate) fn kept_where(mut self, keeps: bool, otherwise: Planned) -> Self {
-        if !keeps && self.planned == Planned::Once {
-            self.planned = otherwise;
+    /// Replaces `Cached` with `fallback` if statements cannot be cached.
+    pub(crate) fn or_uncached(mut self, can_cache: bool, fallback: Planned) -> Self {
+        if !can_cache && self.planned == Planned::Cached {
+            self.planned = fallback;
         }
         self
     }
@@ -73,7 +72,7 @@ impl Statement {
     }
 }
 
-/// Puts something in the place of each `$1`, `$2`, …
+/// Replaces each `$1`, `$2`, … with the text that `put` appends for its number.
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(crate) fn fill(sql: &str, mut put: impl FnMut(usize, &mut String)) -> String {
     let mut parts = sql.split('$');

@@ -19,37 +19,36 @@ use crate::{
     table::{Layout, Shape, Table},
 };
 
-/// The statements of a store, and the table that they are for.
+/// A store's statements, and the description of their table.
 pub(crate) trait StoreSql<DB: SqlDatabase>: Sized + Send + Sync {
-    /// The table's name, unless another is set.
     const DEFAULT_TABLE: &'static str;
-    /// What errors call the table, before its name.
-    const CALLED: &'static str;
-    /// A second table beside it: how its name goes on, and its shape.
-    const BESIDE: Option<(&'static str, &'static Shape)> = None;
+    /// Precedes the table's name in error messages.
+    const LABEL: &'static str;
+    /// The name suffix and shape of a second table.
+    const SECOND_TABLE: Option<(&'static str, &'static Shape)> = None;
     /// Whether its writes on MySQL set the isolation level to READ COMMITTED.
     const NEEDS_READ_COMMITTED: bool = true;
 
-    /// What the application chooses that the SQL depends on.
+    /// The options that affect the SQL.
     type Options: Clone + Default + Send + Sync;
 
-    /// The shape that this table has to have. May add to the layout's faults.
+    /// The shape that this table must have. May add to the layout's faults.
     fn shape(layout: &mut Layout) -> &'static Shape;
 
-    /// The statements that make the table.
+    /// The DDL that creates the table.
     fn schema(table: &Table, options: &Self::Options) -> Vec<String>;
 
     fn new(table: &Table, layout: &Layout, options: &Self::Options) -> Self;
 }
 
-/// Where a store's rows are: a table, over a pool.
+/// A store's table, pool and lazily built statements.
 pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     pool: Pool<DB>,
-    /// Whether connections keep statements prepared.
-    keeps: bool,
+    /// Whether the pool has a statement cache.
+    has_statement_cache: bool,
     table: Table,
     options: S::Options,
-    /// The statements, once the table has been looked at: by one of the clones, for all of them.
+    /// Set once the table is validated, and shared by all clones.
     sql: Arc<OnceLock<Inspected<S>>>,
     /// Whether a session of the pool has passed [`check_settings`](Self::check_settings).
     has_checked_settings: Arc<AtomicBool>,
@@ -64,7 +63,7 @@ struct Inspected<S> {
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     pub(crate) fn new(pool: Pool<DB>) -> Self {
         Self {
-            keeps: DialectOf::<DB>::keeps_statements(&pool),
+            has_statement_cache: DialectOf::<DB>::has_statement_cache(&pool),
             pool,
             table: Table::new(S::DEFAULT_TABLE),
             options: S::Options::default(),
@@ -85,8 +84,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         Ok(())
     }
 
-    pub(crate) fn choose(&mut self, choose: impl FnOnce(&mut S::Options)) {
-        choose(&mut self.options);
+    pub(crate) fn configure(&mut self, configure: impl FnOnce(&mut S::Options)) {
+        configure(&mut self.options);
         self.sql = Arc::default();
     }
 
@@ -111,14 +110,22 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     where
         T: StoreSql<DB, Options = S::Options>,
     {
-        let Self { pool, keeps, table, options, has_checked_settings, .. } = self.clone();
-        StoreTable { pool, keeps, table, options, sql: Arc::default(), has_checked_settings }
+        let Self { pool, has_statement_cache, table, options, has_checked_settings, .. } =
+            self.clone();
+        StoreTable {
+            pool,
+            has_statement_cache,
+            table,
+            options,
+            sql: Arc::default(),
+            has_checked_settings,
+        }
     }
 
     pub(crate) async fn create_if_absent(&self) -> Result<()> {
-        let doing = all_of_it::<DB, S>("create");
+        let operation = on_all_tables::<DB, S>("create");
         // First, so that an incompatible table gets none of our indexes.
-        let exists = match self.inspected(&doing).await {
+        let exists = match self.inspected(&operation).await {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(error),
@@ -126,92 +133,92 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let mut session = Session::new(&self.pool);
         if !exists {
             // Without autocommit, the pool's other sessions might not see the new table.
-            self.check_settings(&mut session, &doing, false).await?;
+            self.check_settings(&mut session, &operation, false).await?;
         }
         let created = session.create(self.schema_statements()).await;
         // A pool may have one connection.
         drop(session);
-        match created.map_err(failed(|| self.doing(&doing))) {
+        match created.map_err(failed(|| self.context(&operation))) {
             Err(error) if exists && error.kind() == ErrorKind::Refused => {
                 let table = &self.table;
                 tracing::info!(%table, "the table exists; this user cannot add missing indexes");
                 Ok(())
             }
             Err(error) => Err(error),
-            Ok(()) => self.inspected(&doing).await.map(drop),
+            Ok(()) => self.inspected(&operation).await.map(drop),
         }
     }
 
-    /// A session, and the statements for it.
-    pub(crate) async fn prepared(&self, doing: &str) -> Result<(Session<DB>, Arc<S>)> {
+    /// Returns a session and the statements, after validating the session settings and the table.
+    pub(crate) async fn prepared(&self, operation: &str) -> Result<(Session<DB>, Arc<S>)> {
         let mut session = Session::new(&self.pool);
         if !self.has_checked_settings.load(Ordering::Relaxed) {
-            self.check_settings(&mut session, doing, S::NEEDS_READ_COMMITTED).await?;
+            self.check_settings(&mut session, operation, S::NEEDS_READ_COMMITTED).await?;
             self.has_checked_settings.store(true, Ordering::Relaxed);
         }
-        let connection = session.connection().await.map_err(failed(|| self.doing(doing)))?;
+        let connection = session.connection().await.map_err(failed(|| self.context(operation)))?;
         let sql = self.sql(connection).await?;
         Ok((session, sql))
     }
 
     /// The statements, for use in transactions. Those work under any session settings.
-    pub(crate) async fn inspected(&self, doing: &str) -> Result<Arc<S>> {
+    pub(crate) async fn inspected(&self, operation: &str) -> Result<Arc<S>> {
         let mut session = Session::new(&self.pool);
-        self.sql(session.connection().await.map_err(failed(|| self.doing(doing)))?).await
+        self.sql(session.connection().await.map_err(failed(|| self.context(operation)))?).await
     }
 
     async fn check_settings(
         &self,
         session: &mut Session<DB>,
-        doing: &str,
+        operation: &str,
         needs_read_committed: bool,
     ) -> Result<()> {
-        let doing = || self.doing(doing);
-        let connection = session.connection().await.map_err(failed(doing))?;
+        let context = || self.context(operation);
+        let connection = session.connection().await.map_err(failed(context))?;
         let setting = DialectOf::<DB>::unsupported_setting(connection, needs_read_committed).await;
-        match setting.map_err(failed(doing))? {
-            Some(why) => Err(Error::new(ErrorKind::Config, format!("{}: {why}", doing()))),
+        match setting.map_err(failed(context))? {
+            Some(why) => Err(Error::new(ErrorKind::Config, format!("{}: {why}", context()))),
             None => Ok(()),
         }
     }
 
-    /// The rows of one statement, on a session of its own.
+    /// Runs one query in a new session.
     pub(crate) async fn fetch(
         &self,
-        doing: &str,
+        operation: &str,
         statement: impl FnOnce(&S) -> Statement + Send,
     ) -> Result<Vec<DB::Row>> {
-        let (mut session, sql) = self.prepared(doing).await?;
-        session.fetch(statement(&sql).in_one_piece()).await.map_err(failed(|| self.doing(doing)))
+        let (mut session, sql) = self.prepared(operation).await?;
+        session.fetch(statement(&sql).inlined()).await.map_err(failed(|| self.context(operation)))
     }
 
-    /// The statements for this table, if it has been looked at.
-    pub(crate) fn looked_at(&self) -> Option<Arc<S>> {
+    /// The statements, if the table has been validated.
+    pub(crate) fn cached_sql(&self) -> Option<Arc<S>> {
         self.sql.get().map(|inspected| Arc::clone(&inspected.sql))
     }
 
-    /// The statements for this table, which is looked at once.
+    /// Returns the statements, validating the table on first use.
     pub(crate) async fn sql(&self, connection: &mut DB::Connection) -> Result<Arc<S>> {
-        if let Some(sql) = self.looked_at() {
+        if let Some(sql) = self.cached_sql() {
             return Ok(sql);
         }
-        let layout = self.look(&mut *connection, &self.table, S::shape).await?;
-        if let Some((suffix, shape)) = S::BESIDE {
-            self.look(connection, &self.table.beside(suffix), |_| shape).await?;
+        let layout = self.validate(&mut *connection, &self.table, S::shape).await?;
+        if let Some((suffix, shape)) = S::SECOND_TABLE {
+            self.validate(connection, &self.table.with_suffix(suffix), |_| shape).await?;
         }
         let sql = Arc::new(S::new(&self.table, &layout, &self.options));
         let inspected = self.sql.get_or_init(|| Inspected { sql, is_pooled: layout.is_pooled });
         Ok(Arc::clone(&inspected.sql))
     }
 
-    /// The statements to write with first in a transaction of the caller's. Where that must not be
-    /// read in before, they are for a table that is as it should be, which has to be looked at
-    /// afterwards, with [`sql`](Self::sql).
+    /// The statements for a write in the caller's transaction. If the database needs the write to
+    /// come first, they assume the standard layout, and the caller must call [`sql`](Self::sql)
+    /// afterwards to validate it.
     pub(crate) async fn sql_to_write_first(
         &self,
         connection: &mut DB::Connection,
     ) -> Result<Arc<S>> {
-        match self.looked_at() {
+        match self.cached_sql() {
             Some(sql) => Ok(sql),
             None if DialectOf::<DB>::WRITES_BEFORE_READING => {
                 Ok(Arc::new(S::new(&self.table, &Layout::default(), &self.options)))
@@ -220,35 +227,35 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         }
     }
 
-    async fn look(
+    async fn validate(
         &self,
         connection: &mut DB::Connection,
         table: &Table,
         shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
     ) -> Result<Layout> {
-        let look = DialectOf::<DB>::look(connection, table).await;
-        let mut layout = look.map_err(failed(|| self.doing(&all_of_it::<DB, S>("inspect"))))?;
+        let found = DialectOf::<DB>::introspect(connection, table).await;
+        let mut layout =
+            found.map_err(failed(|| self.context(&on_all_tables::<DB, S>("inspect"))))?;
         shape(&mut layout).check(table, layout, &self.schema_statements())
     }
 
-    /// A statement for a session of the pool.
+    /// A cached statement, or an inlined one if the pool cannot cache.
     pub(crate) fn statement(&self, sql: &Arc<str>) -> Statement {
-        self.kept(Statement::new(sql), Planned::InOnePiece)
+        self.plan(Statement::new(sql), Planned::Inlined)
     }
 
-    /// A statement as it is planned on the connections of this pool: otherwise than once, where
-    /// they keep nothing prepared.
-    pub(crate) fn kept(&self, statement: Statement, otherwise: Planned) -> Statement {
+    /// Applies `fallback` to a cached statement if the pool has no cache or is behind a pooler.
+    pub(crate) fn plan(&self, statement: Statement, fallback: Planned) -> Statement {
         let is_pooled = self.sql.get().is_some_and(|inspected| inspected.is_pooled);
-        statement.kept_where(self.keeps && !is_pooled, otherwise)
+        statement.or_uncached(self.has_statement_cache && !is_pooled, fallback)
     }
 
-    /// What is being done, for an error.
-    pub(crate) fn doing(&self, what: &str) -> String {
-        format!("{what} in {} {}", S::CALLED, self.table)
+    /// The start of an error message.
+    pub(crate) fn context(&self, operation: &str) -> String {
+        format!("cannot {operation} in {} {}", S::LABEL, self.table)
     }
 
-    /// How the `Debug` of a store begins.
+    /// Starts a store's `Debug` output.
     pub(crate) fn debug<'a, 'b>(
         &self,
         store: &str,
@@ -260,16 +267,15 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     }
 }
 
-/// What is done to the table, or to both.
-fn all_of_it<DB: SqlDatabase, S: StoreSql<DB>>(doing: &str) -> String {
-    format!("{doing} the {}", if S::BESIDE.is_some() { "tables" } else { "table" })
+fn on_all_tables<DB: SqlDatabase, S: StoreSql<DB>>(operation: &str) -> String {
+    format!("{operation} the {}", if S::SECOND_TABLE.is_some() { "tables" } else { "table" })
 }
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
     fn clone(&self) -> Self {
         Self {
             pool: self.pool.clone(),
-            keeps: self.keeps,
+            has_statement_cache: self.has_statement_cache,
             table: self.table.clone(),
             options: self.options.clone(),
             sql: Arc::clone(&self.sql),
@@ -277,3 +283,48 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
         }
     }
 }
+
+/// The public methods of a store that configure and create its `table`. The arguments complete
+/// their documentation.
+macro_rules! table_methods {
+    ($default:literal, $objects:literal $(, $note:literal)?) => {
+        #[doc = concat!(" Sets the table name, used verbatim. Default `", $default, "`.")]
+        $(#[doc = concat!(" ", $note)])?
+        ///
+        /// # Errors
+        /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
+        pub fn table(mut self, name: &str) -> Result<Self> {
+            self.table.set_name(name)?;
+            Ok(self)
+        }
+
+        /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+        /// SQLite). Defaults to the connection's.
+        ///
+        /// # Errors
+        /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
+        pub fn schema(mut self, name: &str) -> Result<Self> {
+            self.table.set_schema(name)?;
+            Ok(self)
+        }
+
+        #[doc = concat!(" Returns the SQL that creates ", $objects, ", for a migration.")]
+        #[must_use]
+        pub fn schema_statements(&self) -> Vec<String> {
+            self.table.schema_statements()
+        }
+
+        #[doc = concat!(" Creates ", $objects, " if absent, for development and tests.")]
+        ///
+        /// # Errors
+        /// - [`ErrorKind::Refused`] if the database user lacks permission.
+        /// - [`ErrorKind::NotFound`] if the database schema is missing.
+        /// - [`ErrorKind::Config`] if an existing table is incompatible.
+        /// - [`ErrorKind::Store`] if the database fails.
+        pub async fn create_table_if_absent(&self) -> Result<()> {
+            self.table.create_if_absent().await
+        }
+    };
+}
+
+pub(crate) use table_methods;

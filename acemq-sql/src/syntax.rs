@@ -1,10 +1,16 @@
 //! The SQL expressions that differ between databases.
 
-/// Writes expressions for one table. Spans are in microseconds.
+use crate::database::Batch;
+
+/// Builds expressions for one table. Spans are in microseconds.
 pub trait Syntax {
-    /// Sent before a read that must follow an index.
+    /// Quotes an identifier.
+    const QUOTE: char = '"';
+    /// Sent before a write outside a transaction, to avoid gap locks.
+    const ISOLATION: &'static str = "";
+    /// Sent before an outbox read that must follow an index.
     const SCAN: &'static str = "";
-    /// Sent before a write.
+    /// Sent before an outbox write.
     const WRITE: &'static str = "";
     /// Appended to a read in the caller's transaction, so that it sees the row that an insert has
     /// collided with.
@@ -14,14 +20,32 @@ pub trait Syntax {
     /// The start of 1970, for [`age`](Self::age).
     const EPOCH: &'static str = "'1970-01-01'";
 
-    /// Sent before every statement outside the caller's transaction.
+    /// Sent before every outbox statement outside the caller's transaction.
     fn prelude(&self) -> String {
         String::new()
     }
 
     fn table(&self) -> String;
 
-    /// The table, in a statement that names its rows by id.
+    /// The table, in a statement that selects its rows by primary key.
+    fn table_by_primary_key(&self) -> String {
+        self.table()
+    }
+
+    /// Whether a text column is in the list `$1`.
+    fn in_list(&self, column: &str) -> String;
+
+    /// The clause that makes an insert keep the row with the same `key`. MySQL needs a `column` to
+    /// assign to itself.
+    fn or_ignore(&self, key: &str, _column: &str) -> String {
+        format!("ON CONFLICT ({key}) DO NOTHING")
+    }
+
+    /// Deletes a batch of the rows that match `condition`, by the primary key column `key`.
+    /// `order_by` is empty, or a clause with a leading space.
+    fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch;
+
+    /// The outbox table, in a statement that names its rows by id.
     fn table_by_id(&self) -> String {
         self.table()
     }
@@ -32,7 +56,9 @@ pub trait Syntax {
     }
 
     /// Whether `id` is in the list `$1`.
-    fn id_in_list(&self) -> String;
+    fn id_in_list(&self) -> String {
+        self.in_list("id")
+    }
 
     /// Whether `id` is `$1`.
     fn id_is(&self) -> String {
@@ -74,17 +100,17 @@ pub trait Syntax {
     /// The result column that [`Dialect::text`](crate::database::Dialect::text) reads.
     fn text(&self, column: &str) -> String;
 
-    /// Likewise for `integer`.
+    /// The result column that `Dialect::integer` reads.
     fn integer(&self, expression: &str) -> String {
         expression.to_owned()
     }
 
-    /// Likewise for `read_time`.
+    /// The result column that `Dialect::read_time` reads.
     fn time(&self, column: &str) -> String {
         self.text(column)
     }
 
-    /// Likewise for `bytes`, with the `body_encoding` that the value arrives in.
+    /// The result column that `Dialect::bytes` reads, and its `body_encoding`.
     fn body(&self, column: &str) -> (String, &'static str);
 
     /// The age of a column that holds milliseconds since the epoch.

@@ -12,7 +12,7 @@ pub(crate) use self::{
     shape::{Access, BINARY_COLLATION, Expected, Shape, any_time, integer, text, time},
 };
 
-/// The longest table name: the names of its indexes, which are longer, are cut at 63 by PostgreSQL.
+/// Leaves room for index suffixes, because PostgreSQL truncates names at 63 bytes.
 const MAX_NAME: usize = 50;
 
 /// A table's name and schema, both plain identifiers.
@@ -37,8 +37,8 @@ impl Table {
         Ok(())
     }
 
-    /// Another table beside this one, whose name goes on. The limit leaves room for that.
-    pub(crate) fn beside(&self, suffix: &str) -> Self {
+    /// A table in the same schema, with `suffix` appended to the name.
+    pub(crate) fn with_suffix(&self, suffix: &str) -> Self {
         Self { schema: self.schema.clone(), name: format!("{}{suffix}", self.name) }
     }
 
@@ -46,24 +46,22 @@ impl Table {
         &self.name
     }
 
-    /// The schema alone.
     pub(crate) fn schema(&self) -> Option<&str> {
         self.schema.as_deref()
     }
 
-    /// The schema and a dot, or nothing, as SQL writes it.
+    /// The quoted schema and a dot, or an empty string.
     pub(crate) fn prefix(&self, quote: char) -> String {
         self.schema.as_ref().map(|schema| format!("{quote}{schema}{quote}.")).unwrap_or_default()
     }
 
-    /// Schema and name as SQL writes them, quoted in the database's way, so that the name is
-    /// taken as it is written.
+    /// The qualified name, quoted so that its case is preserved.
     pub(crate) fn quoted(&self, quote: char) -> String {
         format!("{}{quote}{}{quote}", self.prefix(quote), self.name)
     }
 }
 
-/// For people: `shop.acemq_outbox`.
+/// Unquoted, for messages: `shop.acemq_outbox`.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.schema {
@@ -89,9 +87,9 @@ fn plain_identifier(what: &str, name: &str) -> Result<String> {
     ))
 }
 
-/// The idempotency table that Java and Ruby share, its key first.
+/// Shared with AceMQ for Java and Ruby.
 pub(crate) static IDEMPOTENCY: Shape = Shape {
-    what: "idempotency",
+    role: "idempotency",
     columns: &[
         text("message_id", 255),
         text("state", 9),
@@ -102,9 +100,8 @@ pub(crate) static IDEMPOTENCY: Shape = Shape {
     access: Access::Store { key: 1 },
 };
 
-/// The table of durable sagas, which is ours alone, its key first.
 pub(crate) static SAGA: Shape = Shape {
-    what: "saga",
+    role: "saga",
     columns: &[
         text("instance", 255),
         text("saga", 100),
@@ -122,9 +119,9 @@ pub(crate) static SAGA: Shape = Shape {
     access: Access::Store { key: 1 },
 };
 
-/// The schema registry's table of Java's shape, its key first.
+/// Shared with AceMQ for Java.
 pub(crate) static SCHEMAS: Shape = Shape {
-    what: "schema registry",
+    role: "schema registry",
     columns: &[
         integer("id"),
         text("fingerprint", 64),
@@ -136,16 +133,15 @@ pub(crate) static SCHEMAS: Shape = Shape {
     access: Access::Store { key: 1 },
 };
 
-/// The table that the registry's ids are counted in.
+/// The schema registry's id counter.
 pub(crate) static SCHEMA_SEQUENCE: Shape = Shape {
-    what: "schema sequence",
+    role: "schema sequence",
     columns: &[integer("only_row"), integer("last_id")],
     access: Access::Store { key: 1 },
 };
 
-/// The table of the places of streams' readers.
 pub(crate) static CHECKPOINTS: Shape = Shape {
-    what: "stream checkpoint",
+    role: "stream checkpoint",
     columns: &[
         text("stream_name", 255),
         text("reader_name", 255),

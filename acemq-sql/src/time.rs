@@ -4,11 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use time::OffsetDateTime;
 
-/// The longest span that is written into a table: longer ones would leave what the databases'
-/// types can say.
-pub(crate) const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+/// Caps durations, so that the resulting times stay in the databases' range.
+pub(crate) const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// A time in UTC, in the fixed width that sorts: `2026-09-26 00:00:00.000000`.
+/// Formats a time as fixed-width UTC text, which sorts correctly: `2026-09-26 00:00:00.000000`.
 pub(crate) fn text(time: SystemTime) -> String {
     let time = OffsetDateTime::from(time);
     format!(
@@ -44,7 +43,7 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     Some(PrimitiveDateTime::parse(&text, format).ok()?.assume_utc().into())
 }
 
-/// The time that many microseconds after (or, negative, before) the epoch.
+/// Converts signed microseconds since the epoch.
 #[cfg(any(test, feature = "postgres"))]
 pub(crate) fn from_micros(micros: i64) -> Option<SystemTime> {
     let distance = Duration::from_micros(micros.unsigned_abs());
@@ -57,7 +56,7 @@ pub(crate) fn from_micros(micros: i64) -> Option<SystemTime> {
 
 /// A span in microseconds, rounded up so that a lease or delay is never shortened.
 pub(crate) fn micros(span: Duration) -> i64 {
-    i64::try_from(span.min(LONGEST).as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
+    i64::try_from(span.min(MAX_DURATION).as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

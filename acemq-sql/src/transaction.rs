@@ -8,19 +8,19 @@ pub(crate) mod dialect;
 pub(crate) mod finish;
 mod guarded;
 pub(crate) mod limits;
-mod turn;
+mod write_lock;
 
 use std::{
     fmt,
     ops::{Deref, DerefMut},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use sqlx::Transaction;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use self::{guarded::Guarded, turn::Turn};
-use crate::database::SqlDatabase;
+pub(crate) use self::{guarded::Guarded, write_lock::WriteLock};
+use crate::{database::SqlDatabase, sync::Mutex};
 
 /// An open transaction: a sqlx [`Transaction`] or a [`HandlerTransaction`].
 ///
@@ -111,9 +111,9 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// consumer detects this when the handler returns and dead-letters the message with that reason. A
 /// stream consumer stops or skips the message.
 pub struct HandlerTransaction<DB: SqlDatabase> {
-    /// Taken out only by what takes the whole of it, or drops it.
+    /// `None` only after the transaction is consumed.
     connection: Option<Guarded<DB>>,
-    place: Arc<Place<DB>>,
+    slot: Arc<Slot<DB>>,
 }
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {
@@ -131,14 +131,14 @@ impl<DB: SqlDatabase> HandlerTransaction<DB> {
         Ok(Self::new(connection, None).0)
     }
 
-    /// A transaction that has begun, for a handler, and what its consumer keeps of it.
+    /// Splits an open transaction into the handler's part and the consumer's.
     pub(crate) fn new(
         connection: Guarded<DB>,
-        turn: Option<OwnedSemaphorePermit>,
+        write_permit: Option<OwnedSemaphorePermit>,
     ) -> (Self, TransactionHold<DB>) {
-        let place = Arc::new(Place(Mutex::new(State::Lent)));
-        let transaction = Self { connection: Some(connection), place: Arc::clone(&place) };
-        (transaction, TransactionHold { place, _turn: turn })
+        let slot = Arc::new(Mutex::new(State::Lent));
+        let transaction = Self { connection: Some(connection), slot: Arc::clone(&slot) };
+        (transaction, TransactionHold { slot, _write_permit: write_permit })
     }
 }
 
@@ -167,11 +167,11 @@ impl<DB: SqlDatabase> DerefMut for HandlerTransaction<DB> {
 impl<DB: SqlDatabase> Drop for HandlerTransaction<DB> {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
-        let mut state = self.place.lock();
+        let mut state = self.slot.lock();
         if matches!(*state, State::Lent) {
             *state = State::Dropped(connection);
         }
-        // Otherwise it closes here: the consumer has ended, or given up waiting.
+        // Otherwise the consumer no longer waits for it, and the connection closes here.
     }
 }
 
@@ -181,56 +181,50 @@ impl<DB: SqlDatabase> fmt::Debug for HandlerTransaction<DB> {
     }
 }
 
-/// Where a transaction that its handler has dropped is found.
-struct Place<DB: SqlDatabase>(Mutex<State<DB>>);
+/// Passes the connection of a dropped transaction back to the consumer.
+type Slot<DB> = Mutex<State<DB>>;
 
 enum State<DB: SqlDatabase> {
-    /// The handler has it.
+    /// The handler owns the transaction.
     Lent,
     Dropped(Guarded<DB>),
-    /// Nobody takes it back any more.
-    Over,
-}
-
-impl<DB: SqlDatabase> Place<DB> {
-    fn lock(&self) -> MutexGuard<'_, State<DB>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    /// The consumer no longer waits for the connection.
+    Closed,
 }
 
 /// The consumer's handle to a transaction that a handler is using. Dropping it rolls back, at the
 /// latest when the handler drops the transaction.
 pub struct TransactionHold<DB: SqlDatabase> {
-    place: Arc<Place<DB>>,
-    /// Where only one transaction at a time can write, its turn.
-    _turn: Option<OwnedSemaphorePermit>,
+    slot: Arc<Slot<DB>>,
+    /// The [`WriteLock`], on a single-writer database.
+    _write_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl<DB: SqlDatabase> TransactionHold<DB> {
-    /// The connection of a transaction that was given back, if it is this one's.
-    pub(crate) fn given_back(
+    /// Takes the connection of a returned transaction, unless it belongs to another hold.
+    pub(crate) fn take_returned(
         &self,
         mut transaction: HandlerTransaction<DB>,
     ) -> Option<Guarded<DB>> {
-        if !Arc::ptr_eq(&self.place, &transaction.place) {
+        if !Arc::ptr_eq(&self.slot, &transaction.slot) {
             return None;
         }
         transaction.connection.take()
     }
 
-    /// The connection of a transaction that was dropped; none where somebody still has it.
-    pub(crate) fn dropped(&self) -> Option<Guarded<DB>> {
-        match std::mem::replace(&mut *self.place.lock(), State::Over) {
+    /// Takes the connection of a dropped transaction. Returns `None` if it is still in use.
+    pub(crate) fn take_dropped(&self) -> Option<Guarded<DB>> {
+        match std::mem::replace(&mut *self.slot.lock(), State::Closed) {
             State::Dropped(connection) => Some(connection),
-            State::Lent | State::Over => None,
+            State::Lent | State::Closed => None,
         }
     }
 }
 
 impl<DB: SqlDatabase> Drop for TransactionHold<DB> {
     fn drop(&mut self) {
-        // A connection in there closes with its transaction.
-        drop(self.dropped());
+        // Closing the connection rolls its transaction back.
+        drop(self.take_dropped());
     }
 }
 

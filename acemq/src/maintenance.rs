@@ -32,24 +32,23 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     connection::Client,
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
     idempotency::IdempotencyStore,
     outbox::OutboxStore,
-    runtime::{Component, ComponentKind, Condition, Lifecycle, Phase, Report},
+    runtime::{Component, ComponentKind, Condition, Lifecycle, Phase, Report, store_call},
     saga::SagaStore,
     util::{BoxFuture, clock::CENTURY, sync::Mutex},
 };
 
-const EVERY: Duration = Duration::from_secs(3_600);
-/// The first purge comes within this, so that a process which is restarted often purges as well.
-const FIRST: Duration = Duration::from_secs(60);
-/// How long one purge may take; what it has not removed by then is left to the next.
-const LONGEST_PURGE: Duration = Duration::from_secs(600);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Short, so that a process that restarts often still purges.
+const MAX_FIRST_DELAY: Duration = Duration::from_secs(60);
+/// The next purge deletes any rows that remain after a timeout.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
@@ -63,7 +62,7 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 /// interrupted one left.
 #[must_use = "dropping it stops the purges"]
 pub struct Maintenance {
-    core: Arc<Core>,
+    purger: Arc<Purger>,
 }
 
 /// Configures the purges. Created by [`Maintenance::builder`].
@@ -76,13 +75,13 @@ pub struct MaintenanceBuilder {
 }
 
 struct Job {
-    what: &'static str,
+    target: &'static str,
     purge: Purge,
-    /// Why the last one failed, if it did.
+    /// The error of the last purge, if it failed.
     failure: Mutex<Option<String>>,
 }
 
-struct Core {
+struct Purger {
     jobs: Vec<Job>,
     every: Duration,
     on_error: Option<OnError>,
@@ -124,10 +123,10 @@ impl MaintenanceBuilder {
 
     fn job(
         mut self,
-        what: &'static str,
+        target: &'static str,
         purge: impl Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync + 'static,
     ) -> Self {
-        self.jobs.push(Job { what, purge: Box::new(purge), failure: Mutex::default() });
+        self.jobs.push(Job { target, purge: Box::new(purge), failure: Mutex::default() });
         self
     }
 
@@ -146,20 +145,20 @@ impl MaintenanceBuilder {
 
     /// Starts the background task. Must be called within a tokio runtime.
     pub fn start(self) -> Maintenance {
-        let core = Arc::new(Core {
+        let purger = Arc::new(Purger {
             jobs: self.jobs,
             every: self.every,
             on_error: self.on_error,
             purged: AtomicU64::new(0),
             lifecycle: Lifecycle::default(),
         });
-        if !self.client.register(Phase::Producers, &core) {
-            core.lifecycle.closing.cancel();
+        if !self.client.register(Phase::Producers, &purger) {
+            purger.lifecycle.closing.cancel();
         }
-        let running = Arc::clone(&core);
+        let running = Arc::clone(&purger);
         let task = async move { running.lifecycle.unless_closing(running.run()).await };
-        core.lifecycle.spawn(task, || ());
-        Maintenance { core }
+        purger.lifecycle.spawn(task, || ());
+        Maintenance { purger }
     }
 }
 
@@ -169,7 +168,7 @@ impl Maintenance {
         MaintenanceBuilder {
             client: client.clone(),
             jobs: Vec::new(),
-            every: EVERY,
+            every: DEFAULT_INTERVAL,
             on_error: None,
         }
     }
@@ -177,7 +176,7 @@ impl Maintenance {
     /// Returns the number of rows deleted so far.
     #[must_use]
     pub fn purged(&self) -> u64 {
-        self.core.purged.load(Ordering::Relaxed)
+        self.purger.purged.load(Ordering::Relaxed)
     }
 
     /// Stops the task, interrupting any running purge. Can be called more than once.
@@ -188,13 +187,13 @@ impl Maintenance {
     /// # Cancellation
     /// The task still stops if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.core.shutdown(Instant::now()).await
+        self.purger.shutdown(Instant::now()).await
     }
 }
 
-impl Core {
+impl Purger {
     async fn run(&self) {
-        sleep(self.every.min(FIRST).mul_f64(fastrand::f64())).await;
+        sleep(self.every.min(MAX_FIRST_DELAY).mul_f64(fastrand::f64())).await;
         loop {
             for job in &self.jobs {
                 self.purge(job).await;
@@ -204,22 +203,17 @@ impl Core {
     }
 
     async fn purge(&self, job: &Job) {
-        // A store of the user's own that panics is a store that failed.
-        let purge = AssertUnwindSafe(async { (job.purge)().await }).catch_unwind();
-        let purged = match timeout(LONGEST_PURGE, purge).await {
-            Ok(Ok(purged)) => purged,
-            Ok(Err(_)) => Err(failed(job, "the store panicked")),
-            Err(_) => Err(failed(job, "timed out; the next purge deletes the rest")),
-        };
+        let action = format!("cannot purge {}", job.target);
+        let purged = store_call::bounded_by(PURGE_TIMEOUT, &action, &job.purge).await;
         let failure = purged.as_ref().err().map(ToString::to_string);
         *job.failure.lock() = failure;
         match purged {
             Ok(rows) => {
-                tracing::debug!(rows, "purged {}", job.what);
+                tracing::debug!(rows, "purged {}", job.target);
                 self.purged.fetch_add(rows, Ordering::Relaxed);
             }
             Err(error) => {
-                tracing::warn!(%error, "purging {} failed", job.what);
+                tracing::warn!(%error, "purging {} failed", job.target);
                 let Some(callback) = &self.on_error else { return };
                 if catch_unwind(AssertUnwindSafe(|| callback(&error))).is_err() {
                     tracing::error!("the maintenance error callback panicked");
@@ -229,11 +223,7 @@ impl Core {
     }
 }
 
-fn failed(job: &Job, why: &str) -> Error {
-    Error::new(ErrorKind::Store, format!("purge {}: {why}", job.what))
-}
-
-impl Component for Core {
+impl Component for Purger {
     fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.lifecycle.shutdown(deadline).await;
@@ -257,15 +247,15 @@ impl Component for Core {
 
 impl Drop for Maintenance {
     fn drop(&mut self) {
-        self.core.lifecycle.stop();
+        self.purger.lifecycle.stop();
     }
 }
 
 impl fmt::Debug for Maintenance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Maintenance")
-            .field("jobs", &self.core.jobs.len())
-            .field("every", &self.core.every)
+            .field("jobs", &self.purger.jobs.len())
+            .field("every", &self.purger.every)
             .field("purged", &self.purged())
             .finish_non_exhaustive()
     }

@@ -7,7 +7,7 @@ type ModulePath = Vec<String>;
 type Graph = BTreeMap<ModulePath, Vec<ModulePath>>;
 
 /// The modules whose files must not import each other in a cycle.
-const ACYCLIC: [&str; 4] = ["transport::amqp", "handler", "consume", "streams"];
+const ACYCLIC: [&str; 5] = ["transport::amqp", "handler", "consume", "streams", "outbox::relay"];
 
 /// The layers within `transport::amqp`, lowest first.
 const DRIVER_LAYERS: [&str; 9] =

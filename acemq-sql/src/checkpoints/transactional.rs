@@ -4,9 +4,9 @@ use std::{error::Error as StdError, time::Duration};
 
 use acemq::{CommitError, Result, TransactionClaim, TransactionalCheckpointStore};
 
-use super::{SqlStreamCheckpoints, check_names, whole};
+use super::{SqlStreamCheckpoints, check_names, signed_offset, sql::CheckpointsSql};
 use crate::{
-    database::{CheckpointsSql, DialectOf, SqlDatabase},
+    database::{DialectOf, SqlDatabase},
     failure::failed,
     statement::{Planned, Statement},
     transaction::{
@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// How often it is tried where the database undoes it for the sake of another.
-const TRIES: usize = 3;
+/// Bounds the retries after a deadlock, a serialization failure or a failover.
+const MAX_ATTEMPTS: usize = 3;
 
 impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> {
     type Transaction = HandlerTransaction<DB>;
@@ -31,21 +31,21 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         wait: Duration,
     ) -> Result<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
         check_names(stream, reader)?;
-        let offset = whole(offset)?;
-        let doing = || {
-            self.table.doing(&format!(
+        let offset = signed_offset(offset)?;
+        let context = || {
+            self.table.context(&format!(
                 "move reader {reader:?} of {stream:?} to {offset} in a transaction"
             ))
         };
-        let turn = self.turn.take().await;
-        let mut tries = 1..=TRIES;
+        let write_permit = self.write_lock.acquire().await;
+        let mut tries = 1..=MAX_ATTEMPTS;
         loop {
             let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
-            let mut connection = connection.map_err(failed(doing))?;
+            let mut connection = connection.map_err(failed(context))?;
             let sql = self.table.sql(&mut connection).await?;
             match self.advance(&mut connection, &sql, (stream, reader), offset, wait).await {
                 Ok(true) => {
-                    let (transaction, hold) = HandlerTransaction::new(connection, turn);
+                    let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
                     return Ok(TransactionClaim::Owned { transaction, hold });
                 }
                 Ok(false) => {
@@ -53,10 +53,10 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
                     return Ok(TransactionClaim::AlreadyConfirmed);
                 }
                 Err(error) => match connection.recover_from(&error).await {
-                    // Another transaction has the row, or is about to.
+                    // Another transaction holds the row lock.
                     Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
                     Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => {}
-                    _ => return Err(failed(doing)(error)),
+                    _ => return Err(failed(context)(error)),
                 },
             }
         }
@@ -67,8 +67,8 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         hold: TransactionHold<DB>,
         transaction: HandlerTransaction<DB>,
     ) -> Result<(), CommitError> {
-        let doing = || self.table.doing("commit the handler's writes and the checkpoint");
-        finish::commit(hold, transaction, doing).await
+        let context = || self.table.context("commit the handler's writes and the checkpoint");
+        finish::commit(hold, transaction, context).await
     }
 
     async fn roll_back(&self, hold: TransactionHold<DB>) {
@@ -89,7 +89,8 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
 }
 
 impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
-    /// Begins a transaction and moves the reader on in it; `false` where it is there or beyond.
+    /// Begins a transaction and advances the checkpoint in it. Returns `false` if the checkpoint
+    /// has already reached `offset`.
     async fn advance(
         &self,
         connection: &mut Guarded<DB>,
@@ -98,15 +99,15 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
         offset: i64,
         wait: Duration,
     ) -> sqlx::Result<bool> {
-        let planned = |it: Statement| self.table.kept(it, Planned::InOnePiece);
+        let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
         let advance = || planned(DialectOf::<DB>::advance_row(sql, reader, offset, wait));
         connection.begin().await?;
         if DialectOf::<DB>::changes_one(connection, advance()).await? {
             return Ok(true);
         }
-        // It is there or beyond, or has no row yet.
-        let make = planned(DialectOf::<DB>::make_row(sql, reader, wait));
-        DialectOf::<DB>::changes_one(connection, make).await?;
+        // Either the checkpoint has reached the offset, or its row is missing.
+        let create = planned(DialectOf::<DB>::create_row(sql, reader, wait));
+        DialectOf::<DB>::changes_one(connection, create).await?;
         DialectOf::<DB>::changes_one(connection, advance()).await
     }
 }

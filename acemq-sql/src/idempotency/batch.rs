@@ -32,14 +32,14 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             return Ok(Vec::new());
         }
         let (mut session, sql) = self.table.prepared("claim keys").await?;
-        let (token, span) = (self.name.token(), micros(self.held_for()));
+        let (token, span) = (self.name.token(), micros(self.effective_lease()));
         let rows = NewRows { keys: sorted(keys), state: "CLAIMED", token: &token, span };
         let inserted = session.fetch(self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT)).await;
-        let doing = || self.table.doing(&format!("claim {} keys", keys.len()));
-        let mut found = Found::inserted::<DB>(&inserted.map_err(failed(doing))?);
+        let context = || self.table.context(&format!("claim {} keys", keys.len()));
+        let mut found = Found::inserted::<DB>(&inserted.map_err(failed(context))?);
         // An error would abandon the new leases. The single claim of the other keys reports it.
-        if let Some(look) = found.look(&sql.claim_batch, keys)
-            && let Ok(rows) = session.fetch(look).await
+        if let Some(lookup) = found.lookup(&sql.claim_batch, keys)
+            && let Ok(rows) = session.fetch(lookup).await
         {
             found.confirmed = keys_of::<DB>(&rows);
         }
@@ -67,14 +67,14 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
         let inserted = DialectOf::<DB>::fetch(connection, self.insert(sql, rows, wait)).await?;
         let mut found = Found::inserted::<DB>(&inserted);
-        if let Some(look) = found.look(sql, keys) {
-            found.confirmed = keys_of::<DB>(&DialectOf::<DB>::fetch(connection, look).await?);
+        if let Some(lookup) = found.lookup(sql, keys) {
+            found.confirmed = keys_of::<DB>(&DialectOf::<DB>::fetch(connection, lookup).await?);
         }
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
 
     fn insert(&self, sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
-        self.table.kept(DialectOf::<DB>::claim_rows(sql, rows, wait), Planned::InOnePiece)
+        self.table.plan(DialectOf::<DB>::claim_rows(sql, rows, wait), Planned::Inlined)
     }
 }
 
@@ -85,19 +85,19 @@ impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
         wait: Duration,
     ) -> Result<BatchClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
         keys.iter().copied().try_for_each(check_key)?;
-        let doing = || self.table.doing(&format!("claim {} keys in a transaction", keys.len()));
-        let turn = self.turn.take().await;
+        let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
+        let write_permit = self.write_lock.acquire().await;
         let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
-        let mut connection = connection.map_err(failed(doing))?;
+        let mut connection = connection.map_err(failed(context))?;
         let sql = self.table.sql(&mut connection).await?;
         match self.claim_batch_in(&mut connection, &sql.in_transaction.batch, keys, wait).await {
             Ok(keys) => {
-                let (transaction, hold) = HandlerTransaction::new(connection, turn);
+                let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
                 Ok(BatchClaim { transaction, hold, keys })
             }
             Err(error) => {
                 connection.recover_from(&error).await;
-                Err(failed(doing)(error))
+                Err(failed(context)(error))
             }
         }
     }
@@ -113,11 +113,11 @@ impl Found {
         Self { owned: keys_of::<DB>(rows), confirmed: HashSet::new() }
     }
 
-    /// Looks up the keys that were not inserted, if there are any.
-    fn look(&self, sql: &BatchClaimSql, keys: &[&str]) -> Option<Statement> {
+    /// The query for the keys that were not inserted, if any.
+    fn lookup(&self, sql: &BatchClaimSql, keys: &[&str]) -> Option<Statement> {
         let others = keys.iter().filter(|key| !self.owned.contains(**key));
         let others: Vec<String> = others.map(|key| (*key).to_owned()).collect();
-        (!others.is_empty()).then(|| Statement::new(&sql.confirmed).in_one_piece().list(others))
+        (!others.is_empty()).then(|| Statement::new(&sql.confirmed).inlined().list(others))
     }
 
     /// A repeated key is owned only once.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use acemq::Result;
 
-use super::{DEFAULT_LEASE, SqlIdempotency};
+use super::{DEFAULT_LEASE, SqlIdempotency, sql::IdempotencySql};
 use crate::{
-    database::{Dialect, DialectOf, IdempotencySql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     statement::Statement,
     store_table::StoreSql,
     syntax::Syntax,
@@ -37,7 +37,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// expiry: a claim counts as abandoned after 5 minutes, and no key as expired.
     ///
     /// ```
-    /// # use acemq_sql::{SqlDatabase, SqlIdempotency};
+    /// # use acemq_sql::{SqlDatabase, SqlIdempotency, sql::IdempotencySql};
     /// # async fn example(store: SqlIdempotency<impl SqlDatabase>) -> acemq::Result<()> {
     /// println!("{} messages are being handled", store.counts().await?.claimed);
     /// # Ok(()) }
@@ -86,7 +86,7 @@ enum Expiry {
 }
 
 const fn counted(columns: &'static [Expected]) -> Shape {
-    Shape { what: "idempotency", columns, access: Access::Count }
+    Shape { role: "idempotency", columns, access: Access::Count }
 }
 
 static OWN: Variant = Variant {
@@ -133,13 +133,13 @@ impl Variant {
 
 struct CountsSql {
     language: Option<&'static str>,
-    /// Returns 1 for confirmed, 1 for expired and how many, for each pair that has rows.
+    /// Returns a confirmed flag, an expired flag and a count, for each combination that has rows.
     counts: Arc<str>,
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
     const DEFAULT_TABLE: &'static str = <IdempotencySql as StoreSql<DB>>::DEFAULT_TABLE;
-    const CALLED: &'static str = <IdempotencySql as StoreSql<DB>>::CALLED;
+    const LABEL: &'static str = <IdempotencySql as StoreSql<DB>>::LABEL;
 
     type Options = ();
 
@@ -148,7 +148,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::idempotency_schema(table)
+        <IdempotencySql as StoreSql<DB>>::schema(table, &())
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {

@@ -4,9 +4,9 @@ use std::{error::Error as StdError, time::Duration};
 
 use acemq::{CommitError, IdempotencyStore, Result, TransactionClaim, TransactionalStore};
 
-use super::{CONFIRMED, SqlIdempotency, check_key};
+use super::{CONFIRMED, SqlIdempotency, check_key, sql::IdempotencySql};
 use crate::{
-    database::{Dialect, DialectOf, IdempotencySql, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     session::pool_state,
     statement::{Planned, Statement},
@@ -18,10 +18,10 @@ use crate::{
     },
 };
 
-/// How often a claim is tried where the database undoes it for the sake of another.
-const TRIES: usize = 3;
+/// Bounds the retries after a deadlock, a serialization failure or a failover.
+const MAX_ATTEMPTS: usize = 3;
 
-/// What a transaction found under its key.
+/// The state of a key before this claim. An expired key counts as `Nothing`.
 enum Found {
     Nothing,
     Confirmed,
@@ -38,27 +38,27 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         wait: Duration,
     ) -> Result<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
         check_key(key)?;
-        let doing = || self.table.doing(&format!("claim key {key:?} in a transaction"));
-        let turn = self.turn.take().await;
-        let mut tries = 1..=TRIES;
+        let context = || self.table.context(&format!("claim key {key:?} in a transaction"));
+        let write_permit = self.write_lock.acquire().await;
+        let mut tries = 1..=MAX_ATTEMPTS;
         loop {
             let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
-            let mut connection = connection.map_err(failed(doing))?;
+            let mut connection = connection.map_err(failed(context))?;
             let sql = self.table.sql(&mut connection).await?;
             let found = match self.claim_in(&mut connection, &sql, key, wait).await {
                 Ok(found) => found,
                 Err(error) => {
                     let fault = connection.recover_from(&error).await;
                     match fault {
-                        // Another transaction has the row, or is about to.
+                        // Another transaction holds the row lock.
                         Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
                         Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => continue,
-                        _ => return Err(failed(doing)(error)),
+                        _ => return Err(failed(context)(error)),
                     }
                 }
             };
             if matches!(found, Found::Nothing) {
-                let (transaction, hold) = HandlerTransaction::new(connection, turn);
+                let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
                 return Ok(TransactionClaim::Owned { transaction, hold });
             }
             connection.roll_back().await;
@@ -74,8 +74,8 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         hold: TransactionHold<DB>,
         transaction: HandlerTransaction<DB>,
     ) -> Result<(), CommitError> {
-        let doing = || self.table.doing("commit the handler's writes and the key");
-        finish::commit(hold, transaction, doing).await
+        let context = || self.table.context("commit the handler's writes and the key");
+        finish::commit(hold, transaction, context).await
     }
 
     async fn roll_back(&self, hold: TransactionHold<DB>) {
@@ -108,7 +108,7 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
 }
 
 impl<DB: SqlDatabase> SqlIdempotency<DB> {
-    /// Begins a transaction and confirms the key in it, unless somebody has it.
+    /// Begins a transaction and confirms the key in it, unless the key is claimed or confirmed.
     async fn claim_in(
         &self,
         connection: &mut Guarded<DB>,
@@ -117,17 +117,17 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         wait: Duration,
     ) -> sqlx::Result<Found> {
         let (sql, retention) = (&sql.in_transaction, micros(self.retention));
-        let planned = |it: Statement| self.table.kept(it, Planned::InOnePiece);
+        let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, self.name.token(), retention, wait);
         let inserted = DialectOf::<DB>::fetch(connection, planned(insert)).await?;
         if inserted.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) == Some(1) {
             return Ok(Found::Nothing);
         }
-        let look = DialectOf::<DB>::lock_row(sql, key, wait);
-        let rows = DialectOf::<DB>::fetch(connection, planned(look)).await?;
+        let select = DialectOf::<DB>::lock_row(sql, key, wait);
+        let rows = DialectOf::<DB>::fetch(connection, planned(select)).await?;
         let Some(row) = rows.first() else {
-            // Purged or given up just now: whoever comes next finds nothing in the way.
+            // The row was just purged or released. The next attempt can claim the key.
             return Ok(Found::Claimed);
         };
         let confirmed = DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED);
@@ -137,7 +137,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let confirm = self.table.statement(&sql.confirm).text(key).integer(retention);
         DialectOf::<DB>::run(connection, confirm).await?;
         if !confirmed {
-            self.warn_of_taking_over(key);
+            self.warn_about_takeover(key);
         }
         Ok(Found::Nothing)
     }

@@ -1,51 +1,46 @@
 //! Stream checkpoint SQL for MySQL and MariaDB.
 
-use super::{NOW, OPTIONS, READ_COMMITTED, transaction::with_lock_wait};
+use super::{NOW, OPTIONS, READ_COMMITTED, syntax::MySqlSyntax, transaction::with_lock_timeout};
 use crate::{
-    database::CheckpointsSql,
-    table::{Layout, Table},
+    checkpoints::sql::{COLUMNS, CheckpointsSyntax, KEY, ROW},
+    syntax::Syntax,
 };
 
-pub(super) fn statements(table: &Table, layout: &Layout) -> CheckpointsSql {
-    let t = table.quoted('`');
-    let columns = "(stream_name, reader_name, last_offset, saved_at)";
-    let row = "stream_name = $1 AND reader_name = $2";
-    let patiently = |statement: &str| with_lock_wait(layout, "$4", statement).into();
-    CheckpointsSql {
-        load: format!("SELECT last_offset FROM {t} WHERE {row}").into(),
-        insert: format!(
-            "{READ_COMMITTED}INSERT INTO {t} {columns} VALUES ($1, $2, $3, {NOW}) \
-             ON DUPLICATE KEY UPDATE last_offset = last_offset"
-        )
-        .into(),
-        // Assigned from left to right: the time goes by the offset that was there.
-        save: format!(
-            "{READ_COMMITTED}INSERT INTO {t} {columns} VALUES ($1, $2, $3, {NOW}) \
-             ON DUPLICATE KEY UPDATE \
-             saved_at = IF(last_offset < VALUES(last_offset), VALUES(saved_at), saved_at), \
-             last_offset = GREATEST(last_offset, VALUES(last_offset))"
-        )
-        .into(),
-        forget: format!("{READ_COMMITTED}DELETE FROM {t} WHERE {row}").into(),
-        // sqlx has the server count the rows that were found, which are those that are behind.
-        advance: patiently(&format!(
-            "UPDATE {t} SET last_offset = $3, saved_at = {NOW} WHERE {row} AND last_offset < $3"
-        )),
-        make: patiently(&format!(
-            "INSERT INTO {t} {columns} VALUES ($1, $2, $3, {NOW}) \
-             ON DUPLICATE KEY UPDATE last_offset = last_offset"
-        )),
+impl CheckpointsSyntax for MySqlSyntax<'_> {
+    fn checkpoints_ddl(&self) -> Vec<String> {
+        let t = self.table();
+        vec![format!(
+            "CREATE TABLE IF NOT EXISTS {t} (\
+             stream_name VARCHAR(255) NOT NULL, \
+             reader_name VARCHAR(255) NOT NULL, \
+             last_offset BIGINT NOT NULL, \
+             saved_at DATETIME(6) NOT NULL, \
+             PRIMARY KEY (stream_name, reader_name)) {OPTIONS}"
+        )]
     }
-}
 
-pub(super) fn schema(table: &Table) -> Vec<String> {
-    let t = table.quoted('`');
-    vec![format!(
-        "CREATE TABLE IF NOT EXISTS {t} (\
-         stream_name VARCHAR(255) NOT NULL, \
-         reader_name VARCHAR(255) NOT NULL, \
-         last_offset BIGINT NOT NULL, \
-         saved_at DATETIME(6) NOT NULL, \
-         PRIMARY KEY (stream_name, reader_name)) {OPTIONS}"
-    )]
+    // Assignments run from left to right, so `saved_at` still sees the old offset.
+    fn save_checkpoint(&self, values: &str) -> String {
+        format!(
+            "{READ_COMMITTED}INSERT INTO {} {values} ON DUPLICATE KEY UPDATE \
+             saved_at = IF(last_offset < VALUES(last_offset), VALUES(saved_at), saved_at), \
+             last_offset = GREATEST(last_offset, VALUES(last_offset))",
+            self.table()
+        )
+    }
+
+    // sqlx counts matched rows, not changed ones, so the condition must exclude later offsets.
+    fn advance_checkpoint(&self) -> String {
+        let t = self.table();
+        let update = format!(
+            "UPDATE {t} SET last_offset = $3, saved_at = {NOW} WHERE {ROW} AND last_offset < $3"
+        );
+        with_lock_timeout(self.layout, "$4", &update)
+    }
+
+    fn create_checkpoint(&self) -> String {
+        let (t, or_ignore) = (self.table(), self.or_ignore(KEY, "last_offset"));
+        let insert = format!("INSERT INTO {t} {COLUMNS} VALUES ($1, $2, $3, {NOW}) {or_ignore}");
+        with_lock_timeout(self.layout, "$4", &insert)
+    }
 }

@@ -9,16 +9,61 @@ use crate::{
         variant::Lease,
     },
     syntax::Syntax,
-    table::{Layout, Table},
 };
 
 impl OutboxSyntax for MySqlSyntax<'_> {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let max_attempts = options.max_attempts;
+        let (t, name, due) = (self.table(), self.table.name(), due_column(max_attempts));
+        let mut statements = vec![format!(
+            "CREATE TABLE IF NOT EXISTS {t} (\
+             id VARCHAR(64) NOT NULL PRIMARY KEY, \
+             exchange_name VARCHAR(255) NOT NULL, \
+             routing_key VARCHAR(255) NOT NULL, \
+             body LONGTEXT NOT NULL, \
+             body_encoding VARCHAR(16) NOT NULL, \
+             content_type VARCHAR(255) NOT NULL, \
+             headers LONGTEXT NOT NULL, \
+             created_at DATETIME(6) NOT NULL, \
+             published_at DATETIME(6), \
+             attempts INTEGER NOT NULL DEFAULT 0, \
+             last_error VARCHAR(1000), \
+             locked_by VARCHAR(64), \
+             locked_until DATETIME(6), \
+             {due} TINYINT AS (IF(published_at IS NULL AND attempts < {max_attempts}, 1, NULL)) \
+             STORED INVISIBLE, \
+             INDEX `{name}_pending` (published_at, created_at), \
+             INDEX `{name}_due` ({due}, created_at, id)) {OPTIONS}"
+        )];
+        if options.indexed_by_key {
+            statements.push(format!(
+                "CREATE INDEX /*M! IF NOT EXISTS */ `{name}_key` ON {t} \
+                 (published_at, exchange_name, routing_key, created_at, id)"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, _: &OutboxOptions) -> Insert {
+        Insert::new(
+            format!("INSERT INTO {} {COLUMNS} VALUES ", self.table()),
+            &format!(
+                "(?, ?, ?, ?, ?, ?, ?, COALESCE(NULLIF(?, ''), {NOW} + INTERVAL # MICROSECOND), 0)"
+            ),
+            "",
+            self,
+            self.layout,
+        )
+        // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
+        // would truncate values that are too long.
+        .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
+    }
+
     fn due(&self, terms: &Terms, max_attempts: u32) -> String {
         let due = due_column(max_attempts);
         if self.layout.has(&due) { format!("{due} = 1") } else { terms.waiting.clone() }
     }
 
-    // A row that somebody holds is passed over instead of waited for.
     fn claim(&self, _: &Terms, pick: String) -> Claim {
         Claim::Picked(format!("{READ_COMMITTED}{pick} FOR UPDATE SKIP LOCKED").into())
     }
@@ -28,12 +73,12 @@ impl OutboxSyntax for MySqlSyntax<'_> {
         let update = format!("UPDATE {t} SET {lease} WHERE {rows}");
         let select = format!("SELECT {} FROM {t}", terms.record);
         match terms.lease {
-            // Two statements that hold no lock between them: who updates first has the row, and a
-            // relay that stops in the middle holds up nobody.
+            // No lock is held between the two statements. The first relay to update wins the row,
+            // and one that stalls in between blocks no other.
             Lease::Fenced => {
                 format!("{READ_COMMITTED}{update}; {select} WHERE id IN ($1) AND locked_by = $2")
             }
-            // Without a token, only row locks tell which rows are ours.
+            // Without a token, only row locks identify the claimed rows.
             Lease::Anonymous | Lease::None => format!(
                 "{READ_COMMITTED}START TRANSACTION; {select} WHERE {rows} FOR UPDATE; {update}; \
                  COMMIT"
@@ -45,8 +90,8 @@ impl OutboxSyntax for MySqlSyntax<'_> {
         format!(
             "{READ_COMMITTED}UPDATE {} SET {} WHERE id IN ($1) AND {} AND {}",
             self.table_by_id(),
-            terms.set_failed(&of_its_own("$3"), &self.after(&of_its_own("$4"))),
-            terms.held_by(&of_its_own("$2")),
+            terms.set_failed(&for_this_row("$3"), &self.after(&for_this_row("$4"))),
+            terms.held_by(&for_this_row("$2")),
             terms.unpublished
         )
     }
@@ -63,60 +108,13 @@ impl OutboxSyntax for MySqlSyntax<'_> {
     }
 }
 
-pub(super) fn insert(table: &Table, layout: &Layout) -> Insert {
-    Insert::new(
-        format!("INSERT INTO {} {COLUMNS} VALUES ", table.quoted('`')),
-        &format!(
-            "(?, ?, ?, ?, ?, ?, ?, COALESCE(NULLIF(?, ''), {NOW} + INTERVAL # MICROSECOND), 0)"
-        ),
-        "",
-        &MySqlSyntax { table, layout },
-        layout,
-    )
-    // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
-    // would truncate values that are too long.
-    .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
-}
-
-pub(super) fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-    let max_attempts = options.max_attempts;
-    let (t, name, due) = (table.quoted('`'), table.name(), due_column(max_attempts));
-    let mut statements = vec![format!(
-        "CREATE TABLE IF NOT EXISTS {t} (\
-         id VARCHAR(64) NOT NULL PRIMARY KEY, \
-         exchange_name VARCHAR(255) NOT NULL, \
-         routing_key VARCHAR(255) NOT NULL, \
-         body LONGTEXT NOT NULL, \
-         body_encoding VARCHAR(16) NOT NULL, \
-         content_type VARCHAR(255) NOT NULL, \
-         headers LONGTEXT NOT NULL, \
-         created_at DATETIME(6) NOT NULL, \
-         published_at DATETIME(6), \
-         attempts INTEGER NOT NULL DEFAULT 0, \
-         last_error VARCHAR(1000), \
-         locked_by VARCHAR(64), \
-         locked_until DATETIME(6), \
-         {due} TINYINT AS (IF(published_at IS NULL AND attempts < {max_attempts}, 1, NULL)) \
-         STORED INVISIBLE, \
-         INDEX `{name}_pending` (published_at, created_at), \
-         INDEX `{name}_due` ({due}, created_at, id)) {OPTIONS}"
-    )];
-    if options.indexed_by_key {
-        statements.push(format!(
-            "CREATE INDEX /*M! IF NOT EXISTS */ `{name}_key` ON {t} \
-             (published_at, exchange_name, routing_key, created_at, id)"
-        ));
-    }
-    statements
-}
-
-/// The column by which a table of ours finds what is due: exhausted records are not in its index
-/// at all, however many there are. Named after the number of attempts that it was made for.
+/// A generated column that is 1 for records with attempts left, so that a claim never scans
+/// exhausted ones. Its name includes the attempt limit in its definition.
 fn due_column(max_attempts: u32) -> String {
     format!("due_{max_attempts}")
 }
 
-/// Of a list, the value at the place that the row's id has in the list of ids.
-fn of_its_own(list: &str) -> String {
+/// The element of `list` at the position of the row's id in `$1`.
+fn for_this_row(list: &str) -> String {
     format!("ELT(FIELD(id, $1), {list})")
 }

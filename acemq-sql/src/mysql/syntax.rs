@@ -2,6 +2,7 @@
 
 use super::{NOW, READ_COMMITTED, cast};
 use crate::{
+    database::Batch,
     syntax::Syntax,
     table::{Layout, Table, Times},
 };
@@ -21,14 +22,39 @@ impl MySqlSyntax<'_> {
 }
 
 impl Syntax for MySqlSyntax<'_> {
+    const QUOTE: char = '`';
+    const ISOLATION: &'static str = READ_COMMITTED;
     const WRITE: &'static str = READ_COMMITTED;
     // The failed insert holds a shared lock. Upgrading it could deadlock with another repeat.
     const LATEST: &'static str = " LOCK IN SHARE MODE";
-    // With a column that is null in front, the backlog would be sorted every time.
+    // A leading `IS NULL` column in `ORDER BY` would make every claim sort the backlog.
     const ORDERS_BY_WHOLE_INDEX: bool = false;
 
     fn table(&self) -> String {
-        self.table.quoted('`')
+        self.table.quoted(Self::QUOTE)
+    }
+
+    fn table_by_primary_key(&self) -> String {
+        format!("{} FORCE INDEX (PRIMARY)", self.table())
+    }
+
+    fn in_list(&self, column: &str) -> String {
+        format!("{column} IN ($1)")
+    }
+
+    fn or_ignore(&self, _: &str, column: &str) -> String {
+        format!("ON DUPLICATE KEY UPDATE {column} = {column}")
+    }
+
+    fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {
+        let t = self.table();
+        Batch::picked(
+            format!("SELECT {} FROM {t} WHERE {condition}{order_by} LIMIT $1", cast(key)),
+            format!(
+                "{READ_COMMITTED}DELETE old FROM {t} AS old FORCE INDEX (PRIMARY) \
+                 WHERE {key} IN ($1) AND {condition}"
+            ),
+        )
     }
 
     fn table_by_id(&self) -> String {
@@ -37,10 +63,6 @@ impl Syntax for MySqlSyntax<'_> {
 
     fn delete_by_id(&self) -> String {
         format!("DELETE old FROM {} AS old{}", self.table(), self.force_key())
-    }
-
-    fn id_in_list(&self) -> String {
-        "id IN ($1)".to_owned()
     }
 
     fn unindexed(&self, condition: &str) -> String {

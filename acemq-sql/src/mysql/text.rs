@@ -2,7 +2,6 @@
 
 use crate::statement::{Statement, Value, fill};
 
-/// A statement's text, values and all.
 pub(super) fn with_values(statement: &Statement) -> String {
     fill(&statement.sql, |number, sql| match statement.values.get(number.wrapping_sub(1)) {
         Some(Value::Text(text)) => sql.push_str(&literal(text)),
@@ -10,21 +9,21 @@ pub(super) fn with_values(statement: &Statement) -> String {
         Some(Value::List(list)) => {
             sql.push_str(&list.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", "));
         }
-        // The server says that there is a placeholder too many.
+        // A missing value makes the server reject the statement.
         None => sql.push('?'),
     })
 }
 
-/// A statement's text with the placeholders that the server knows.
+/// Converts `$n` placeholders to `?`.
 pub(super) fn with_question_marks(sql: &str) -> String {
     fill(sql, |_, sql| sql.push('?'))
 }
 
-/// What a literal has beside its characters, at most.
+/// The maximum size of a literal's prefix and quotes.
 const LITERAL: usize = "_utf8mb4 x''".len();
 
-/// Text as a literal that means the same in every SQL mode and character set, and cannot end
-/// before its end: plain text in quotes, anything else in hexadecimal.
+/// Quotes text safely in every SQL mode and character set: plain text as is, anything else in
+/// hexadecimal.
 pub(super) fn literal(text: &str) -> String {
     if is_plain(text) {
         return format!("'{text}'");
@@ -40,12 +39,12 @@ pub(super) fn literal(text: &str) -> String {
     literal
 }
 
-/// How many bytes a literal has, at most.
+/// An upper bound on the size of [`literal`].
 pub(super) fn literal_size(text: &str) -> usize {
     LITERAL + if is_plain(text) { text.len() } else { 2 * text.len() }
 }
 
-/// Whether every character stands for itself between quotes, whatever the settings.
+/// Whether the text needs no escaping under any settings.
 fn is_plain(text: &str) -> bool {
     let stands_for_itself = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     text.bytes().all(|byte| stands_for_itself(byte) && byte != b'\'' && byte != b'\\')

@@ -8,17 +8,18 @@ use sqlx::{MySql, MySqlConnection, error::DatabaseError, mysql::MySqlDatabaseErr
 
 use super::{MySqlDialect, NOW, READ_COMMITTED, cast};
 use crate::{
-    database::{CheckpointsSql, Dialect as _},
+    checkpoints::sql::CheckpointsSql,
+    database::Dialect as _,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
 
-/// Stands for the rows of a batch's insert, whose number varies.
+/// A placeholder for the variable number of rows in a batch insert.
 const ROWS: &str = "<rows>";
 
 impl TransactionDialect<MySql> for MySqlDialect {
-    // See `with_lock_wait`.
+    // See `with_lock_timeout`.
     const AFTER_FAILURE: Option<&'static str> = Some(
         "SET innodb_lock_wait_timeout = \
          CAST(COALESCE(@acemq_lock_wait, @@innodb_lock_wait_timeout) AS UNSIGNED), \
@@ -47,7 +48,7 @@ impl TransactionDialect<MySql> for MySqlDialect {
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
-        Statement::new(&sql.look).text(key).integer(seconds(wait))
+        Statement::new(&sql.select).text(key).integer(seconds(wait))
     }
 
     fn advance_row(
@@ -60,9 +61,13 @@ impl TransactionDialect<MySql> for MySqlDialect {
         statement.integer(offset).integer(seconds(wait))
     }
 
-    fn make_row(sql: &CheckpointsSql, (stream, reader): (&str, &str), wait: Duration) -> Statement {
-        // In the place of the offset, which is none.
-        let statement = Statement::new(&sql.make).text(stream).text(reader).integer(-1);
+    fn create_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        wait: Duration,
+    ) -> Statement {
+        // An offset of -1 means that no message has been handled.
+        let statement = Statement::new(&sql.create).text(stream).text(reader).integer(-1);
         statement.integer(seconds(wait))
     }
 
@@ -79,7 +84,7 @@ impl TransactionDialect<MySql> for MySqlDialect {
             // group replication.
             Some(1213 | 1020 | 3101) => Fault::Conflict,
             Some(1205) => Fault::LockTimeout,
-            // The server stops, or was told to stop this.
+            // The server is shutting down, or the query or session was killed.
             Some(1053 | 1317 | 1927 | 4031) => Fault::Lost,
             // ER_OPTION_PREVENTS_STATEMENT also stands for other options.
             Some(1290) if error.message().contains("read-only") => Fault::ReadOnly,
@@ -90,7 +95,7 @@ impl TransactionDialect<MySql> for MySqlDialect {
 }
 
 /// A statement that waits at most `seconds` for locks. The handler's statements do not inherit that.
-pub(super) fn with_lock_wait(layout: &Layout, seconds: &str, statement: &str) -> String {
+pub(super) fn with_lock_timeout(layout: &Layout, seconds: &str, statement: &str) -> String {
     if layout.is_mariadb {
         return format!("SET STATEMENT innodb_lock_wait_timeout = {seconds} FOR {statement}");
     }
@@ -109,21 +114,21 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
          VALUES ($1, 'CONFIRMED', $2, {NOW}, {}) ON DUPLICATE KEY UPDATE message_id = message_id",
         after("$3")
     );
-    let look = format!(
+    let select = format!(
         "SELECT {}, expires_at <= {NOW} FROM {t} WHERE message_id = $1 FOR UPDATE",
         cast("state")
     );
     ClaimSql {
-        // The first statement of the transaction writes, and the looks that follow lock: no
-        // snapshot is taken that would hide from the handler what has just been committed. How many
-        // rows an insert changed does not tell a new one; the token does.
+        // The first statement writes and the later reads lock, so the transaction takes no snapshot
+        // that could hide recent commits from the handler. Only the token identifies a new row,
+        // because sqlx counts matched rows.
         insert: format!(
             "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
              UPDATE {t} SET claimed_by = NULL WHERE message_id = $1 AND claimed_by = $2",
-            with_lock_wait(layout, "$4", &insert)
+            with_lock_timeout(layout, "$4", &insert)
         )
         .into(),
-        look: with_lock_wait(layout, "$2", &look).into(),
+        select: with_lock_timeout(layout, "$2", &select).into(),
         confirm: format!(
             "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = {NOW}, \
              expires_at = {} WHERE message_id = $1",
@@ -145,7 +150,7 @@ pub(super) fn batch_claim_sql(
         "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
          VALUES {ROWS} ON DUPLICATE KEY UPDATE message_id = message_id"
     );
-    let insert = with_lock_wait(layout, "$2", &insert);
+    let insert = with_lock_timeout(layout, "$2", &insert);
     let by_key = format!("{t} FORCE INDEX (PRIMARY)");
     let select = format!("SELECT {} FROM {by_key} WHERE message_id IN ($1)", cast("message_id"));
     let owned = format!("{select} AND claimed_by = $4");

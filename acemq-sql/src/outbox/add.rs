@@ -87,7 +87,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         records: &[OutboxRecord],
         statement: Statement,
     ) -> Result<Option<u64>> {
-        let statement = self.adding.kept(statement, Planned::EachTime);
+        let statement = self.adding.plan(statement, Planned::Uncached);
         match DialectOf::<DB>::run(connection, statement).await {
             Err(error) if insert.is_duplicate(&error) => Ok(None),
             added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
@@ -103,7 +103,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         records: &[OutboxRecord],
     ) -> Result<Option<HashMap<String, Known>>> {
         let savepoint = async |connection: &mut DB::Connection, command: &str| {
-            let sql = Statement::new(&format!("{command} acemq_known").into()).in_one_piece();
+            let sql = Statement::new(&format!("{command} acemq_known").into()).inlined();
             DialectOf::<DB>::run(connection, sql).await.map_err(failed(|| self.adding(records)))
         };
         // On PostgreSQL, a refused read aborts the transaction.
@@ -127,7 +127,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         records: &[OutboxRecord],
     ) -> Result<HashMap<String, Known>> {
         let ids = records.iter().map(|record| record.id().to_owned()).collect();
-        let statement = Statement::new(sql).in_one_piece().list(ids);
+        let statement = Statement::new(sql).inlined().list(ids);
         let rows = DialectOf::<DB>::fetch(connection, statement).await;
         let rows = rows.map_err(failed_needing(PRIVILEGES, || self.adding(records)))?;
         let read = |row: &DB::Row| {
@@ -139,26 +139,26 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
     /// The error for a record that was neither inserted nor found.
     fn not_added(&self, insert: &Insert, record: &OutboxRecord) -> Error {
-        let doing = self.adding(slice::from_ref(record));
+        let context = self.adding(slice::from_ref(record));
         if insert.has_loose_ids {
             let text = format!(
-                "{doing}: not added, because its id collides with another under the table's \
+                "{context}: not added, because its id collides with another under the table's \
                  collation; give column id {BINARY_COLLATION}"
             );
             return Error::new(ErrorKind::Config, text);
         }
         let text = format!(
-            "{doing}: not added, and no row has its id; retry if that row was just purged, or \
+            "{context}: not added, and no row has its id; retry if that row was just purged, or \
              check the table's row-level security, triggers and other unique indexes"
         );
         Error::new(ErrorKind::Store, text)
     }
 
-    /// The operation, for an error.
+    /// The start of an error message.
     fn adding(&self, records: &[OutboxRecord]) -> String {
         match records {
-            [record] => self.table.doing(&format!("add record {}", record.id())),
-            _ => self.table.doing(&format!("add {} records", records.len())),
+            [record] => self.table.context(&format!("add record {}", record.id())),
+            _ => self.table.context(&format!("add {} records", records.len())),
         }
     }
 }

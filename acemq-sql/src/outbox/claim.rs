@@ -3,11 +3,7 @@
 //! An ordered claim selects candidates up to the first unavailable row, then locks them by id. If
 //! another relay wins any of them, the rest are released, because a missing row may precede them.
 
-use std::{
-    collections::HashSet,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashSet, time::Duration};
 
 use acemq::{
     ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
@@ -19,30 +15,31 @@ use crate::{
     failure::failed_needing,
     session::Session,
     statement::Statement,
+    sync::Mutex,
     time::micros,
 };
 
-/// How often a claim is tried while others take the very rows that it has picked.
-const TRIES: usize = 10;
-/// How many rows are looked at together, at least, where those of each key stand together.
-const LOOKED_AT: usize = 250;
-/// One key has at most this part of a claim while others wait.
-const SHARE: usize = 10;
+/// Bounds the retries of a claim whose rows were all taken by other relays.
+const MAX_ATTEMPTS: usize = 10;
+/// The minimum page size of a scan by key.
+const MIN_PAGE_ROWS: usize = 250;
+/// While other keys wait, one key gets at most the claim's size divided by this.
+const KEY_SHARE_DIVISOR: usize = 10;
 
 /// An exchange and a routing key.
 type Key = (String, String);
 
-/// The key from behind which the next claim looks, so that every key has its turn.
+/// The round-robin cursor: the next claim scans from after this key.
 #[derive(Debug, Default)]
 pub(super) struct LastKey(Mutex<Option<Key>>);
 
 impl LastKey {
     fn get(&self) -> Option<Key> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn set(&self, key: Option<Key>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = key;
+        *self.0.lock() = key;
     }
 }
 
@@ -57,8 +54,8 @@ struct Candidate {
 impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub(super) async fn claim_in(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let (mut session, sql) = self.table.prepared("claim records").await?;
-        let doing = || self.table.doing("claim records");
-        let failed = || failed_needing("SELECT and UPDATE", doing);
+        let context = || self.table.context("claim records");
+        let failed = || failed_needing("SELECT and UPDATE", context);
         self.warned.call_once(|| {
             for warning in sql.warnings(Some(request.order)) {
                 tracing::warn!(table = %self.table.table(), "{warning}");
@@ -80,7 +77,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
             RelayOrder::Strict => self.next_by_age(&mut session, &sql, request).await,
             other => {
-                let fault = format!("{}: order {other:?} is not supported", doing());
+                let fault = format!("{}: order {other:?} is not supported", context());
                 return Err(Error::new(ErrorKind::Unsupported, fault));
             }
         };
@@ -99,7 +96,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(taken)
     }
 
-    /// Whether this store holds the leader lock, or gets it now.
+    /// Returns whether this store holds the leader lock, acquiring it if possible.
     async fn is_only_relay(&self) -> Result<bool> {
         // A concurrent claim is checking the lock.
         let Ok(mut lock) = self.lock.try_lock() else { return Ok(false) };
@@ -115,27 +112,27 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         sql: &OutboxSql,
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
-        let most = most(request.records.saturating_add(self.local_leases.prune()));
+        let limit = sql_limit(request.records.saturating_add(self.local_leases.prune()));
         match &sql.claim {
             #[cfg(feature = "postgres")]
             Claim::AtOnce(claim) => {
                 let token = self.name.token();
                 let claim = Statement::new(claim)
-                    .in_one_piece()
-                    .integer(most)
+                    .inlined()
+                    .integer(limit)
                     .text(token.as_str())
                     .integer(micros(request.lease))
                     .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
                 Ok(in_order::<DB>(sql, &session.fetch(claim).await?, &token))
             }
             Claim::Picked(pick) => {
-                for _ in 0..TRIES {
-                    let pick = Statement::new(pick).in_one_piece().integer(most);
+                for _ in 0..MAX_ATTEMPTS {
+                    let pick = Statement::new(pick).inlined().integer(limit);
                     let rows = session.fetch(pick).await?;
                     let id = |row: &DB::Row| DialectOf::<DB>::text(row, 0).unwrap_or_default();
                     let picked = rows.iter().map(|row| (id(row), size::<DB>(row, 1)));
                     let picked = picked.filter(|(id, _)| !self.local_leases.holds(id));
-                    let ids = fitting(picked.take(request.records), request);
+                    let ids = within_byte_limit(picked.take(request.records), request);
                     if ids.is_empty() {
                         break;
                     }
@@ -149,7 +146,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }
     }
 
-    /// Claims those of the rows that can be had.
+    /// Leases those of the rows that are still free.
     async fn take(
         &self,
         session: &mut Session<DB>,
@@ -158,7 +155,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
         let token = self.name.token();
-        let take = Statement::new(&sql.take).in_one_piece().list(ids);
+        let take = Statement::new(&sql.take).inlined().list(ids);
         let rows = session.fetch(take.text(token.as_str()).integer(micros(request.lease))).await?;
         let mut records = in_order::<DB>(sql, &rows, &token);
         if sql.variant.lease == Lease::None {
@@ -167,41 +164,40 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(records)
     }
 
-    /// The oldest rows of as many keys as there are, up to the first of each that is not free. Each
-    /// look begins behind the key before it, however many rows that has, so that what is behind a
-    /// row that is not free costs nothing.
+    /// Selects the oldest rows of each key, up to its first unavailable row. Each page starts after
+    /// the previous page's last key, so the backlog of a blocked key is never scanned.
     async fn next_by_key(
         &self,
         session: &mut Session<DB>,
         sql: &OutboxSql,
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<String>> {
-        let page = request.records.max(LOOKED_AT);
-        let share = (request.records / SHARE).max(1);
+        let page = request.records.max(MIN_PAGE_ROWS);
+        let share = (request.records / KEY_SHARE_DIVISOR).max(1);
         let start = self.last_key.get();
         let (mut chosen, mut spare, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         let (mut after, mut may_wrap) = (start.clone(), start.is_some());
         let mut is_done = false;
         while !is_done && chosen.len() < request.records {
-            let look = match &after {
-                None => Statement::new(&sql.by_key).in_one_piece().integer(most(page)),
+            let scan = match &after {
+                None => Statement::new(&sql.by_key).inlined().integer(sql_limit(page)),
                 Some((exchange, routing_key)) => Statement::new(&sql.after_key)
-                    .in_one_piece()
-                    .integer(most(page))
+                    .inlined()
+                    .integer(sql_limit(page))
                     .text(exchange.as_str())
                     .text(routing_key.as_str()),
             };
-            let rows = self.candidates(session, look).await?;
+            let rows = self.candidates(session, scan).await?;
             after = rows.last().map(|row| row.key.clone());
             for rows in rows.chunk_by(|one, next| one.key == next.key) {
                 let Some(first) = rows.first() else { continue };
-                // Once round, or enough.
+                // The batch is full, or the scan has wrapped around.
                 is_done = chosen.len() == request.records || !seen.insert(first.key.clone());
                 if is_done {
                     break;
                 }
                 self.last_key.set(Some(first.key.clone()));
-                let free = || rows.iter().take_while(|row| row.is_free).map(sized);
+                let free = || rows.iter().take_while(|row| row.is_free).map(id_and_size);
                 chosen.extend(free().take(share.min(request.records - chosen.len())));
                 spare.extend(free().skip(share));
             }
@@ -209,10 +205,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 (after, is_done, may_wrap) = (None, is_done || !may_wrap, false);
             }
         }
-        // Where fewer keys wait than there is room for, they may have more than their share.
+        // If there is room left, keys may exceed their share.
         chosen.extend(spare);
         chosen.truncate(request.records);
-        Ok(fitting(chosen.into_iter(), request))
+        Ok(within_byte_limit(chosen.into_iter(), request))
     }
 
     /// The oldest rows, up to the first that is not free.
@@ -222,18 +218,18 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         sql: &OutboxSql,
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<String>> {
-        let look = Statement::new(&sql.by_age).in_one_piece().integer(most(request.records));
-        let rows = self.candidates(session, look).await?;
-        Ok(fitting(rows.iter().take_while(|row| row.is_free).map(sized), request))
+        let scan = Statement::new(&sql.by_age).inlined().integer(sql_limit(request.records));
+        let rows = self.candidates(session, scan).await?;
+        Ok(within_byte_limit(rows.iter().take_while(|row| row.is_free).map(id_and_size), request))
     }
 
     async fn candidates(
         &self,
         session: &mut Session<DB>,
-        look: Statement,
+        scan: Statement,
     ) -> sqlx::Result<Vec<Candidate>> {
         let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
-        let rows = session.fetch(look).await?;
+        let rows = session.fetch(scan).await?;
         let candidate = |row: &DB::Row| {
             let id = text(row, 0);
             let is_free =
@@ -244,12 +240,15 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 }
 
-fn sized(row: &Candidate) -> (String, u64) {
+fn id_and_size(row: &Candidate) -> (String, u64) {
     (row.id.clone(), row.size)
 }
 
-/// The ids of the first rows that have together no more bytes than are asked for, at least one.
-fn fitting(rows: impl Iterator<Item = (String, u64)>, request: ClaimRequest) -> Vec<String> {
+/// The ids of the leading rows that fit the byte limit. Always includes the first row.
+fn within_byte_limit(
+    rows: impl Iterator<Item = (String, u64)>,
+    request: ClaimRequest,
+) -> Vec<String> {
     let mut bytes = 0_u64;
     let mut ids = Vec::new();
     for (id, size) in rows {
@@ -266,6 +265,6 @@ fn size<DB: SqlDatabase>(row: &DB::Row, column: usize) -> u64 {
     DialectOf::<DB>::integer(row, column).unwrap_or_default().unsigned_abs()
 }
 
-fn most(rows: usize) -> i64 {
+fn sql_limit(rows: usize) -> i64 {
     i64::try_from(rows).unwrap_or(i64::MAX)
 }

@@ -12,8 +12,7 @@ use crate::{
     time::micros,
 };
 
-/// How many exhausted records one statement gives new attempts.
-const RETRIED_A_STATEMENT: usize = 1_000;
+const RETRY_BATCH_ROWS: usize = 1_000;
 
 /// The state of an outbox record, from [`SqlOutbox::state_of`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,8 +87,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         older_than: Duration,
         progress: impl FnMut(u64) + Send,
     ) -> Result<u64> {
-        let doing = "purge published records";
-        self.table.purge(doing, |sql| sql.purge.as_ref(), Some(older_than), progress).await
+        let operation = "purge published records";
+        self.table.purge(operation, |sql| sql.purge.as_ref(), Some(older_than), progress).await
     }
 
     /// Like [`retry_all`](acemq::OutboxStore::retry_all), but calls `progress` with the running
@@ -101,16 +100,16 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
     pub async fn retry_all_with(&self, mut progress: impl FnMut(u64) + Send) -> Result<u64> {
-        let doing = || self.table.doing("retry the exhausted records");
+        let context = || self.table.context("retry the exhausted records");
         let (mut session, sql) = self.table.prepared("retry the exhausted records").await?;
-        let exhausted = Statement::new(&sql.exhausted).in_one_piece();
-        let rows = session.fetch(exhausted).await.map_err(failed(doing))?;
+        let exhausted = Statement::new(&sql.exhausted).inlined();
+        let rows = session.fetch(exhausted).await.map_err(failed(context))?;
         let ids: Vec<String> =
             rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
         let mut retried = 0;
-        for ids in ids.chunks(RETRIED_A_STATEMENT) {
-            let retry = Statement::new(&sql.retry).in_one_piece().list(ids.to_vec());
-            retried += session.run(retry).await.map_err(failed(doing))?;
+        for ids in ids.chunks(RETRY_BATCH_ROWS) {
+            let retry = Statement::new(&sql.retry).inlined().list(ids.to_vec());
+            retried += session.run(retry).await.map_err(failed(context))?;
             progress(retried);
         }
         self.signal.wake();
@@ -123,21 +122,21 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn discard_stuck(&self, id: &str) -> Result<bool> {
-        let doing = || self.table.doing(&format!("discard record {id}"));
+        let context = || self.table.context(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;
-        let discard = Statement::new(&sql.discard_stuck).in_one_piece().text(id);
-        Ok(sql.may_hold(id) && session.run(discard).await.map_err(failed(doing))? > 0)
+        let discard = Statement::new(&sql.discard_stuck).inlined().text(id);
+        Ok(sql.may_hold(id) && session.run(discard).await.map_err(failed(context))? > 0)
     }
 
     async fn number(
         &self,
-        doing: &str,
+        operation: &str,
         statement: impl FnOnce(&OutboxSql) -> Option<Statement> + Send,
     ) -> Result<Option<i64>> {
-        let (mut session, sql) = self.table.prepared(doing).await?;
+        let (mut session, sql) = self.table.prepared(operation).await?;
         let Some(statement) = statement(&sql) else { return Ok(None) };
-        let rows = session.fetch(statement.in_one_piece()).await;
-        let rows = rows.map_err(failed_needing("SELECT", || self.table.doing(doing)))?;
+        let rows = session.fetch(statement.inlined()).await;
+        let rows = rows.map_err(failed_needing("SELECT", || self.table.context(operation)))?;
         Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)))
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
 };
 
-/// Claimed rows, oldest first. A row that cannot be read fails alone.
+/// Reads claimed rows, oldest first. An unreadable row does not fail the others.
 pub(super) fn in_order<DB: SqlDatabase>(
     sql: &OutboxSql,
     rows: &[DB::Row],
@@ -36,8 +36,9 @@ fn content<DB: SqlDatabase>(
     id: String,
     created_at: Option<SystemTime>,
 ) -> Result<OutboxRecord> {
-    let unreadable =
-        |what: String| Error::new(ErrorKind::Decode, format!("read outbox record {id}: {what}"));
+    let unreadable = |what: String| {
+        Error::new(ErrorKind::Decode, format!("cannot read outbox record {id}: {what}"))
+    };
     let optional = |column: usize| DialectOf::<DB>::text(row, column);
     let text = |column: usize, name: &str| {
         optional(column).ok_or_else(|| unreadable(format!("its {name} is null or not text")))

@@ -7,13 +7,18 @@ use uuid::Uuid;
 
 use super::variant::{Lease, Published, Variant};
 use crate::{
-    database::{Batch, Claim},
+    database::{Batch, Claim, OutboxOptions},
+    insert::Insert,
     syntax::Syntax,
     table::{Kind, Layout},
 };
 
 /// The outbox statements that have a different structure on each database.
 pub trait OutboxSyntax: Syntax {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String>;
+
+    fn insert(&self, options: &OutboxOptions) -> Insert;
+
     /// The condition by which an index finds the records with attempts left.
     fn due(&self, terms: &Terms, _max_attempts: u32) -> String {
         terms.waiting.clone()
@@ -101,8 +106,8 @@ impl Terms {
     }
 }
 
-/// The outbox's statements. Spans are microseconds; a target is how many rows, or their ids. A
-/// statement is `None` if the table lacks the columns for it.
+/// The outbox's statements. Durations are in microseconds. A statement is `None` if the table lacks
+/// the columns for it.
 #[derive(Debug)]
 pub(crate) struct OutboxSql {
     pub(crate) variant: &'static Variant,
@@ -114,46 +119,46 @@ pub(crate) struct OutboxSql {
     assumed_zone: Option<String>,
     /// The fractional digits of `created_at`, if declared.
     precision: Option<u64>,
-    /// Claims records in relaxed order. In one statement: most rows, token, lease, most bytes. Or
-    /// the ids and sizes of at most so many rows, for [`take`](Self::take).
+    /// Claims records in relaxed order. `$1` limit. Returns ids and sizes for `take`, or in one
+    /// statement, with `$2` token, `$3` lease and `$4` byte limit, the claimed records.
     pub(crate) claim: Claim,
-    /// Ids, token, lease. Returns the rows that could be had, in no order.
+    /// `$1` ids, `$2` token, `$3` lease. Leases and returns the free rows, unordered.
     pub(crate) take: Arc<str>,
-    /// Most rows. Returns id, exchange, routing key, whether it is free and its size of all that
-    /// is unpublished, oldest first.
+    /// `$1` limit. Returns the id, exchange, routing key, a free flag and the size of unpublished
+    /// rows, oldest first.
     pub(crate) by_age: Arc<str>,
-    /// Most rows. Returns the same, those of each key together, oldest first.
+    /// Like `by_age`, ordered by key first.
     pub(crate) by_key: Arc<str>,
-    /// Most rows, exchange, routing key. The same, from behind that key on.
+    /// Like `by_key`, starting after exchange `$2` and routing key `$3`.
     pub(crate) after_key: Arc<str>,
-    /// Ids.
+    /// `$1` ids.
     pub(crate) publish: Arc<str>,
-    /// What [`Dialect::failures`](crate::database::Dialect::failures) makes.
+    /// Bound by [`Dialect::failures`](crate::database::Dialect::failures).
     pub(crate) fail: Arc<str>,
-    /// Ids, token.
+    /// `$1` ids, `$2` token.
     pub(crate) give_back: Option<Arc<str>>,
-    /// Ids, token, lease.
+    /// `$1` ids, `$2` token, `$3` lease.
     pub(crate) renew: Option<Arc<str>>,
     pub(crate) pending: Arc<str>,
-    /// Returns how many wait, are claimed and are exhausted, and the age of the oldest.
+    /// Returns the waiting, claimed and exhausted counts, and the age of the oldest record.
     pub(crate) counts: Arc<str>,
-    /// Most rows.
+    /// `$1` limit.
     pub(crate) stuck: Arc<str>,
     /// Returns the ids of all exhausted rows.
     pub(crate) exhausted: Arc<str>,
-    /// Ids.
+    /// `$1` ids.
     pub(crate) retry: Arc<str>,
-    /// Id. Removes the row where it is not published and nobody holds it.
+    /// `$1` id. Deletes the row unless it is published or leased.
     pub(crate) discard: Arc<str>,
-    /// Id. As `discard`, and only where it is exhausted.
+    /// Like `discard`, for an exhausted row only.
     pub(crate) discard_stuck: Arc<str>,
-    /// Id. Returns 0 where it is published, 1 where it is exhausted, 2 where it is claimed, or 3.
+    /// `$1` id. Returns 0 if published, 1 if exhausted, 2 if claimed and 3 if waiting.
     pub(crate) state: Arc<str>,
-    /// Returns how long ago the last row was published.
+    /// Returns the time since the last publish.
     pub(crate) last_published: Option<Arc<str>>,
-    /// Age. Returns how many rows a purge would remove.
+    /// `$1` minimum age. Counts the rows that a purge would delete.
     pub(crate) purgeable: Option<Arc<str>>,
-    /// Target, age.
+    /// `$2` minimum age.
     pub(crate) purge: Option<Batch>,
     pub(crate) holders: Option<Arc<str>>,
 }
@@ -301,7 +306,7 @@ impl OutboxSql {
             purgeable: old("$1")
                 .map(|(old, _)| format!("{prelude}SELECT count(*) FROM {t} WHERE {old}").into()),
             purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
-            // Claims are taken at the head, so that is where others' are looked for.
+            // Relays claim the oldest rows, so only those are scanned.
             holders: (variant.lease == Lease::Fenced).then(|| {
                 format!(
                     "{scan}SELECT DISTINCT {} FROM (SELECT locked_by, locked_until FROM {t} \
@@ -319,7 +324,7 @@ impl OutboxSql {
             || (id.len() == uuid::fmt::Hyphenated::LENGTH && Uuid::try_parse(id).is_ok())
     }
 
-    /// What the operator should know about the table and, given its order, about relaying it.
+    /// Warnings about the table and, given a relay's order, about relaying it.
     pub(crate) fn warnings(&self, relay: Option<RelayOrder>) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.has_row_security {

@@ -21,13 +21,12 @@ use crate::{
     failure::{failed, failed_needing},
     name::HolderName,
     statement::Statement,
-    time::{LONGEST, micros},
+    time::{MAX_DURATION, micros},
 };
 
-/// The longest `last_error`; the column is that wide.
+/// The width of the `last_error` column.
 const MAX_REASON_CHARS: usize = 1_000;
-/// How many failures one statement writes down, with their reasons.
-const FAILED_A_STATEMENT: usize = 100;
+const FAILURE_BATCH_ROWS: usize = 100;
 
 impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     async fn claim_batch(&self, size: usize, lease: Duration) -> Result<Vec<ClaimedRecord>> {
@@ -39,11 +38,16 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     }
 
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
-        // A table that is missing or of another shape is said before anybody is active on it.
+        // Reports a missing or incompatible table before any relay becomes the leader.
         drop(self.table.prepared("acquire the relay's leader lock").await?);
-        DialectOf::<DB>::lead(self.table.pool(), self.table.table(), &self.alone, wait.min(LONGEST))
-            .await
-            .map_err(failed(|| self.table.doing("acquire the relay's leader lock")))
+        DialectOf::<DB>::lead(
+            self.table.pool(),
+            self.table.table(),
+            &self.local_lock,
+            wait.min(MAX_DURATION),
+        )
+        .await
+        .map_err(failed(|| self.table.context("acquire the relay's leader lock")))
     }
 
     async fn listen(&self) {
@@ -59,9 +63,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let (mut session, sql) = self.table.prepared("mark records published").await?;
         let ids = claims.iter().map(|claim| claim.id().to_owned()).collect();
         session
-            .run(Statement::new(&sql.publish).in_one_piece().list(ids))
+            .run(Statement::new(&sql.publish).inlined().list(ids))
             .await
-            .map_err(failed(|| self.table.doing("mark records published")))?;
+            .map_err(failed(|| self.table.context("mark records published")))?;
         self.local_leases.release(claims);
         Ok(())
     }
@@ -72,7 +76,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         }
         let (mut session, sql) = self.table.prepared("mark records failed").await?;
         let mut marked = 0;
-        for failures in failures.chunks(FAILED_A_STATEMENT) {
+        for failures in failures.chunks(FAILURE_BATCH_ROWS) {
             let failures = failures.iter().map(|failure| Failure {
                 id: failure.claim.id().to_owned(),
                 token: failure.claim.token().to_owned(),
@@ -80,14 +84,14 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
                 wait: micros(failure.retry_after),
             });
             let values = DialectOf::<DB>::failures(failures.collect());
-            let fail = Statement::new(&sql.fail).in_one_piece();
+            let fail = Statement::new(&sql.fail).inlined();
             marked += session
                 .run(values.into_iter().fold(fail, Statement::value))
                 .await
-                .map_err(failed(|| self.table.doing("mark records failed")))?;
+                .map_err(failed(|| self.table.context("mark records failed")))?;
         }
         self.local_leases.back_off(failures, self.table.options().max_attempts);
-        self.say_what_was_lost("mark records failed", failures.len(), marked);
+        self.warn_lost_claims("mark records failed", failures.len(), marked);
         Ok(())
     }
 
@@ -100,9 +104,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let Some(give_back) = &sql.give_back else { return Ok(()) };
         for (token, ids) in by_token(claims) {
             session
-                .run(Statement::new(give_back).in_one_piece().list(ids).text(token))
+                .run(Statement::new(give_back).inlined().list(ids).text(token))
                 .await
-                .map_err(failed(|| self.table.doing("release records")))?;
+                .map_err(failed(|| self.table.context("release records")))?;
         }
         Ok(())
     }
@@ -116,22 +120,25 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let Some(renew) = &sql.renew else { return Ok(()) };
         let mut renewed = 0;
         for (token, ids) in by_token(claims) {
-            let renew = Statement::new(renew).in_one_piece().list(ids).text(token);
+            let renew = Statement::new(renew).inlined().list(ids).text(token);
             renewed += session
                 .run(renew.integer(micros(lease)))
                 .await
-                .map_err(failed(|| self.table.doing("renew claims")))?;
+                .map_err(failed(|| self.table.context("renew claims")))?;
         }
-        self.say_what_was_lost("renew claims", claims.len(), renewed);
+        self.warn_lost_claims("renew claims", claims.len(), renewed);
         Ok(())
     }
 
     async fn pending_count(&self) -> Result<u64> {
         let (mut session, sql) = self.table.prepared("count the pending records").await?;
-        let rows = session
-            .fetch(Statement::new(&sql.pending).in_one_piece())
-            .await
-            .map_err(failed_needing("SELECT", || self.table.doing("count the pending records")))?;
+        let rows =
+            session
+                .fetch(Statement::new(&sql.pending).inlined())
+                .await
+                .map_err(failed_needing("SELECT", || {
+                    self.table.context("count the pending records")
+                }))?;
         Ok(rows
             .first()
             .and_then(|row| DialectOf::<DB>::integer(row, 0))
@@ -142,25 +149,24 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     async fn counts(&self) -> Result<OutboxCounts> {
         let (mut session, sql) = self.table.prepared("count the records").await?;
         let rows = session
-            .fetch(Statement::new(&sql.counts).in_one_piece())
+            .fetch(Statement::new(&sql.counts).inlined())
             .await
-            .map_err(failed_needing("SELECT", || self.table.doing("count the records")))?;
+            .map_err(failed_needing("SELECT", || self.table.context("count the records")))?;
         let number = |column| rows.first().and_then(|row| DialectOf::<DB>::integer(row, column));
         let count = |column| number(column).unwrap_or_default().unsigned_abs();
-        // Made on a host whose clock is ahead of the database's, it has no age to offer.
+        // The age is negative if the writer's clock was ahead of the database's.
         let oldest = number(3).map(|age| Duration::from_micros(age.max(0).unsigned_abs()));
         Ok(OutboxCounts::new(count(0), count(1), count(2), oldest))
     }
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {
         let (mut session, sql) = self.table.prepared("list the stuck records").await?;
-        let stuck = Statement::new(&sql.stuck)
-            .in_one_piece()
-            .integer(i64::try_from(limit).unwrap_or(i64::MAX));
+        let stuck =
+            Statement::new(&sql.stuck).inlined().integer(i64::try_from(limit).unwrap_or(i64::MAX));
         let rows = session
             .fetch(stuck)
             .await
-            .map_err(failed_needing("SELECT", || self.table.doing("list the stuck records")))?;
+            .map_err(failed_needing("SELECT", || self.table.context("list the stuck records")))?;
         let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
         Ok(rows
             .iter()
@@ -183,9 +189,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         if !sql.may_hold(id) {
             return Ok(false);
         }
-        let retry = Statement::new(&sql.retry).in_one_piece().list(vec![id.to_owned()]);
+        let retry = Statement::new(&sql.retry).inlined().list(vec![id.to_owned()]);
         let retried =
-            session.run(retry).await.map_err(failed(|| self.table.doing("retry a record")))?;
+            session.run(retry).await.map_err(failed(|| self.table.context("retry a record")))?;
         self.signal.wake();
         Ok(retried > 0)
     }
@@ -195,10 +201,10 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     }
 
     async fn discard(&self, id: &str) -> Result<Discard> {
-        let doing = || self.table.doing(&format!("discard record {id}"));
+        let context = || self.table.context(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;
-        let discard = Statement::new(&sql.discard).in_one_piece().text(id);
-        if sql.may_hold(id) && session.run(discard).await.map_err(failed(doing))? > 0 {
+        let discard = Statement::new(&sql.discard).inlined().text(id);
+        if sql.may_hold(id) && session.run(discard).await.map_err(failed(context))? > 0 {
             return Ok(Discard::Removed);
         }
         // A pool may have one connection.
@@ -217,9 +223,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let (mut session, sql) = self.table.prepared("list other relays").await?;
         let Some(holders) = &sql.holders else { return Ok(Vec::new()) };
         let rows = session
-            .fetch(Statement::new(holders).in_one_piece())
+            .fetch(Statement::new(holders).inlined())
             .await
-            .map_err(failed(|| self.table.doing("list other relays")))?;
+            .map_err(failed(|| self.table.context("list other relays")))?;
         let others: BTreeSet<String> = rows
             .iter()
             .filter_map(|row| DialectOf::<DB>::text(row, 0))
@@ -235,24 +241,24 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
-    fn say_what_was_lost(&self, doing: &str, claims: usize, changed: u64) {
+    fn warn_lost_claims(&self, operation: &str, claims: usize, changed: u64) {
         let lost = (claims as u64).saturating_sub(changed);
         if lost > 0 {
             tracing::warn!(
                 table = %self.table.table(),
                 lost,
-                "{doing}: some claims had expired or been taken over by another relay"
+                "{operation}: some claims had expired or been taken over by another relay"
             );
         }
     }
 }
 
-/// The reason as the column can hold it: PostgreSQL's text has no U+0000.
+/// Truncates a reason to fit its column, and replaces U+0000, which PostgreSQL rejects.
 fn reason(text: &str) -> String {
     text.chars().take(MAX_REASON_CHARS).map(|c| if c == '\0' { '\u{fffd}' } else { c }).collect()
 }
 
-/// The ids of each token: a claim counts only under its own.
+/// Groups ids by their fencing token.
 fn by_token(claims: &[RecordClaim]) -> BTreeMap<&str, Vec<String>> {
     let mut tokens: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for claim in claims {

@@ -10,7 +10,7 @@ pub(crate) struct Variant {
     /// It is recognized by having all of these columns and none of `lacks`.
     marks: &'static [&'static str],
     lacks: &'static [&'static str],
-    /// What a relay needs of it.
+    /// The shape that a relay needs.
     pub(crate) shape: Shape,
     pub(crate) exchange: &'static str,
     pub(crate) body: &'static str,
@@ -20,7 +20,7 @@ pub(crate) struct Variant {
     pub(crate) lease: Lease,
 }
 
-/// How a published record is marked.
+/// The way in which a published record is marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Published {
     /// `published_at` is set.
@@ -30,7 +30,7 @@ pub(crate) enum Published {
     Deleted,
 }
 
-/// How a relay holds a record.
+/// The lease columns of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lease {
     /// By `locked_by` and `locked_until`.
@@ -41,7 +41,7 @@ pub(crate) enum Lease {
 }
 
 impl Variant {
-    /// The variant that a table was meant to be. Its shape still has to be checked.
+    /// Identifies a table by its columns. Its shape still has to be checked.
     pub(crate) fn of(layout: &Layout) -> &'static Self {
         let has = |column: &&str| layout.has(column);
         let matches = |it: &&Self| it.marks.iter().all(has) && !it.lacks.iter().any(has);
@@ -56,8 +56,8 @@ impl Variant {
     }
 }
 
-const fn relayed(what: &'static str, columns: &'static [Expected]) -> Shape {
-    Shape { what, columns, access: Access::Relay }
+const fn relayed(role: &'static str, columns: &'static [Expected]) -> Shape {
+    Shape { role, columns, access: Access::Relay }
 }
 
 const ID: Expected = text("id", 0).of(&[Kind::Text, Kind::Uuid]);
@@ -67,9 +67,9 @@ const LAST_ERROR: Expected = text("last_error", 1_000);
 /// A table with one of these keeps published rows, which a deleting relay would publish again.
 const KEEPS_ROWS: &[&str] = &["body_encoding", "published", "published_at"];
 
-/// What adding a record needs.
+/// The shape that adding a record needs.
 pub(crate) static ADDING: Shape = Shape {
-    what: "outbox",
+    role: "outbox",
     columns: &[
         text("id", 64).of(&[Kind::Text, Kind::Uuid]),
         text("exchange_name", 255),

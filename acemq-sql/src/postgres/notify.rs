@@ -11,15 +11,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::{SqlOutbox, failure::failed, table::Table};
 
-/// The longest name of a channel.
+/// PostgreSQL's limit for identifiers.
 const MAX_CHANNEL: usize = 63;
-/// The pauses before listening again, doubling between these.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// After such a silence the connection is asked whether it is alive. It answers, and a new one is
-/// made, within the other.
-const SILENCE: Duration = Duration::from_secs(30);
-const ANSWER: Duration = Duration::from_secs(5);
+/// The bounds of the exponential backoff between reconnects.
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// A connection that has been idle this long is pinged. `RESPONSE_TIMEOUT` bounds both that and
+/// connecting.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl SqlOutbox<Postgres> {
     /// Enables `LISTEN`/`NOTIFY`, so that relays in other processes publish within milliseconds of
@@ -50,30 +50,30 @@ impl SqlOutbox<Postgres> {
     }
 }
 
-/// The channel of a table; it ends where the name would be too long, and two tables whose channel
-/// is the same wake each other in vain.
+/// The table's notification channel. If truncation makes two names equal, their relays only poll
+/// more often.
 pub(super) fn channel(table: &Table) -> String {
     let schema = table.schema().unwrap_or_default();
     let mut channel = format!("{}@{schema}", table.name());
-    // Table and schema are plain identifiers: every byte is a character.
+    // Plain identifiers are ASCII, so this cannot split a character.
     channel.truncate(MAX_CHANNEL);
     channel
 }
 
 /// Fails if `LISTEN` would stay behind in a session that other clients share.
 pub(super) async fn check(pool: &PgPool, table: &Table) -> acemq::Result<()> {
-    let doing = || format!("listen for new records in outbox {table}");
-    let probe = timeout(ANSWER, shares_sessions(pool)).await;
+    let context = || format!("cannot listen for new records in outbox {table}");
+    let probe = timeout(RESPONSE_TIMEOUT, shares_sessions(pool)).await;
     let probe = probe.unwrap_or_else(|elapsed| Err(std::io::Error::from(elapsed).into()));
-    if !probe.map_err(failed(doing))? {
+    if !probe.map_err(failed(context))? {
         return Ok(());
     }
     let why = "LISTEN does not work through a pooler in transaction mode; connect the relay \
                directly or in session mode, or turn notify off";
-    Err(Error::new(ErrorKind::Config, format!("{}: {why}", doing())))
+    Err(Error::new(ErrorKind::Config, format!("{}: {why}", context())))
 }
 
-/// Whether two connections get anything but one server process each.
+/// Detects a pooler: two direct connections each keep a distinct server process.
 async fn shares_sessions(pool: &PgPool) -> sqlx::Result<bool> {
     let options = pool.connect_options();
     let connect = || PgConnection::connect_with(&options);
@@ -93,14 +93,14 @@ async fn shares_sessions(pool: &PgPool) -> sqlx::Result<bool> {
     Ok(false)
 }
 
-/// Wakes the relay at every announcement.
+/// Wakes the relay at every notification, and reconnects after errors.
 pub(super) async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) {
-    let mut pause = FIRST_PAUSE;
+    let mut pause = MIN_BACKOFF;
     loop {
-        let mut heard = false;
+        let mut was_listening = false;
         let error = match check(pool, table).await {
             Ok(()) => {
-                let Err(error) = hear(pool, &channel(table), signal, &mut heard).await;
+                let Err(error) = receive(pool, &channel(table), signal, &mut was_listening).await;
                 error.to_string()
             }
             Err(error) if error.kind() == ErrorKind::Config => {
@@ -108,8 +108,8 @@ pub(super) async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) 
             }
             Err(error) => error.to_string(),
         };
-        if heard {
-            pause = FIRST_PAUSE;
+        if was_listening {
+            pause = MIN_BACKOFF;
         }
         tracing::warn!(
             %table,
@@ -118,34 +118,34 @@ pub(super) async fn listen(pool: &PgPool, table: &Table, signal: &OutboxSignal) 
              {pause:?}"
         );
         sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 
-async fn hear(
+async fn receive(
     pool: &PgPool,
     channel: &str,
     signal: &OutboxSignal,
-    heard: &mut bool,
+    was_listening: &mut bool,
 ) -> sqlx::Result<Infallible> {
-    // Beside the caller's pool, which may have one connection only.
+    // A separate pool, because the caller's may have only one connection.
     let own = PgPoolOptions::new()
         .max_connections(1)
-        .acquire_timeout(ANSWER)
+        .acquire_timeout(RESPONSE_TIMEOUT)
         .connect_lazy_with(pool.connect_options().as_ref().clone());
     let mut listener = PgListener::connect_with(&own).await?;
     listener.listen(channel).await?;
-    *heard = true;
-    // For what was announced before.
+    *was_listening = true;
+    // Covers notifications that were sent before `LISTEN`.
     signal.wake();
     loop {
-        match timeout(SILENCE, listener.try_recv()).await {
-            // Nothing: the connection was lost, and is made again by the next call.
+        match timeout(PING_INTERVAL, listener.try_recv()).await {
+            // `None` means that the connection was lost. The next call reconnects.
             Ok(Ok(_)) => signal.wake(),
             Ok(Err(error)) => return Err(error),
             Err(_) => {
                 let alive = sqlx::query("SELECT 1").execute(&mut listener);
-                timeout(ANSWER, alive).await.map_err(|_| sqlx::Error::PoolTimedOut)??;
+                timeout(RESPONSE_TIMEOUT, alive).await.map_err(|_| sqlx::Error::PoolTimedOut)??;
             }
         }
     }

@@ -6,10 +6,81 @@ use crate::{
     insert::{COLUMNS, Insert},
     outbox::sql::{OutboxSyntax, Terms},
     syntax::Syntax,
-    table::{Kind, Layout, Table, Times},
+    table::{Kind, Times},
 };
 
 impl OutboxSyntax for PostgresSyntax<'_> {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let (t, name, max_attempts) = (self.table(), self.table.name(), options.max_attempts);
+        let mut statements = vec![
+            // A claim changes no indexed column. With free space in the page it is a HOT update,
+            // which halves its cost.
+            format!(
+                "CREATE TABLE IF NOT EXISTS {t} (\
+                 id VARCHAR(64) PRIMARY KEY, \
+                 exchange_name VARCHAR(255) NOT NULL, \
+                 routing_key VARCHAR(255) NOT NULL, \
+                 body TEXT NOT NULL, \
+                 body_encoding VARCHAR(16) NOT NULL, \
+                 content_type VARCHAR(255) NOT NULL, \
+                 headers TEXT NOT NULL, \
+                 created_at TIMESTAMPTZ NOT NULL, \
+                 published_at TIMESTAMPTZ, \
+                 attempts INTEGER NOT NULL DEFAULT 0, \
+                 last_error VARCHAR(1000), \
+                 locked_by VARCHAR(64), \
+                 locked_until TIMESTAMPTZ) WITH (fillfactor = 50)"
+            ),
+            format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_pending\" ON {t} (published_at, created_at)"
+            ),
+            // Excludes exhausted records, which every claim would otherwise scan.
+            format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_due\" ON {t} (published_at, created_at, id) \
+                 WHERE published_at IS NULL AND attempts < {max_attempts}"
+            ),
+        ];
+        if options.indexed_by_key {
+            statements.push(format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_key\" ON {t} \
+                 (exchange_name, routing_key, created_at, id) WHERE published_at IS NULL"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, options: &OutboxOptions) -> Insert {
+        // Notifying in the same statement saves a round trip. It returns a row per new record, and
+        // PostgreSQL merges equal notifications.
+        let (with, notify) = if options.notify {
+            (
+                "WITH added AS (",
+                format!(" RETURNING 1) SELECT pg_notify('{}', '') FROM added", channel(self.table)),
+            )
+        } else {
+            ("", String::new())
+        };
+        let id = if self.layout.is("id", Kind::Uuid) { "?::text::uuid" } else { "?" };
+        let headers = match self.layout.column("headers") {
+            Some(column) if column.kinds == [Kind::Json] => format!("?::text::{}", column.declared),
+            _ => "?".to_owned(),
+        };
+        let time = "COALESCE(NULLIF(?::text, '')::timestamptz, \
+            statement_timestamp() + INTERVAL '# microseconds')";
+        let created_at = match self.layout.times {
+            Times::Zoned | Times::Session => time.to_owned(),
+            Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
+        };
+        let key = if self.layout.is_keyed_by_time() { "id, created_at" } else { "id" };
+        Insert::new(
+            format!("{with}INSERT INTO {} {COLUMNS} VALUES ", self.table()),
+            &format!("({id}, ?, ?, ?, ?, ?, {headers}, {created_at}, 0)"),
+            &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
+            self,
+            self.layout,
+        )
+    }
+
     // The size of a body is known without reading it. A locked row is found again by its ctid,
     // which costs a third of an index lookup, and by its id, because each partition has its own
     // ctids. A row that another relay changed before it was locked is left to the next claim.
@@ -60,73 +131,4 @@ impl OutboxSyntax for PostgresSyntax<'_> {
              DELETE FROM {t} AS o USING old AS picked WHERE o.id = picked.id AND {still_old}"
         ))
     }
-}
-
-pub(super) fn insert(table: &Table, layout: &Layout, options: &OutboxOptions) -> Insert {
-    // In one statement with the insert, so that it costs no way to the server and back. It
-    // returns a row per new record, and PostgreSQL merges equal notifications.
-    let (with, notify) = if options.notify {
-        (
-            "WITH added AS (",
-            format!(" RETURNING 1) SELECT pg_notify('{}', '') FROM added", channel(table)),
-        )
-    } else {
-        ("", String::new())
-    };
-    let id = if layout.is("id", Kind::Uuid) { "?::text::uuid" } else { "?" };
-    let headers = match layout.column("headers") {
-        Some(column) if column.kinds == [Kind::Json] => format!("?::text::{}", column.declared),
-        _ => "?".to_owned(),
-    };
-    let time = "COALESCE(NULLIF(?::text, '')::timestamptz, \
-        statement_timestamp() + INTERVAL '# microseconds')";
-    let created_at = match layout.times {
-        Times::Zoned | Times::Session => time.to_owned(),
-        Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
-    };
-    let key = if layout.is_keyed_by_time() { "id, created_at" } else { "id" };
-    Insert::new(
-        format!("{with}INSERT INTO {} {COLUMNS} VALUES ", table.quoted('"')),
-        &format!("({id}, ?, ?, ?, ?, ?, {headers}, {created_at}, 0)"),
-        &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
-        &PostgresSyntax { table, layout },
-        layout,
-    )
-}
-
-pub(super) fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-    let (t, name, max_attempts) = (table.quoted('"'), table.name(), options.max_attempts);
-    let mut statements = vec![
-        // A claim changes no column that is in an index. With room for the changed row beside it,
-        // it leaves the indexes alone, which is half of its cost.
-        format!(
-            "CREATE TABLE IF NOT EXISTS {t} (\
-             id VARCHAR(64) PRIMARY KEY, \
-             exchange_name VARCHAR(255) NOT NULL, \
-             routing_key VARCHAR(255) NOT NULL, \
-             body TEXT NOT NULL, \
-             body_encoding VARCHAR(16) NOT NULL, \
-             content_type VARCHAR(255) NOT NULL, \
-             headers TEXT NOT NULL, \
-             created_at TIMESTAMPTZ NOT NULL, \
-             published_at TIMESTAMPTZ, \
-             attempts INTEGER NOT NULL DEFAULT 0, \
-             last_error VARCHAR(1000), \
-             locked_by VARCHAR(64), \
-             locked_until TIMESTAMPTZ) WITH (fillfactor = 50)"
-        ),
-        format!("CREATE INDEX IF NOT EXISTS \"{name}_pending\" ON {t} (published_at, created_at)"),
-        // Without the exhausted records, which would be read by every claim.
-        format!(
-            "CREATE INDEX IF NOT EXISTS \"{name}_due\" ON {t} (published_at, created_at, id) \
-             WHERE published_at IS NULL AND attempts < {max_attempts}"
-        ),
-    ];
-    if options.indexed_by_key {
-        statements.push(format!(
-            "CREATE INDEX IF NOT EXISTS \"{name}_key\" ON {t} \
-             (exchange_name, routing_key, created_at, id) WHERE published_at IS NULL"
-        ));
-    }
-    statements
 }

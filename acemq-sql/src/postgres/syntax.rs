@@ -2,6 +2,7 @@
 
 use super::{compared, read, text::literal, written};
 use crate::{
+    database::Batch,
     syntax::Syntax,
     table::{Kind, Layout, Table, Times},
 };
@@ -51,7 +52,20 @@ impl Syntax for PostgresSyntax<'_> {
     }
 
     fn table(&self) -> String {
-        self.table.quoted('"')
+        self.table.quoted(Self::QUOTE)
+    }
+
+    fn in_list(&self, column: &str) -> String {
+        format!("{column} = ANY($1)")
+    }
+
+    fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {
+        let t = self.table();
+        Batch::at_once(format!(
+            "WITH old AS MATERIALIZED (SELECT {key} FROM {t} WHERE {condition}{order_by} \
+             LIMIT $1 FOR UPDATE SKIP LOCKED) \
+             DELETE FROM {t} AS s USING old WHERE s.{key} = old.{key}"
+        ))
     }
 
     fn id_in_list(&self) -> String {

@@ -2,11 +2,10 @@
 
 use crate::statement::{Statement, Value, fill};
 
-/// A statement's text, values and all.
 pub(super) fn with_values(statement: &Statement) -> String {
     fill(&statement.sql, |number, sql| match statement.values.get(number.wrapping_sub(1)) {
         Some(Value::Text(text)) => put(sql, text),
-        // Apart from a sign or an operator before it.
+        // Parenthesized, so that a minus sign cannot merge with a preceding operator.
         Some(Value::Integer(integer)) => sql.push_str(&format!("({integer})::bigint")),
         Some(Value::List(list)) => {
             sql.push_str("ARRAY[");
@@ -18,7 +17,7 @@ pub(super) fn with_values(statement: &Statement) -> String {
             }
             sql.push_str("]::text[]");
         }
-        // The server says that there is a placeholder too many.
+        // A missing value makes the server reject the statement.
         None => sql.push('$'),
     })
 }
@@ -29,7 +28,7 @@ pub(super) fn literal(text: &str) -> String {
     literal
 }
 
-/// Text as a literal that means the same whatever `standard_conforming_strings` says.
+/// Appends a literal that does not depend on `standard_conforming_strings`.
 fn put(sql: &mut String, text: &str) {
     sql.push_str("E'");
     for part in text.split_inclusive(['\'', '\\']) {

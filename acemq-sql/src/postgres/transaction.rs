@@ -8,7 +8,8 @@ use sqlx::{PgConnection, Postgres, error::DatabaseError};
 
 use super::{PostgresDialect, compared, written};
 use crate::{
-    database::{CheckpointsSql, Dialect as _},
+    checkpoints::sql::CheckpointsSql,
+    database::Dialect as _,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -34,7 +35,7 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
-        Statement::new(&sql.look).text(key).integer(milliseconds(wait))
+        Statement::new(&sql.select).text(key).integer(milliseconds(wait))
     }
 
     fn advance_row(
@@ -47,8 +48,12 @@ impl TransactionDialect<Postgres> for PostgresDialect {
         statement.text(reader).integer(offset)
     }
 
-    fn make_row(sql: &CheckpointsSql, (stream, reader): (&str, &str), wait: Duration) -> Statement {
-        Statement::new(&sql.make).text(stream).integer(milliseconds(wait)).text(reader)
+    fn create_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        wait: Duration,
+    ) -> Statement {
+        Statement::new(&sql.create).text(stream).integer(milliseconds(wait)).text(reader)
     }
 
     async fn changes_one(
@@ -64,7 +69,7 @@ impl TransactionDialect<Postgres> for PostgresDialect {
         match &*code {
             "40001" | "40P01" => Fault::Conflict,
             "55P03" => Fault::LockTimeout,
-            // The server ends the session, or does not know.
+            // The server ended the session, or the statement's outcome is unknown.
             "40003" | "57P01" | "57P02" | "57P03" | "57P05" | "25P03" | "25P04" => Fault::Lost,
             "25006" => Fault::ReadOnly,
             code if code.starts_with("08") => Fault::Lost,
@@ -82,18 +87,19 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         format!("$1, 'CONFIRMED', NULL, {now}, {expiry}")
     };
     let insert = format!(
-        "INSERT INTO {t} {columns} SELECT {} FROM patience \
+        "INSERT INTO {t} {columns} SELECT {} FROM lock_wait \
          ON CONFLICT (message_id) DO NOTHING RETURNING 1",
         confirmed("$3")
     );
-    let look = format!(
+    let select = format!(
         "SELECT i.state, (i.expires_at <= {seen})::int::bigint AS expired \
-         FROM patience, {t} AS i WHERE i.message_id = $1 FOR UPDATE OF i"
+         FROM lock_wait, {t} AS i WHERE i.message_id = $1 FOR UPDATE OF i"
     );
     ClaimSql {
-        insert: patiently(&insert, "count(*)", "").into(),
-        // No row where there is none: an aggregate over nothing would make one.
-        look: patiently(&look, "max(state), max(expired)", "HAVING count(*) > 0").into(),
+        insert: with_lock_timeout(&insert, "count(*)", "").into(),
+        // Without `HAVING`, the aggregate would return a row for a missing key.
+        select: with_lock_timeout(&select, "max(state), max(expired)", "HAVING count(*) > 0")
+            .into(),
         confirm: format!(
             "INSERT INTO {t} {columns} VALUES ({}) ON CONFLICT (message_id) DO UPDATE \
              SET state = EXCLUDED.state, claimed_by = NULL, \
@@ -111,12 +117,12 @@ pub(super) fn batch_claim_sql(table: &Table, layout: &Layout) -> BatchClaimSql {
     let insert = format!(
         "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
          SELECT key, $5::text, CASE WHEN $5::text = 'CLAIMED' THEN $4::text END, {now}, \
-         {now} + $3 * INTERVAL '1 microsecond' FROM patience, unnest($1) AS key \
+         {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS key \
          ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
     );
     BatchClaimSql {
         // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
-        insert: patiently(&insert, "unnest(array_agg(message_id))", "").into(),
+        insert: with_lock_timeout(&insert, "unnest(array_agg(message_id))", "").into(),
         confirmed: format!(
             "SELECT message_id FROM {t} \
              WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}"
@@ -125,22 +131,22 @@ pub(super) fn batch_claim_sql(table: &Table, layout: &Layout) -> BatchClaimSql {
     }
 }
 
-/// None would be no bound at all.
+/// At least 1, because a `lock_timeout` of 0 disables it.
 fn milliseconds(wait: Duration) -> i64 {
     i64::try_from(wait.as_millis()).unwrap_or(i64::MAX).clamp(1, i32::MAX.into())
 }
 
-/// A statement that waits for locks no longer than `$2` milliseconds, with the session's own
-/// setting in force again after it: the handler's statements do not inherit it.
-pub(super) fn patiently(statement: &str, result: &str, condition: &str) -> String {
-    // Each part is read by the next, which orders them; an aggregate has seen all of its input
-    // before anything beside it is worked out.
+/// Limits a statement's lock waits to `$2` milliseconds, and then restores the session's setting
+/// for the handler. The statement must read from `lock_wait`.
+pub(super) fn with_lock_timeout(statement: &str, result: &str, condition: &str) -> String {
+    // Each CTE reads the previous one, which fixes their order. The aggregate in `result` consumes
+    // all of `done` before the setting is restored.
     format!(
-        "WITH usual AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
-         patience AS MATERIALIZED \
-         (SELECT set_config('lock_timeout', $2::bigint::text, true) FROM usual), \
+        "WITH original AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
+         lock_wait AS MATERIALIZED \
+         (SELECT set_config('lock_timeout', $2::bigint::text, true) FROM original), \
          done AS ({statement}) \
-         SELECT {result}, set_config('lock_timeout', (SELECT setting FROM usual), true) \
+         SELECT {result}, set_config('lock_timeout', (SELECT setting FROM original), true) \
          FROM done {condition}"
     )
 }

@@ -27,9 +27,9 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let sql = if lease.is_zero() { &prepared.sql.insert_unheld } else { &prepared.sql.insert };
         let insert = self.insert_statement(sql, new, &token, lease);
         let rows = session
-            .fetch(self.table.kept(insert, Planned::InOnePiece))
+            .fetch(self.table.plan(insert, Planned::Inlined))
             .await
-            .map_err(failed(|| self.table.doing(&format!("begin saga {}", new.key))))?;
+            .map_err(failed(|| self.table.context(&format!("begin saga {}", new.key))))?;
         inserted::<DB>(&rows, &token)
     }
 
@@ -37,34 +37,34 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         &self,
         saga: &str,
         steps: &str,
-        most: usize,
+        limit: usize,
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
-        let doing = || self.table.doing("claim due sagas");
+        let context = || self.table.context("claim due sagas");
         let (mut session, prepared) = self.table.prepared("claim due sagas").await?;
         let token = self.name.token();
-        let most = i64::try_from(most).unwrap_or(i64::MAX);
-        let due = |sql| Statement::new(sql).in_one_piece().text(saga).text(steps).integer(most);
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let due = |sql| Statement::new(sql).inlined().text(saga).text(steps).integer(limit);
         let rows = match &prepared.sql.claim_due {
             #[cfg(feature = "postgres")]
             Claim::AtOnce(claim) => {
                 let claim = due(claim).text(token.as_str()).integer(micros(lease));
-                session.fetch(claim).await.map_err(failed(doing))?
+                session.fetch(claim).await.map_err(failed(context))?
             }
             Claim::Picked(pick) => {
-                let picked = session.fetch(due(pick)).await.map_err(failed(doing))?;
+                let picked = session.fetch(due(pick)).await.map_err(failed(context))?;
                 let keys: Vec<String> =
                     picked.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
                 if keys.is_empty() {
                     return Ok(Vec::new());
                 }
-                let take = Statement::new(&prepared.sql.take).in_one_piece().list(keys);
+                let take = Statement::new(&prepared.sql.take).inlined().list(keys);
                 let take = take.text(token.as_str()).integer(micros(lease)).text(steps);
-                session.fetch(take).await.map_err(failed(doing))?
+                session.fetch(take).await.map_err(failed(context))?
             }
         };
         let mut claims = rows.iter().map(|row| claimed::<DB>(row, &token)).collect::<Vec<_>>();
-        // A row that cannot be read is left to its lease, and keeps none of the others from it.
+        // An unreadable row stays leased, and does not block the others.
         claims.retain(|claim| match claim {
             Ok(_) => true,
             Err(error) => {
@@ -78,17 +78,17 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
     async fn claim(&self, key: &str, steps: &str, lease: Duration) -> Result<Option<ClaimedSaga>> {
         let (mut session, prepared) = self.table.prepared("claim a saga").await?;
         let token = self.name.token();
-        let take = Statement::new(&prepared.sql.take).in_one_piece();
+        let take = Statement::new(&prepared.sql.take).inlined();
         let take = take.value(Value::List(vec![key.to_owned()])).text(token.as_str());
         let rows = session
             .fetch(take.integer(micros(lease)).text(steps))
             .await
-            .map_err(failed(|| self.table.doing(&format!("claim saga {key}"))))?;
+            .map_err(failed(|| self.table.context(&format!("claim saga {key}"))))?;
         rows.first().map(|row| claimed::<DB>(row, &token)).transpose()
     }
 
     async fn write(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
-        let doing = || self.table.doing(&format!("write saga {}", claim.key()));
+        let context = || self.table.context(&format!("write saga {}", claim.key()));
         if !write.records.is_empty() {
             return self.write_with_records(claim, write).await;
         }
@@ -96,9 +96,9 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         prepared.check::<DB>(claim.key(), &write.state)?;
         let statement = write_statement(&prepared, claim, write);
         let written = session
-            .run(self.table.kept(statement, Planned::InOnePiece))
+            .run(self.table.plan(statement, Planned::Inlined))
             .await
-            .map_err(failed(doing))?;
+            .map_err(failed(context))?;
         Ok(written == 1)
     }
 
@@ -106,7 +106,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let (mut session, prepared) = self.table.prepared("renew a claim").await?;
         let renew = self.table.statement(&prepared.sql.renew).text(claim.key()).text(claim.token());
         let renewed = session.run(renew.integer(micros(lease))).await.map_err(failed(|| {
-            self.table.doing(&format!("renew the claim on saga {}", claim.key()))
+            self.table.context(&format!("renew the claim on saga {}", claim.key()))
         }))?;
         Ok(renewed == 1)
     }
@@ -120,7 +120,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let changed = session
             .run(change)
             .await
-            .map_err(failed(|| self.table.doing(&format!("change saga {}", found.key))))?;
+            .map_err(failed(|| self.table.context(&format!("change saga {}", found.key))))?;
         Ok(changed == 1)
     }
 
@@ -130,19 +130,19 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let rows = session
             .fetch(find)
             .await
-            .map_err(failed(|| self.table.doing(&format!("look up saga {key}"))))?;
+            .map_err(failed(|| self.table.context(&format!("look up saga {key}"))))?;
         rows.first().map(|row| read::<DB>(row).map(|(stored, _)| stored)).transpose()
     }
 
     async fn list(&self, query: &SagaQuery) -> Result<Vec<StoredSaga>> {
         let (mut session, prepared) = self.table.prepared("list sagas").await?;
-        let list = Statement::new(&prepared.sql.list).in_one_piece();
+        let list = Statement::new(&prepared.sql.list).inlined();
         let list = list.text(&*query.saga).text(query.status.as_str());
         let limit = i64::try_from(query.limit).unwrap_or(i64::MAX);
         let rows = session
             .fetch(list.integer(micros(query.unchanged_for)).integer(limit))
             .await
-            .map_err(failed(|| self.table.doing("list sagas")))?;
+            .map_err(failed(|| self.table.context("list sagas")))?;
         rows.iter().map(|row| read::<DB>(row).map(|(stored, _)| stored)).collect()
     }
 
@@ -150,22 +150,24 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         &self,
         saga: &str,
         steps: &str,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<StoredSaga>> {
         let (mut session, prepared) =
             self.table.prepared("list instances with different steps").await?;
-        let others = Statement::new(&prepared.sql.with_other_steps).in_one_piece();
-        let most = i64::try_from(most).unwrap_or(i64::MAX);
+        let others = Statement::new(&prepared.sql.with_other_steps).inlined();
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         let rows = session
-            .fetch(others.text(saga).text(steps).integer(most))
+            .fetch(others.text(saga).text(steps).integer(limit))
             .await
-            .map_err(failed(|| self.table.doing("list instances with different steps")))?;
+            .map_err(failed(|| self.table.context("list instances with different steps")))?;
         Ok(rows.iter().filter_map(|row| read::<DB>(row).ok()).map(|(stored, _)| stored).collect())
     }
 
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {
-        let doing = "purge finished sagas";
-        self.table.purge(doing, |prepared| Some(&prepared.sql.purge), Some(older_than), drop).await
+        let operation = "purge finished sagas";
+        self.table
+            .purge(operation, |prepared| Some(&prepared.sql.purge), Some(older_than), drop)
+            .await
     }
 
     async fn check(&self) -> Result<()> {
@@ -182,7 +184,7 @@ impl<DB: SqlDatabase, T: OpenTransaction<DB> + Send> JoinsTransaction<T> for Sql
         let connection = transaction.connection();
         let prepared = self.table.sql_to_write_first(&mut *connection).await?;
         let inserted = self.insert_on(&mut *connection, &prepared, new).await;
-        // What the table's shape says comes before what the insert made of it.
+        // An incompatible table explains a failed insert, so that error takes precedence.
         self.table.sql(connection).await?;
         inserted
     }
@@ -197,12 +199,12 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
     ) -> Result<bool> {
         prepared.check::<DB>(&new.key, &new.state)?;
         let token = self.name.token();
-        // Held by nobody: the lease is over before it has begun.
+        // A lease of zero lets a worker claim the instance once it commits.
         let insert = self.insert_statement(&prepared.sql.insert_in, new, &token, Duration::ZERO);
-        let insert = self.table.kept(insert, Planned::EachTime);
+        let insert = self.table.plan(insert, Planned::Uncached);
         let rows = DialectOf::<DB>::fetch(connection, insert)
             .await
-            .map_err(failed(|| self.table.doing(&format!("begin saga {}", new.key))))?;
+            .map_err(failed(|| self.table.context(&format!("begin saga {}", new.key))))?;
         Ok(inserted::<DB>(&rows, &token)?.is_some())
     }
 
@@ -218,25 +220,26 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         insert.text(&*new.state).text(token).integer(micros(lease)).integer(deadline)
     }
 
-    /// The state and the messages, all or nothing.
+    /// Writes the state and the outbox records in one transaction.
     async fn write_with_records(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
-        let doing = || self.table.doing(&format!("write saga {} and its messages", claim.key()));
+        let context =
+            || self.table.context(&format!("write saga {} and its messages", claim.key()));
         let Some(outbox) = &self.outbox else {
             return Err(Error::new(
                 ErrorKind::Unsupported,
-                format!("{}: the store has no outbox; give it one with `outbox`", doing()),
+                format!("{}: the store has no outbox; give it one with `outbox`", context()),
             ));
         };
-        let _turn = self.turn.take().await;
-        let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(doing))?;
+        let _write_permit = self.write_lock.acquire().await;
+        let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(context))?;
         let prepared = self.table.sql(&mut connection).await?;
         prepared.check::<DB>(claim.key(), &write.state)?;
-        connection.begin().await.map_err(failed(doing))?;
+        connection.begin().await.map_err(failed(context))?;
         let written = async {
             let statement = write_statement(&prepared, claim, write);
-            let statement = self.table.kept(statement, Planned::EachTime);
+            let statement = self.table.plan(statement, Planned::Uncached);
             let written =
-                DialectOf::<DB>::run(&mut connection, statement).await.map_err(failed(doing))?;
+                DialectOf::<DB>::run(&mut connection, statement).await.map_err(failed(context))?;
             if written == 1 {
                 outbox.insert(&mut connection, &write.records).await?;
             }
@@ -244,7 +247,7 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         };
         match written.await {
             Ok(true) => {
-                connection.commit().await.map_err(failed(doing))?;
+                connection.commit().await.map_err(failed(context))?;
                 outbox.wake();
                 Ok(true)
             }
@@ -270,7 +273,7 @@ pub(super) fn write_statement(
     next(statement.text(write.status.as_str()).text(&*write.state), write.next)
 }
 
-/// What an insert came to: a row where it is this one's.
+/// Returns the instance if this insert created it, which its token shows.
 fn inserted<DB: SqlDatabase>(rows: &[DB::Row], token: &str) -> Result<Option<ClaimedSaga>> {
     let Some(row) = rows.first() else { return Ok(None) };
     let (stored, holder) = read::<DB>(row)?;

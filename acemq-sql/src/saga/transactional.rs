@@ -34,11 +34,11 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
-        let doing = || self.table.doing(&format!("commit a step of saga {}", claim.key()));
+        let context = || self.table.context(&format!("commit a step of saga {}", claim.key()));
         let rolled_back = CommitError::RolledBack;
         let misused =
-            |how: &str| rolled_back(Error::new(ErrorKind::Config, format!("{}: {how}", doing())));
-        let Some(mut connection) = hold.given_back(transaction) else {
+            |how: &str| rolled_back(Error::new(ErrorKind::Config, format!("{}: {how}", context())));
+        let Some(mut connection) = hold.take_returned(transaction) else {
             return Err(misused("the step returned another step's transaction"));
         };
         if connection.depth() > 1 {
@@ -46,34 +46,34 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
                 "the step left a savepoint open; commit or drop what `begin` returns",
             ));
         }
-        // The question fails where a statement has failed and PostgreSQL has given the transaction up.
+        // This fails if an earlier error has aborted the transaction on PostgreSQL.
         match connection.before_commit().await {
             Ok(true) => {}
             Ok(false) => {
                 let text = format!(
                     "{}: the step has ended the transaction with COMMIT, ROLLBACK or an implicit \
                      commit; its writes may be partially committed",
-                    doing()
+                    context()
                 );
                 return Err(CommitError::Unknown(Error::new(ErrorKind::Config, text)));
             }
-            Err(cause) => return Err(rolled_back(failed(doing)(cause))),
+            Err(cause) => return Err(rolled_back(failed(context)(cause))),
         }
         let prepared = self.table.sql(&mut connection).await.map_err(rolled_back)?;
         prepared.check::<DB>(claim.key(), &write.state).map_err(rolled_back)?;
         let statement = write_statement(&prepared, claim, write);
-        let statement = self.table.kept(statement, Planned::EachTime);
+        let statement = self.table.plan(statement, Planned::Uncached);
         let written = DialectOf::<DB>::run(&mut connection, statement).await;
-        if written.map_err(|cause| rolled_back(failed(doing)(cause)))? != 1 {
+        if written.map_err(|cause| rolled_back(failed(context)(cause)))? != 1 {
             connection.roll_back().await;
             return Ok(false);
         }
-        connection.commit().await.map_err(|cause| finish::refused::<DB>(cause, doing))?;
+        connection.commit().await.map_err(|cause| finish::commit_error::<DB>(cause, context))?;
         Ok(true)
     }
 
     async fn roll_back(&self, hold: TransactionHold<DB>) {
-        match hold.dropped() {
+        match hold.take_dropped() {
             Some(connection) => connection.recover().await,
             None => tracing::error!(
                 table = %self.table.table(),
@@ -96,12 +96,12 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         &self,
         timeout: Option<Duration>,
     ) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
-        let doing = || self.table.doing("begin a step's transaction");
-        let turn = self.turn.take().await;
+        let context = || self.table.context("begin a step's transaction");
+        let write_permit = self.write_lock.acquire().await;
         let connection = Guarded::for_handler(self.table.pool(), timeout).await;
-        let mut connection = connection.map_err(failed(doing))?;
+        let mut connection = connection.map_err(failed(context))?;
         self.table.sql(&mut connection).await?;
-        connection.begin().await.map_err(failed(doing))?;
-        Ok(HandlerTransaction::new(connection, turn))
+        connection.begin().await.map_err(failed(context))?;
+        Ok(HandlerTransaction::new(connection, write_permit))
     }
 }

@@ -1,8 +1,8 @@
-//! What all stores on one pool share.
+//! State shared by all stores on one pool.
 
 use std::{
     any::Any,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -14,6 +14,7 @@ use tokio::{
 
 use crate::{
     database::{DialectOf, SqlDatabase},
+    sync::Mutex,
     transaction::limits::TransactionLimits as _,
 };
 
@@ -45,7 +46,7 @@ impl PoolState {
     pub(crate) fn of<DB: SqlDatabase>(pool: &Pool<DB>) -> Arc<Self> {
         let options: Arc<dyn Any + Send + Sync> = pool.connect_options();
         let key = Arc::downgrade(&options);
-        let mut pools = POOLS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = POOLS.lock();
         if let Some((_, state)) = pools.iter().find(|(known, _)| known.ptr_eq(&key)) {
             return Arc::clone(state);
         }

@@ -1,47 +1,44 @@
 //! Stream checkpoint SQL for SQLite.
 
-use super::NOW;
-use crate::{database::CheckpointsSql, table::Table};
+use super::{NOW, syntax::SqliteSyntax};
+use crate::{
+    checkpoints::sql::{COLUMNS, CheckpointsSyntax, KEY, ROW},
+    syntax::Syntax,
+};
 
-pub(super) fn statements(table: &Table) -> CheckpointsSql {
-    let t = table.quoted('"');
-    let columns = "(stream_name, reader_name, last_offset, saved_at)";
-    let row = "stream_name = $1 AND reader_name = $2";
-    CheckpointsSql {
-        load: format!("SELECT last_offset FROM {t} WHERE {row}").into(),
-        insert: format!(
-            "INSERT INTO {t} {columns} VALUES ($1, $2, $3, {NOW}) \
-             ON CONFLICT (stream_name, reader_name) DO NOTHING"
-        )
-        .into(),
-        save: format!(
-            "INSERT INTO {t} {columns} VALUES ($1, $2, $3, {NOW}) \
-             ON CONFLICT (stream_name, reader_name) DO UPDATE \
-             SET last_offset = excluded.last_offset, saved_at = excluded.saved_at \
-             WHERE last_offset < excluded.last_offset"
-        )
-        .into(),
-        forget: format!("DELETE FROM {t} WHERE {row}").into(),
-        advance: format!(
-            "UPDATE {t} SET last_offset = $3, saved_at = {NOW} WHERE {row} AND last_offset < $3"
-        )
-        .into(),
-        make: format!(
-            "INSERT INTO {t} {columns} VALUES ($1, $2, -1, {NOW}) \
-             ON CONFLICT (stream_name, reader_name) DO NOTHING"
-        )
-        .into(),
+impl CheckpointsSyntax for SqliteSyntax<'_> {
+    fn checkpoints_ddl(&self) -> Vec<String> {
+        let t = self.table();
+        vec![format!(
+            "CREATE TABLE IF NOT EXISTS {t} (\
+             stream_name VARCHAR(255) NOT NULL, \
+             reader_name VARCHAR(255) NOT NULL, \
+             last_offset BIGINT NOT NULL, \
+             saved_at TIMESTAMP NOT NULL, \
+             PRIMARY KEY (stream_name, reader_name))"
+        )]
     }
-}
 
-pub(super) fn schema(table: &Table) -> Vec<String> {
-    let t = table.quoted('"');
-    vec![format!(
-        "CREATE TABLE IF NOT EXISTS {t} (\
-         stream_name VARCHAR(255) NOT NULL, \
-         reader_name VARCHAR(255) NOT NULL, \
-         last_offset BIGINT NOT NULL, \
-         saved_at TIMESTAMP NOT NULL, \
-         PRIMARY KEY (stream_name, reader_name))"
-    )]
+    fn save_checkpoint(&self, values: &str) -> String {
+        format!(
+            "INSERT INTO {} {values} ON CONFLICT ({KEY}) DO UPDATE \
+             SET last_offset = excluded.last_offset, saved_at = excluded.saved_at \
+             WHERE last_offset < excluded.last_offset",
+            self.table()
+        )
+    }
+
+    fn advance_checkpoint(&self) -> String {
+        let t = self.table();
+        format!(
+            "UPDATE {t} SET last_offset = $3, saved_at = {NOW} WHERE {ROW} AND last_offset < $3"
+        )
+    }
+
+    fn create_checkpoint(&self) -> String {
+        let t = self.table();
+        format!(
+            "INSERT INTO {t} {COLUMNS} VALUES ($1, $2, -1, {NOW}) ON CONFLICT ({KEY}) DO NOTHING"
+        )
+    }
 }

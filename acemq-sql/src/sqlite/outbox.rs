@@ -6,11 +6,78 @@ use crate::{
     insert::{COLUMNS, Insert},
     outbox::sql::{OutboxSyntax, Terms},
     syntax::Syntax,
-    table::{Layout, Table},
 };
 
 impl OutboxSyntax for SqliteSyntax<'_> {
-    // Picked first, since an update that finds nothing takes the write lock all the same.
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let max_attempts = options.max_attempts;
+        let mut statements = vec![
+            format!(
+                "CREATE TABLE IF NOT EXISTS {t} (\
+                 id VARCHAR(64) NOT NULL PRIMARY KEY, \
+                 exchange_name VARCHAR(255) NOT NULL, \
+                 routing_key VARCHAR(255) NOT NULL, \
+                 body TEXT NOT NULL, \
+                 body_encoding VARCHAR(16) NOT NULL, \
+                 content_type VARCHAR(255) NOT NULL, \
+                 headers TEXT NOT NULL, \
+                 created_at TIMESTAMP NOT NULL, \
+                 published_at TIMESTAMP, \
+                 attempts INTEGER NOT NULL DEFAULT 0, \
+                 last_error VARCHAR(1000), \
+                 locked_by VARCHAR(64), \
+                 locked_until TIMESTAMP)"
+            ),
+            format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_pending\" \
+                 ON \"{name}\" (published_at, created_at)"
+            ),
+            // Excludes exhausted records, which every claim would otherwise scan.
+            format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_due\" \
+                 ON \"{name}\" (published_at, created_at, id) \
+                 WHERE published_at IS NULL AND attempts < {max_attempts}"
+            ),
+        ];
+        if options.indexed_by_key {
+            // Without the leading `published_at`, the planner would prefer the first index.
+            statements.push(format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_key\" ON \"{name}\" \
+                 (published_at, exchange_name, routing_key, created_at, id) \
+                 WHERE published_at IS NULL"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, _: &OutboxOptions) -> Insert {
+        let t = self.table();
+        // SQLite's clock has milliseconds. The remaining digits continue from the last record of
+        // the current millisecond, which the write lock keeps stable.
+        let first = format!(
+            "SELECT COALESCE(substr(max(created_at), 24) + 1, 0) AS micros FROM {t} \
+             WHERE published_at IS NULL \
+             AND created_at BETWEEN {NOW} AND strftime('%Y-%m-%d %H:%M:%f999', 'now')"
+        );
+        let time = "strftime('%Y-%m-%d %H:%M:%f', 'now', \
+            printf('%+.3f seconds', (micros + column9) / 1000 / 1000.0)) \
+            || printf('%03d', (micros + column9) % 1000)";
+        Insert::new(
+            format!(
+                "INSERT INTO {t} {COLUMNS} SELECT column1, column2, column3, column4, column5, \
+                 column6, column7, COALESCE(NULLIF(column8, ''), {time}), 0 \
+                 FROM ({first}) CROSS JOIN (VALUES "
+            ),
+            "(?, ?, ?, ?, ?, ?, ?, ?, #)",
+            // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
+            ") WHERE true ON CONFLICT (id) DO NOTHING",
+            self,
+            self.layout,
+        )
+    }
+
+    // Reads first, because even an update that matches nothing takes the write lock.
     fn claim(&self, _: &Terms, pick: String) -> Claim {
         Claim::Picked(pick.into())
     }
@@ -38,72 +105,4 @@ impl OutboxSyntax for SqliteSyntax<'_> {
              AND id IN (SELECT id FROM {t} WHERE {old} ORDER BY {order} LIMIT $1)"
         ))
     }
-}
-
-pub(super) fn insert(table: &Table, layout: &Layout) -> Insert {
-    let t = table.quoted('"');
-    // SQLite's clock has milliseconds. The remaining digits continue from the last record of the
-    // current millisecond, which the write lock keeps stable.
-    let first = format!(
-        "SELECT COALESCE(substr(max(created_at), 24) + 1, 0) AS micros FROM {t} \
-         WHERE published_at IS NULL \
-         AND created_at BETWEEN {NOW} AND strftime('%Y-%m-%d %H:%M:%f999', 'now')"
-    );
-    let time = "strftime('%Y-%m-%d %H:%M:%f', 'now', \
-        printf('%+.3f seconds', (micros + column9) / 1000 / 1000.0)) \
-        || printf('%03d', (micros + column9) % 1000)";
-    Insert::new(
-        format!(
-            "INSERT INTO {t} {COLUMNS} SELECT column1, column2, column3, column4, column5, \
-             column6, column7, COALESCE(NULLIF(column8, ''), {time}), 0 \
-             FROM ({first}) CROSS JOIN (VALUES "
-        ),
-        "(?, ?, ?, ?, ?, ?, ?, ?, #)",
-        // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
-        ") WHERE true ON CONFLICT (id) DO NOTHING",
-        &SqliteSyntax { table },
-        layout,
-    )
-}
-
-pub(super) fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
-    let (t, schema, name) = (table.quoted('"'), table.prefix('"'), table.name());
-    let max_attempts = options.max_attempts;
-    let mut statements = vec![
-        format!(
-            "CREATE TABLE IF NOT EXISTS {t} (\
-             id VARCHAR(64) NOT NULL PRIMARY KEY, \
-             exchange_name VARCHAR(255) NOT NULL, \
-             routing_key VARCHAR(255) NOT NULL, \
-             body TEXT NOT NULL, \
-             body_encoding VARCHAR(16) NOT NULL, \
-             content_type VARCHAR(255) NOT NULL, \
-             headers TEXT NOT NULL, \
-             created_at TIMESTAMP NOT NULL, \
-             published_at TIMESTAMP, \
-             attempts INTEGER NOT NULL DEFAULT 0, \
-             last_error VARCHAR(1000), \
-             locked_by VARCHAR(64), \
-             locked_until TIMESTAMP)"
-        ),
-        format!(
-            "CREATE INDEX IF NOT EXISTS {schema}\"{name}_pending\" \
-             ON \"{name}\" (published_at, created_at)"
-        ),
-        // Without the exhausted records, which would be read by every claim.
-        format!(
-            "CREATE INDEX IF NOT EXISTS {schema}\"{name}_due\" \
-             ON \"{name}\" (published_at, created_at, id) \
-             WHERE published_at IS NULL AND attempts < {max_attempts}"
-        ),
-    ];
-    if options.indexed_by_key {
-        // With published_at, which is null, in front: else the planner prefers the first index.
-        statements.push(format!(
-            "CREATE INDEX IF NOT EXISTS {schema}\"{name}_key\" ON \"{name}\" \
-             (published_at, exchange_name, routing_key, created_at, id) \
-             WHERE published_at IS NULL"
-        ));
-    }
-    statements
 }

@@ -1,19 +1,32 @@
 //! SQL expressions for SQLite.
 
 use super::{NOW, later};
-use crate::{syntax::Syntax, table::Table};
+use crate::{
+    database::Batch,
+    syntax::Syntax,
+    table::{Layout, Table},
+};
 
 pub(super) struct SqliteSyntax<'t> {
     pub(super) table: &'t Table,
+    pub(super) layout: &'t Layout,
 }
 
 impl Syntax for SqliteSyntax<'_> {
     fn table(&self) -> String {
-        self.table.quoted('"')
+        self.table.quoted(Self::QUOTE)
     }
 
-    fn id_in_list(&self) -> String {
-        "id IN (SELECT value FROM json_each($1))".to_owned()
+    fn in_list(&self, column: &str) -> String {
+        format!("{column} IN (SELECT value FROM json_each($1))")
+    }
+
+    fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {
+        let t = self.table();
+        Batch::at_once(format!(
+            "DELETE FROM {t} WHERE {key} IN \
+             (SELECT {key} FROM {t} WHERE {condition}{order_by} LIMIT $1)"
+        ))
     }
 
     fn unindexed(&self, condition: &str) -> String {

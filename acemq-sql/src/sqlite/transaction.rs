@@ -8,21 +8,22 @@ use sqlx::{Sqlite, SqliteConnection, error::DatabaseError};
 
 use super::{NOW, SqliteDialect, later};
 use crate::{
-    database::{CheckpointsSql, Dialect as _},
+    checkpoints::sql::CheckpointsSql,
+    database::Dialect as _,
     statement::Statement,
     table::Table,
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
 
-/// The primary result codes, in the low byte of the extended ones, for a database or a table that
-/// somebody else has locked.
+/// The primary result codes for a locked database or table. They are the low byte of an extended
+/// code.
 const BUSY: i32 = 5;
 const LOCKED: i32 = 6;
 
 impl TransactionDialect<Sqlite> for SqliteDialect {
-    const ONE_AT_A_TIME: bool = true;
+    const IS_SINGLE_WRITER: bool = true;
 
-    // Nobody else writes meanwhile: there is nothing to wait for.
+    // The transaction holds the write lock, so no statement has to wait.
     fn claim_row(sql: &ClaimSql, key: &str, _: String, retention: i64, _: Duration) -> Statement {
         Statement::new(&sql.insert).text(key).integer(retention)
     }
@@ -33,7 +34,7 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, _: Duration) -> Statement {
-        Statement::new(&sql.look).text(key)
+        Statement::new(&sql.select).text(key)
     }
 
     fn advance_row(
@@ -45,8 +46,8 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
         Statement::new(&sql.advance).text(stream).text(reader).integer(offset)
     }
 
-    fn make_row(sql: &CheckpointsSql, (stream, reader): (&str, &str), _: Duration) -> Statement {
-        Statement::new(&sql.make).text(stream).text(reader)
+    fn create_row(sql: &CheckpointsSql, (stream, reader): (&str, &str), _: Duration) -> Statement {
+        Statement::new(&sql.create).text(stream).text(reader)
     }
 
     async fn changes_one(
@@ -74,7 +75,7 @@ pub(super) fn claim_sql(table: &Table) -> ClaimSql {
              ON CONFLICT (message_id) DO NOTHING RETURNING 1"
         )
         .into(),
-        look: format!(
+        select: format!(
             "SELECT CAST(state AS TEXT), expires_at <= {NOW} FROM {t} WHERE message_id = $1"
         )
         .into(),

@@ -1,6 +1,6 @@
-//! What the database reports about a table.
+//! A table's layout, as the database reports it.
 
-/// What a column can hold.
+/// The category of a column's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Boolean,
@@ -8,7 +8,7 @@ pub(crate) enum Kind {
     Integer,
     Json,
     Text,
-    /// A time with its zone, or text that means one.
+    /// A timestamp with a time zone, or text that holds one.
     Time,
     /// MySQL's `TIMESTAMP`, which is read and written in the session's zone.
     SessionTime,
@@ -26,11 +26,11 @@ pub(crate) struct Column {
     pub(crate) declared: String,
     pub(crate) kinds: Vec<Kind>,
     pub(crate) nullable: bool,
-    /// Whether an insert has to name it.
+    /// Whether an insert must supply a value.
     pub(crate) required: bool,
-    /// The most characters it holds, where that is limited.
+    /// The length limit in characters, if any.
     pub(crate) chars: Option<u64>,
-    /// The most bytes it holds, where that is limited.
+    /// The length limit in bytes, if any.
     pub(crate) bytes: Option<u64>,
     /// A timestamp's fractional digits, if declared.
     pub(crate) precision: Option<u64>,
@@ -83,8 +83,8 @@ pub struct Layout {
     pub(crate) faults: Vec<String>,
     /// Why no table on this server can be used.
     pub(crate) unsupported: Option<String>,
-    /// The largest statement that the database takes, in bytes, where that is limited.
-    pub(crate) largest_statement: Option<u64>,
+    /// The statement size limit in bytes, if any.
+    pub(crate) max_statement_bytes: Option<u64>,
     /// Whether row-level security applies to the current user.
     pub(crate) has_row_security: bool,
     /// Whether the session seems to belong to a connection pooler.

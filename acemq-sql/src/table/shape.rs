@@ -1,14 +1,14 @@
-//! Compares a table with what an operation needs of it.
+//! Validates a table against the shape that an operation needs.
 
 use acemq::{Error, ErrorKind, Result};
 
 use super::{Column, Kind, Layout, Table, Times};
 
-/// What a table must look like.
+/// The columns and keys that a table must have.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// `outbox`, `idempotency` and the like.
-    pub(crate) what: &'static str,
+    /// Names the table's role in errors, such as `outbox`.
+    pub(crate) role: &'static str,
     pub(crate) columns: &'static [Expected],
     pub(crate) access: Access,
 }
@@ -30,7 +30,7 @@ pub(crate) enum Access {
 pub(crate) struct Expected {
     name: &'static str,
     kinds: &'static [Kind],
-    /// How many characters have to fit.
+    /// The minimum length in characters.
     chars: u64,
     is_optional: bool,
 }
@@ -76,7 +76,7 @@ impl Shape {
         create: &[String],
     ) -> Result<Layout> {
         let refused = |kind, why: String| {
-            Err(Error::new(kind, format!("use {} table {table}: {why}", self.what)))
+            Err(Error::new(kind, format!("cannot use {} table {table}: {why}", self.role)))
         };
         let create = create.join("; ");
         if let Some(why) = layout.unsupported {

@@ -5,20 +5,17 @@ use std::{error::Error as StdError, future::Future, sync::Arc, time::Duration};
 use sqlx::error::DatabaseError;
 
 use super::limits::TransactionLimits;
-use crate::{
-    database::{CheckpointsSql, SqlDatabase},
-    statement::Statement,
-};
+use crate::{checkpoints::sql::CheckpointsSql, database::SqlDatabase, statement::Statement};
 
-/// What is different from one database to another in a transaction.
+/// The transaction behaviour that differs between databases.
 pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
-    /// Whether a second transaction that writes waits for the first to end, whatever they write.
-    const ONE_AT_A_TIME: bool = false;
+    /// Whether only one transaction can write at a time.
+    const IS_SINGLE_WRITER: bool = false;
 
-    /// Undoes what a failed statement left in the session, and returns 1 if it is read-only.
+    /// Resets the session after a failed statement, and returns 1 if it is read-only.
     const AFTER_FAILURE: Option<&'static str> = None;
 
-    /// Confirms a key that is new, and returns 1 then. The retention is in microseconds.
+    /// Inserts a key as confirmed, and returns 1 if it was new. `retention` is in microseconds.
     fn claim_row(
         sql: &ClaimSql,
         key: &str,
@@ -30,11 +27,10 @@ pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
     /// Inserts the absent keys in their order, and returns those.
     fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement;
 
-    /// Locks the row of a key and returns its state, and 1 where it has expired.
+    /// Locks a key's row. Returns its state, and 1 if it has expired.
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement;
 
-    /// Moves a reader, of a stream and by its name, on to an offset that is beyond the one that is
-    /// there.
+    /// Advances the checkpoint of a stream and reader, if `offset` is higher.
     fn advance_row(
         sql: &CheckpointsSql,
         reader: (&str, &str),
@@ -42,16 +38,15 @@ pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
         wait: Duration,
     ) -> Statement;
 
-    /// Makes the row of a reader that has handled nothing, if there is none.
-    fn make_row(sql: &CheckpointsSql, reader: (&str, &str), wait: Duration) -> Statement;
+    /// Inserts a missing checkpoint, positioned before the first message.
+    fn create_row(sql: &CheckpointsSql, reader: (&str, &str), wait: Duration) -> Statement;
 
-    /// Whether one of these changed a row.
+    /// Runs `advance_row` or `create_row`, and returns whether it affected a row.
     fn changes_one(
         connection: &mut DB::Connection,
         statement: Statement,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// What a refusal of the database means.
     fn refusal(error: &dyn DatabaseError) -> Fault;
 }
 
@@ -61,8 +56,8 @@ pub struct ClaimSql {
     /// For [`TransactionDialect::claim_row`].
     pub(crate) insert: Arc<str>,
     /// For [`TransactionDialect::lock_row`].
-    pub(crate) look: Arc<str>,
-    /// Key, retention in microseconds. Confirms a row that is there, and locked.
+    pub(crate) select: Arc<str>,
+    /// `$1` key, `$2` retention in microseconds. Confirms a row that is already locked.
     pub(crate) confirm: Arc<str>,
     pub(crate) batch: BatchClaimSql,
 }
@@ -72,7 +67,7 @@ pub struct ClaimSql {
 pub struct BatchClaimSql {
     /// For [`TransactionDialect::claim_rows`].
     pub(crate) insert: Arc<str>,
-    /// Keys. Returns those that are confirmed and have not expired.
+    /// `$1` keys. Returns those that are confirmed and have not expired.
     pub(crate) confirmed: Arc<str>,
 }
 
@@ -86,16 +81,16 @@ pub struct NewRows<'a> {
     pub(crate) span: i64,
 }
 
-/// What a failure means for a transaction.
+/// The effect of an error on a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Undone for the sake of another, or for a lock of its.
+    /// Rolled back by a deadlock, a serialization failure or a busy database.
     Conflict,
-    /// A lock did not come free in time.
+    /// A lock wait timed out.
     LockTimeout,
-    /// The connection is gone, and with it the transaction, unless it was about to be committed.
+    /// The connection was lost. The transaction is rolled back, unless it was committing.
     Lost,
-    /// The server takes no writes, as a former primary after a failover.
+    /// The server is read-only, like a former primary after a failover.
     ReadOnly,
     Other,
 }
@@ -111,7 +106,7 @@ impl Fault {
         }
     }
 
-    /// What an error of anybody's means: the first of its causes that is sqlx's tells.
+    /// Classifies any error by the first sqlx error in its source chain.
     pub(crate) fn behind<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> Self {
         let fault = causes(error).find_map(|error| match error.downcast_ref() {
             Some(error) => Some(Self::of::<DB>(error)),

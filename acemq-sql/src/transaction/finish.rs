@@ -11,16 +11,16 @@ use super::{
 };
 use crate::{database::SqlDatabase, failure::failed, table::Table};
 
-/// Commits what a handler gave back.
+/// Commits the transaction that a handler returned.
 pub(crate) async fn commit<DB: SqlDatabase>(
     hold: TransactionHold<DB>,
     transaction: HandlerTransaction<DB>,
-    doing: impl Fn() -> String,
+    context: impl Fn() -> String,
 ) -> Result<(), CommitError> {
     let misused = |how: &str| {
-        CommitError::RolledBack(Error::new(ErrorKind::Config, format!("{}: {how}", doing())))
+        CommitError::RolledBack(Error::new(ErrorKind::Config, format!("{}: {how}", context())))
     };
-    let Some(mut connection) = hold.given_back(transaction) else {
+    let Some(mut connection) = hold.take_returned(transaction) else {
         return Err(misused("the handler returned the transaction of another message"));
     };
     if connection.depth() > 1 {
@@ -28,8 +28,8 @@ pub(crate) async fn commit<DB: SqlDatabase>(
             "the handler left a savepoint open; commit or drop what `begin` returns",
         ));
     }
-    // The question fails where a statement has failed and PostgreSQL has given the transaction up:
-    // it would answer the COMMIT by rolling back, and call that a success.
+    // This fails if an earlier error has aborted the transaction on PostgreSQL, which would then
+    // roll back on COMMIT and report success.
     match connection.before_commit().await {
         Ok(true) => {}
         Ok(false) => {
@@ -38,15 +38,15 @@ pub(crate) async fn commit<DB: SqlDatabase>(
                  commit; its writes may be partially committed",
             ));
         }
-        Err(cause) => return Err(CommitError::RolledBack(failed(&doing)(cause))),
+        Err(cause) => return Err(CommitError::RolledBack(failed(&context)(cause))),
     }
-    connection.commit().await.map_err(|cause| refused::<DB>(cause, &doing))
+    connection.commit().await.map_err(|cause| commit_error::<DB>(cause, &context))
 }
 
-/// What a commit that failed has left behind.
-pub(crate) fn refused<DB: SqlDatabase>(
+/// Classifies a failed commit as rolled back or of unknown outcome.
+pub(crate) fn commit_error<DB: SqlDatabase>(
     cause: sqlx::Error,
-    doing: impl FnOnce() -> String,
+    context: impl FnOnce() -> String,
 ) -> CommitError {
     let outcome = match Fault::of::<DB>(&cause) {
         Fault::Lost => CommitError::Unknown,
@@ -54,12 +54,12 @@ pub(crate) fn refused<DB: SqlDatabase>(
             CommitError::RolledBack
         }
     };
-    outcome(failed(doing)(cause))
+    outcome(failed(context)(cause))
 }
 
-/// Rolls back what a handler did not give back.
+/// Rolls back the transaction that a handler dropped.
 pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table: &Table) {
-    match hold.dropped() {
+    match hold.take_dropped() {
         Some(connection) => connection.recover().await,
         None => tracing::error!(
             %table,
@@ -69,7 +69,7 @@ pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table:
     }
 }
 
-/// Whether the database has undone or lost a transaction, rather than refused what was done in it.
+/// Whether the transaction failed for a transient reason, unrelated to its statements.
 pub(crate) fn is_conflict<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> bool {
     match Fault::behind::<DB>(error) {
         Fault::Conflict | Fault::LockTimeout | Fault::Lost | Fault::ReadOnly => true,

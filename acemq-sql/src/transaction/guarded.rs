@@ -28,10 +28,9 @@ const DROPPED: &str = "the connection is taken only on drop";
 
 type Scope<DB> = <DialectOf<DB> as TransactionLimits<DB>>::Scope;
 
-/// Goes back to the pool only once its transaction has ended. Dropped before, its statement is
-/// cancelled, it is closed, and the database rolls back: sqlx's own `begin`, cut short, could leave
-/// a transaction open on a connection that goes back, and a statement cut short could leave it out
-/// of step.
+/// Returns to the pool only after its transaction has ended. An earlier drop cancels the running
+/// statement and closes the connection, which rolls back. With sqlx's own transactions,
+/// cancellation could return a connection that is in a transaction or out of sync.
 pub(crate) struct Guarded<DB: SqlDatabase> {
     connection: Option<Pooled<DB>>,
     /// When the work in the transaction is cancelled, if ever.
@@ -72,12 +71,12 @@ impl<DB: SqlDatabase> Guarded<DB> {
         Ok(())
     }
 
-    /// How many transactions are open on it, savepoints being transactions within.
+    /// The nesting depth: 1 in a transaction, plus 1 per savepoint.
     pub(crate) fn depth(&self) -> usize {
         DB::TransactionManager::get_transaction_depth(self)
     }
 
-    /// Asks the database whether the transaction is still open. Only our own statements may follow.
+    /// Checks that the transaction is still open. Only the store's statements may follow.
     pub(crate) async fn before_commit(&mut self) -> sqlx::Result<bool> {
         match (&mut self.connection, &mut self.scope) {
             (Some(connection), Some(scope)) => {
@@ -87,14 +86,14 @@ impl<DB: SqlDatabase> Guarded<DB> {
         }
     }
 
-    /// Where it fails, the connection is closed.
+    /// Closes the connection on failure.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
         DB::TransactionManager::commit(&mut self).await?;
         self.ended = true;
         Ok(())
     }
 
-    /// Where it fails, the connection is closed, and that is a rollback, too.
+    /// Closes the connection on failure, which also rolls back.
     pub(crate) async fn roll_back(mut self) {
         self.ended = self.end().await.is_ok();
     }
@@ -123,7 +122,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
     async fn reset(&mut self) -> sqlx::Result<bool> {
         self.end().await?;
         let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(true) };
-        let statement = Statement::new(&sql.into()).in_one_piece();
+        let statement = Statement::new(&sql.into()).inlined();
         let rows = DialectOf::<DB>::fetch(self, statement).await?;
         Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) != Some(1))
     }

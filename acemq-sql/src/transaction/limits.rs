@@ -1,4 +1,4 @@
-//! How each database ends a transaction whose client has given up or gone silent.
+//! Server-side limits that end a transaction whose client has timed out or is unreachable.
 
 use std::{ops::Range, time::Duration};
 
@@ -15,7 +15,7 @@ pub trait TransactionLimits<DB: sqlx::Database> {
     /// Whether connections cross a network, and so can go silent.
     const IS_REMOTE: bool = true;
 
-    /// What [`begin`](Self::begin) has changed in the session.
+    /// The session changes made by [`begin`](Self::begin).
     type Scope: Send + Sync + 'static;
 
     /// Begins a transaction whose work is cancelled after `timeout`.
@@ -25,18 +25,18 @@ pub trait TransactionLimits<DB: sqlx::Database> {
         timeout: Option<Duration>,
     ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send;
 
-    /// Asks the database whether the transaction is still open.
+    /// Checks that the transaction is still open.
     fn before_commit(
         connection: &mut DB::Connection,
         scope: &mut Self::Scope,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// Whether anything outlasts the end of the transaction.
+    /// Whether any session change outlasts the transaction.
     fn needs_restore(_: &Self::Scope) -> bool {
         false
     }
 
-    /// Undoes what outlasts the end of the transaction.
+    /// Undoes the session changes that outlast the transaction.
     fn restore(
         _: &mut DB::Connection,
         _: &Self::Scope,

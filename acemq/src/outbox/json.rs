@@ -10,15 +10,16 @@ use crate::{
     error::{Error, ErrorKind, Result},
 };
 
-/// Refuses a header that JSON cannot say, naming it.
+/// Rejects a header that JSON cannot represent.
 pub(crate) fn check(headers: &Headers) -> Result<()> {
     for (name, value) in headers {
         if to_json(value).is_none() {
             return Err(Error::new(
                 ErrorKind::Encode,
                 format!(
-                    "create an outbox record: header `{name}` cannot be stored as JSON (bytes, \
-                     timestamp, decimal or non-finite number); send it as text or an integer"
+                    "cannot create an outbox record: header `{name}` cannot be stored as JSON \
+                     (bytes, timestamp, decimal or non-finite number); send it as text or an \
+                     integer"
                 ),
             ));
         }
@@ -26,12 +27,11 @@ pub(crate) fn check(headers: &Headers) -> Result<()> {
     Ok(())
 }
 
-/// The headers as JSON text. What [`check`] refuses becomes null.
+/// Renders headers that have passed [`check`].
 pub(crate) fn render(headers: &Headers) -> String {
     Value::Object(object(headers).unwrap_or_default()).to_string()
 }
 
-/// Headers from JSON text.
 pub(crate) fn parse(text: &str) -> Result<Headers> {
     let value: Value = serde_json::from_str(text)
         .map_err(|cause| Error::new(ErrorKind::Decode, format!("not JSON: {cause}")))?;

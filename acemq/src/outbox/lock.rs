@@ -13,7 +13,7 @@ use tokio_util::{
 pub struct RelayLock {
     lost: CancellationToken,
     release: oneshot::Sender<()>,
-    keeper: AbortOnDropHandle<()>,
+    task: AbortOnDropHandle<()>,
 }
 
 impl RelayLock {
@@ -58,13 +58,13 @@ impl RelayLock {
         let (release, released) = oneshot::channel();
         let held = held(released);
         let lost = CancellationToken::new();
-        let at_the_end: DropGuard = lost.clone().drop_guard();
-        let keeper = tokio::spawn(async move {
-            // Also where it panics.
-            let _at_the_end = at_the_end;
+        let guard: DropGuard = lost.clone().drop_guard();
+        let task = tokio::spawn(async move {
+            // Marks the lock as lost even if the future panics.
+            let _guard = guard;
             held.await;
         });
-        Self { lost, release, keeper: AbortOnDropHandle::new(keeper) }
+        Self { lost, release, task: AbortOnDropHandle::new(task) }
     }
 
     /// Returns whether the lock was lost, so another relay may hold it.
@@ -80,7 +80,7 @@ impl RelayLock {
     pub async fn release(self) {
         // Either fails only if the task has ended, which has dropped the locked resource.
         let _ = self.release.send(());
-        let _ = self.keeper.await;
+        let _ = self.task.await;
     }
 }
 

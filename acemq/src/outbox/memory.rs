@@ -2,23 +2,22 @@
 
 mod rows;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use uuid::Uuid;
 
 use self::rows::Rows;
 use super::{
-    ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxRecord, OutboxSignal,
-    OutboxStore, RecordClaim, RelayLock, StuckRecord,
+    record::OutboxRecord,
+    store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
+    traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
 };
 use crate::{
     error::Result,
-    util::clock::{CENTURY, Clock},
+    util::{
+        clock::{CENTURY, Clock},
+        sync::Mutex,
+    },
 };
 
 const DEFAULT_MAX_ATTEMPTS: u32 = 10;
@@ -56,8 +55,8 @@ pub struct MemoryOutboxStore {
     clock: Clock,
     signal: OutboxSignal,
     rows: Arc<Mutex<Rows>>,
-    /// Whose guard the one active relay has.
-    active: Arc<tokio::sync::Mutex<()>>,
+    /// The leader lock.
+    leader: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MemoryOutboxStore {
@@ -70,7 +69,7 @@ impl MemoryOutboxStore {
             clock: Clock::start(),
             signal: OutboxSignal::new(),
             rows: Arc::default(),
-            active: Arc::default(),
+            leader: Arc::default(),
         }
     }
 
@@ -105,15 +104,11 @@ impl MemoryOutboxStore {
 
     /// Adds all of the records or, after a conflict, none.
     pub(crate) fn add_all(&self, records: &[OutboxRecord]) -> Result<()> {
-        let is_new = self.rows().add_all(records, self.clock.now())?;
+        let is_new = self.rows.lock().add_all(records, self.clock.now())?;
         if is_new {
             self.signal.wake();
         }
         Ok(())
-    }
-
-    fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -132,7 +127,7 @@ impl Clone for MemoryOutboxStore {
             clock: self.clock,
             signal: self.signal.clone(),
             rows: Arc::clone(&self.rows),
-            active: Arc::clone(&self.active),
+            leader: Arc::clone(&self.leader),
         }
     }
 }
@@ -154,10 +149,10 @@ impl OutboxStore for MemoryOutboxStore {
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let now = self.clock.now();
         let token = format!("{}/{}", self.name, Uuid::new_v4().simple());
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let mut bytes = 0;
         let mut claimed = Vec::new();
-        for id in rows.on_offer(request, now) {
+        for id in rows.claimable_ids(request, now) {
             let Some(row) = rows.by_id.get_mut(&id) else { continue };
             bytes += row.record.body().len() as u64;
             if bytes > request.bytes && !claimed.is_empty() {
@@ -175,8 +170,8 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
-        let active = Arc::clone(&self.active).lock_owned();
-        let Ok(guard) = tokio::time::timeout(wait, active).await else { return Ok(None) };
+        let leader = Arc::clone(&self.leader).lock_owned();
+        let Ok(guard) = tokio::time::timeout(wait, leader).await else { return Ok(None) };
         Ok(Some(RelayLock::new(async move {
             let _guard = guard;
             std::future::pending().await
@@ -185,40 +180,40 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn mark_published(&self, claims: &[RecordClaim]) -> Result<()> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         for claim in claims {
             let Some(row) = rows.by_id.get_mut(claim.id()) else { continue };
             row.published_at.get_or_insert(now);
             row.unlock();
-            let place = row.place();
-            rows.waiting.remove(&place);
-            rows.exhausted.remove(&place);
+            let sort_key = row.sort_key();
+            rows.waiting.remove(&sort_key);
+            rows.exhausted.remove(&sort_key);
         }
         Ok(())
     }
 
     async fn mark_failed(&self, failures: &[FailedRecord]) -> Result<()> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         for failure in failures {
-            let Some(row) = rows.held(&failure.claim) else { continue };
+            let Some(row) = rows.claimed_by(&failure.claim) else { continue };
             row.attempts = row.attempts.saturating_add(1);
             row.last_error = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
             row.locked_by = None;
             row.locked_until = Some(now + failure.retry_after.min(CENTURY));
             if row.attempts >= self.max_attempts {
-                let place = row.place();
-                rows.waiting.remove(&place);
-                rows.exhausted.insert(place);
+                let sort_key = row.sort_key();
+                rows.waiting.remove(&sort_key);
+                rows.exhausted.insert(sort_key);
             }
         }
         Ok(())
     }
 
     async fn give_back(&self, claims: &[RecordClaim]) -> Result<()> {
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         for claim in claims {
-            if let Some(row) = rows.held(claim) {
+            if let Some(row) = rows.claimed_by(claim) {
                 row.unlock();
             }
         }
@@ -227,9 +222,9 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> Result<()> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         for claim in claims {
-            if let Some(row) = rows.held(claim) {
+            if let Some(row) = rows.claimed_by(claim) {
                 row.locked_until = Some(now + lease.min(CENTURY));
             }
         }
@@ -237,13 +232,13 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn pending_count(&self) -> Result<u64> {
-        let rows = self.rows();
+        let rows = self.rows.lock();
         Ok((rows.waiting.len() + rows.exhausted.len()) as u64)
     }
 
     async fn counts(&self) -> Result<OutboxCounts> {
         let now = self.clock.now();
-        let rows = self.rows();
+        let rows = self.rows.lock();
         let claimed = rows.waiting.iter().filter_map(|(_, id)| rows.by_id.get(id));
         let claimed = claimed.filter(|row| row.is_claimed(now)).count() as u64;
         let oldest = [rows.waiting.first(), rows.exhausted.first()].into_iter().flatten().min();
@@ -251,12 +246,13 @@ impl OutboxStore for MemoryOutboxStore {
             waiting: rows.waiting.len() as u64 - claimed,
             claimed,
             exhausted: rows.exhausted.len() as u64,
-            oldest: oldest.map(|(made, _)| now.duration_since(*made).unwrap_or_default()),
+            oldest: oldest
+                .map(|(created_at, _)| now.duration_since(*created_at).unwrap_or_default()),
         })
     }
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {
-        let rows = self.rows();
+        let rows = self.rows.lock();
         let stuck = rows.exhausted.iter().filter_map(|(_, id)| rows.by_id.get(id)).map(|row| {
             let record = &row.record;
             let mut stuck = StuckRecord::new(
@@ -273,14 +269,14 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn retry(&self, id: &str) -> Result<bool> {
-        let retried = self.rows().retry(id);
+        let retried = self.rows.lock().retry(id);
         self.signal.wake();
         Ok(retried)
     }
 
     async fn retry_all(&self) -> Result<u64> {
         let retried = {
-            let mut rows = self.rows();
+            let mut rows = self.rows.lock();
             let ids: Vec<String> = rows.exhausted.iter().map(|(_, id)| id.clone()).collect();
             ids.iter().filter(|id| rows.retry(id)).count() as u64
         };
@@ -290,25 +286,25 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn discard(&self, id: &str) -> Result<Discard> {
         let now = self.clock.now();
-        let mut rows = self.rows();
-        let place = match rows.by_id.get(id).filter(|row| row.published_at.is_none()) {
+        let mut rows = self.rows.lock();
+        let sort_key = match rows.by_id.get(id).filter(|row| row.published_at.is_none()) {
             None => return Ok(Discard::NotFound),
             Some(row) if row.is_claimed(now) => return Ok(Discard::Claimed),
-            Some(row) => row.place(),
+            Some(row) => row.sort_key(),
         };
-        rows.waiting.remove(&place);
-        rows.exhausted.remove(&place);
+        rows.waiting.remove(&sort_key);
+        rows.exhausted.remove(&sort_key);
         rows.by_id.remove(id);
         Ok(Discard::Removed)
     }
 
     async fn purge_published(&self, older_than: Duration) -> Result<u64> {
         let now = self.clock.now();
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let before = rows.by_id.len();
         rows.by_id.retain(|_, row| {
             row.published_at.is_none_or(|at| {
-                // A clock that was set back has no age to offer.
+                // The age is zero if the clock was set back.
                 now.duration_since(at).unwrap_or_default() < older_than
             })
         });
@@ -317,7 +313,7 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn other_relays(&self) -> Result<Vec<String>> {
         let now = self.clock.now();
-        let rows = self.rows();
+        let rows = self.rows.lock();
         let holders: BTreeSet<&str> = rows
             .by_id
             .values()

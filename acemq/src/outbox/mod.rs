@@ -31,7 +31,6 @@
 //! [`RelayOrder`] describes the ordering guarantees. [`Maintenance`](crate::Maintenance) purges
 //! published records. To support another database, see [`store`].
 
-mod contract;
 mod erased;
 mod json;
 mod lock;
@@ -39,20 +38,19 @@ mod memory;
 mod order;
 mod record;
 mod relay;
-mod request;
 mod signal;
 pub mod store;
+mod traits;
 
-pub(crate) use self::erased::ErasedOutboxStore;
 #[doc(hidden)]
 pub use self::store::{
     ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock, StoredRecord,
 };
 pub use self::{
-    contract::{Discard, OutboxCounts, OutboxStore, StuckRecord},
     erased::SharedOutboxStore,
     memory::MemoryOutboxStore,
     order::RelayOrder,
     record::OutboxRecord,
     relay::{OutboxRelay, OutboxRelayBuilder, RelayState},
+    traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
 };

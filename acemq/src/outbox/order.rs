@@ -27,8 +27,8 @@ pub enum RelayOrder {
 }
 
 impl RelayOrder {
-    /// Whether one relay has to be alone.
-    pub(crate) fn is_kept(self) -> bool {
+    /// Whether the mode preserves order, and so needs the leader lock.
+    pub(crate) fn is_ordered(self) -> bool {
         self != Self::Relaxed
     }
 }

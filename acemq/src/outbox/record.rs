@@ -16,9 +16,9 @@ use crate::{
     transport::{Outgoing, Properties},
 };
 
-/// The longest id in bytes; the column is that wide.
+/// The width of the id column, in bytes.
 const MAX_ID: usize = 64;
-/// The longest exchange name, routing key and content type in bytes, on the wire and in the table.
+/// The limit of an AMQP short string and of its column, in bytes.
 const MAX_SHORT: usize = 255;
 /// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
 /// that does not know it publishes it, and consumers ignore it as a reserved header.
@@ -56,7 +56,7 @@ impl PartialEq for OutboxRecord {
 
 /// A row of the outbox table, for [`OutboxRecord::from_stored`].
 #[derive(Clone, Debug)]
-#[expect(clippy::exhaustive_structs, reason = "the columns of the family's table")]
+#[expect(clippy::exhaustive_structs, reason = "the columns of the shared table")]
 pub struct StoredRecord {
     /// `id`: the message id.
     pub id: String,
@@ -114,15 +114,16 @@ impl OutboxRecord {
         if record.id.is_empty() {
             return Err(Error::new(
                 ErrorKind::Encode,
-                "create an outbox record: the message id is empty; leave it unset or give one",
+                "cannot create an outbox record: the message id is empty; leave it unset or give \
+                 one",
             ));
         }
         if envelope.reply_to().is_some() {
             return Err(Error::new(
                 ErrorKind::Encode,
                 format!(
-                    "create outbox record {}: the outbox cannot store a reply address; publish \
-                     requests directly",
+                    "cannot create outbox record {}: the outbox cannot store a reply address; \
+                     publish requests directly",
                     record.id
                 ),
             ));
@@ -133,12 +134,13 @@ impl OutboxRecord {
             ("routing key", &record.routing_key, MAX_SHORT),
             ("content type", &record.content_type, MAX_SHORT),
         ];
-        for (what, value, limit) in limits {
+        for (field, value, limit) in limits {
             if value.len() > limit {
                 return Err(Error::new(
                     ErrorKind::TooLarge,
                     format!(
-                        "create outbox record {}: the {what} is {} bytes, over the limit of {limit}",
+                        "cannot create outbox record {}: the {field} is {} bytes, over the limit \
+                         of {limit}",
                         record.id,
                         value.len()
                     ),
@@ -149,7 +151,8 @@ impl OutboxRecord {
                 return Err(Error::new(
                     ErrorKind::Encode,
                     format!(
-                        "create outbox record {:?}: the {what} contains U+0000, which SQL text cannot store",
+                        "cannot create outbox record {:?}: the {field} contains U+0000, which SQL \
+                         text cannot store",
                         record.id
                     ),
                 ));
@@ -169,7 +172,7 @@ impl OutboxRecord {
         let headers = json::parse(&stored.headers).map_err(|error| {
             Error::new(
                 ErrorKind::Decode,
-                format!("read the headers of outbox record {}: {error}", stored.id),
+                format!("cannot read the headers of outbox record {}: {error}", stored.id),
             )
             .with_message_id(&stored.id)
         })?;
@@ -261,7 +264,7 @@ impl OutboxRecord {
             return Ok(());
         }
         let text = format!(
-            "add record {} ({added}): the outbox already has that id for another message \
+            "cannot add record {} ({added}): the outbox already has that id for another message \
              ({stored}); give each message its own id",
             self.id
         );
@@ -271,7 +274,7 @@ impl OutboxRecord {
             .with_routing_key(&self.routing_key))
     }
 
-    /// The record as a store holds it, with its time fixed.
+    /// Fixes the record's time, as a store does when it adds the record.
     pub(super) fn stored_at(self, created_at: SystemTime) -> Self {
         Self { created_at, has_explicit_time: true, ..self }
     }
@@ -282,13 +285,13 @@ impl OutboxRecord {
         self
     }
 
-    /// With that header in place of one of that name.
+    /// Inserts or replaces a header.
     pub(crate) fn with_header(mut self, name: &str, value: &str) -> Self {
         self.headers.insert(name.to_owned(), value.into());
         self
     }
 
-    /// The message as it goes to the broker: the same as one published directly.
+    /// Builds the same message as a direct publish would.
     pub(crate) fn into_outgoing(mut self) -> Outgoing {
         let mandatory = self.headers.remove(ALLOW_UNROUTABLE) != Some(HeaderValue::Bool(true));
         Outgoing {
@@ -307,7 +310,7 @@ impl OutboxRecord {
     }
 }
 
-/// What two records with one id must share to be the same message.
+/// The fields that two records with one id must share to be the same message.
 #[derive(PartialEq)]
 struct Identity<'a> {
     exchange: &'a str,
@@ -330,10 +333,9 @@ impl fmt::Display for Identity<'_> {
     }
 }
 
-/// Now, in whole microseconds (as databases keep them), and later than every earlier answer.
+/// The current time in whole microseconds, as databases store it. Strictly increasing.
 fn next_created_at() -> SystemTime {
-    // The order of records is the process's, not one object's: two publishers may write into one
-    // transaction. This is the one value that the whole process shares.
+    // Process-wide, because two publishers may add records to one transaction.
     static LAST: AtomicI64 = AtomicI64::new(0);
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)

@@ -2,44 +2,41 @@
 //!
 //! The relay publishes first and marks afterwards. A crash in between causes a duplicate with the
 //! same id; the reverse order would lose the message.
+//!
+//! - `task` is the background loop, and `engine` holds what it shares with `drain` and `close`.
+//! - `batch` publishes the records of one claim, and `outcome` classifies each result.
+//! - `marks` keeps the results until the store has accepted them.
 
-mod component;
-mod fate;
-mod hold;
-mod notes;
-mod pass;
-mod send;
-mod state;
-mod stuck;
+mod batch;
+mod engine;
+mod marks;
+mod outcome;
+mod status;
 mod task;
-mod troubles;
-mod turns;
 
 use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use tokio::{sync::watch, time::Instant};
 
-pub use self::state::RelayState;
+pub use self::status::RelayState;
 use self::{
-    notes::Notes,
-    task::{Core, FIRST_LOOK},
+    engine::{OnError, Relay, Settings},
+    task::MIN_POLL_INTERVAL,
 };
-use super::{ClaimRequest, OutboxStore, RelayOrder, SharedOutboxStore};
+use super::{erased::SharedOutboxStore, order::RelayOrder, traits::OutboxStore};
 use crate::{
     connection::Client,
     error::{Error, Result},
-    runtime::{Component as _, Lifecycle, Phase},
+    runtime::{Component as _, Phase},
     util::clock::CENTURY,
 };
-
-type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 
 /// Publishes outbox records and marks them once the broker has routed and confirmed them.
 ///
@@ -65,7 +62,7 @@ type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 /// another relay claims its records when their lease expires.
 #[must_use = "dropping a relay stops it"]
 pub struct OutboxRelay {
-    core: Arc<Core>,
+    relay: Arc<Relay>,
     started: AtomicBool,
 }
 
@@ -76,23 +73,6 @@ pub struct OutboxRelayBuilder {
     store: SharedOutboxStore,
     settings: Settings,
     on_error: Option<OnError>,
-}
-
-#[derive(Debug)]
-struct Settings {
-    name: Arc<str>,
-    batch: usize,
-    batch_bytes: u64,
-    poll: Duration,
-    lease: Duration,
-    max_batches: usize,
-    order: RelayOrder,
-}
-
-impl Settings {
-    fn request(&self) -> ClaimRequest {
-        ClaimRequest::new(self.batch, self.lease).bytes(self.batch_bytes).order(self.order)
-    }
 }
 
 impl OutboxRelayBuilder {
@@ -130,7 +110,7 @@ impl OutboxRelayBuilder {
 
     /// Sets the polling interval of an idle relay. Default 1 second, at least 1 ms.
     pub fn poll(mut self, interval: Duration) -> Self {
-        self.settings.poll = interval.max(FIRST_LOOK);
+        self.settings.poll = interval.max(MIN_POLL_INTERVAL);
         self
     }
 
@@ -156,25 +136,11 @@ impl OutboxRelayBuilder {
 
     /// Builds the relay without starting it, for draining on demand.
     pub fn build(self) -> OutboxRelay {
-        let core = Arc::new(Core {
-            signal: self.store.0.signal(),
-            store: self.store.0,
-            client: self.client,
-            notes: Notes::new(self.settings.lease),
-            settings: self.settings,
-            on_error: self.on_error,
-            sending: false.into(),
-            published: AtomicU64::new(0),
-            failed: AtomicU64::new(0),
-            lag: AtomicU64::new(0),
-            stuck: watch::Sender::new(None),
-            state: watch::Sender::new(RelayState::Stopped),
-            lifecycle: Lifecycle::default(),
-        });
-        if !core.client.register(Phase::Producers, &core) {
-            core.lifecycle.closing.cancel();
+        let relay = Arc::new(Relay::new(self.client, self.store.0, self.settings, self.on_error));
+        if !relay.client.register(Phase::Producers, &relay) {
+            relay.lifecycle.closing.cancel();
         }
-        OutboxRelay { core, started: AtomicBool::new(false) }
+        OutboxRelay { relay, started: AtomicBool::new(false) }
     }
 
     /// Builds and starts the relay. Must be called within a tokio runtime.
@@ -207,14 +173,14 @@ impl OutboxRelay {
     /// Starts publishing in the background, unless already started. Must be called within a tokio
     /// runtime.
     pub fn start(&self) {
-        if self.core.lifecycle.is_closing() || self.started.swap(true, Ordering::Relaxed) {
+        if self.relay.lifecycle.is_closing() || self.started.swap(true, Ordering::Relaxed) {
             return;
         }
-        self.core.turn_to(RelayState::Starting);
-        let (core, ended) = (Arc::clone(&self.core), Arc::clone(&self.core));
+        self.relay.status.set_state(RelayState::Starting);
+        let (relay, ended) = (Arc::clone(&self.relay), Arc::clone(&self.relay));
         // A batch that outlasts the deadline is published again when its lease expires.
-        let task = async move { core.lifecycle.until_deadline(core.run()).await };
-        self.core.lifecycle.spawn(task, move || ended.turn_to(RelayState::Stopped));
+        let task = async move { relay.lifecycle.until_deadline(task::run(&relay)).await };
+        self.relay.lifecycle.spawn(task, move || ended.status.set_state(RelayState::Stopped));
     }
 
     /// Publishes one batch and returns the number of records published.
@@ -231,7 +197,7 @@ impl OutboxRelay {
     /// Records already sent are still delivered. Unconfirmed records are republished with the same
     /// id after their lease expires.
     pub async fn drain_once(&self) -> Result<usize> {
-        self.core.drain(1).await
+        self.relay.drain(1).await
     }
 
     /// Publishes up to [`max_batches`](OutboxRelayBuilder::max_batches) batches and returns the
@@ -243,26 +209,26 @@ impl OutboxRelay {
     /// # Cancellation
     /// See [`drain_once`](Self::drain_once).
     pub async fn drain(&self) -> Result<usize> {
-        self.core.drain(self.core.settings.max_batches).await
+        self.relay.drain(self.relay.settings.max_batches).await
     }
 
     /// How many records this relay has published.
     #[must_use]
     pub fn published(&self) -> u64 {
-        self.core.published.load(Ordering::Relaxed)
+        self.relay.status.published.load(Ordering::Relaxed)
     }
 
     /// How many publish attempts have failed, excluding broker and store outages.
     #[must_use]
     pub fn failed(&self) -> u64 {
-        self.core.failed.load(Ordering::Relaxed)
+        self.relay.status.failed.load(Ordering::Relaxed)
     }
 
     /// Returns whether the background task is running, even if its [`state`](Self::state) is
     /// failing.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.core.is_running()
+        self.relay.status.is_running()
     }
 
     /// Returns the current state. The relay stays [`Active`](RelayState::Active) when individual
@@ -270,13 +236,13 @@ impl OutboxRelay {
     /// for those.
     #[must_use]
     pub fn state(&self) -> RelayState {
-        self.core.state.borrow().clone()
+        self.relay.status.state.borrow().clone()
     }
 
     /// Subscribes to state changes.
     #[must_use]
     pub fn states(&self) -> watch::Receiver<RelayState> {
-        self.core.state.subscribe()
+        self.relay.status.state.subscribe()
     }
 
     /// Finishes the batch in flight and stops, within the client's drain timeout. Can be called
@@ -292,21 +258,21 @@ impl OutboxRelay {
     /// # Cancellation
     /// Shutdown continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
-        self.core.shutdown(Instant::now() + self.core.client.options().drain_timeout).await
+        self.relay.shutdown(Instant::now() + self.relay.client.options().drain_timeout).await
     }
 }
 
 impl Drop for OutboxRelay {
     fn drop(&mut self) {
-        self.core.lifecycle.warn_if_running("outbox relay", &self.core.settings.name);
-        self.core.lifecycle.stop();
+        self.relay.lifecycle.warn_if_running("outbox relay", &self.relay.settings.name);
+        self.relay.lifecycle.stop();
     }
 }
 
 impl fmt::Debug for OutboxRelay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OutboxRelay")
-            .field("settings", &self.core.settings)
+            .field("settings", &self.relay.settings)
             .field("published", &self.published())
             .field("failed", &self.failed())
             .field("state", &self.state())

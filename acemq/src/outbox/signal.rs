@@ -4,14 +4,13 @@
 //! relay. The relay then polls with exponential backoff until it sees the id or reaches its poll
 //! interval.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashSet, sync::Arc};
 
 use tokio::sync::Notify;
 
-/// The most ids that are awaited one by one; beyond that the relay is busy anyway.
+use crate::util::sync::Mutex;
+
+/// Further ids are not tracked, because the relay is then busy anyway.
 const MAX_ARMED: usize = 10_000;
 
 /// Notifies a relay of new records in its store. Cheap to clone.
@@ -34,7 +33,7 @@ impl OutboxSignal {
     /// Announces a record whose transaction may commit soon.
     pub fn arm(&self, id: &str) {
         {
-            let mut armed = self.armed();
+            let mut armed = self.0.armed.lock();
             if armed.len() < MAX_ARMED {
                 armed.insert(id.to_owned());
             }
@@ -47,28 +46,22 @@ impl OutboxSignal {
         self.0.changed.notify_one();
     }
 
-    /// Waits for the next [`arm`](Self::arm) or [`wake`](Self::wake), also one that came before.
+    /// Waits for an [`arm`](Self::arm) or [`wake`](Self::wake), including one before this call.
     pub(crate) async fn changed(&self) {
         self.0.changed.notified().await;
     }
 
-    /// Whether a record is still awaited.
+    /// Whether an announced record has not been claimed yet.
     pub(crate) fn is_armed(&self) -> bool {
-        !self.armed().is_empty()
+        !self.0.armed.lock().is_empty()
     }
 
-    /// Takes a record that was seen off the list.
-    pub(crate) fn seen(&self, id: &str) {
-        self.armed().remove(id);
+    pub(crate) fn disarm(&self, id: &str) {
+        self.0.armed.lock().remove(id);
     }
 
-    /// Gives up on what is still awaited: rolled back, or taken by another relay.
-    pub(crate) fn forget(&self) {
-        self.armed().clear();
-    }
-
-    fn armed(&self) -> std::sync::MutexGuard<'_, HashSet<String>> {
-        self.0.armed.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn disarm_all(&self) {
+        self.0.armed.lock().clear();
     }
 }
 
@@ -92,12 +85,12 @@ mod tests {
         assert!(!signal.is_armed());
         signal.arm("a");
         signal.arm("b");
-        signal.seen("a");
+        signal.disarm("a");
         assert!(signal.is_armed());
-        signal.seen("b");
+        signal.disarm("b");
         assert!(!signal.is_armed());
         signal.arm("rolled back");
-        signal.forget();
+        signal.disarm_all();
         assert!(!signal.is_armed());
     }
 
@@ -107,6 +100,6 @@ mod tests {
         for n in 0..MAX_ARMED + 10 {
             signal.arm(&n.to_string());
         }
-        assert_eq!(signal.armed().len(), MAX_ARMED);
+        assert_eq!(signal.0.armed.lock().len(), MAX_ARMED);
     }
 }

@@ -49,15 +49,24 @@ pub(crate) fn bounded<T, F: Future<Output = Result<T>>>(
 }
 
 /// Like [`bounded`], with the `action` that its errors name.
-pub(crate) async fn bounded_as<T, F: Future<Output = Result<T>>>(
+pub(crate) fn bounded_as<T, F: Future<Output = Result<T>>>(
+    action: &str,
+    call: impl FnOnce() -> F,
+) -> impl Future<Output = Result<T>> {
+    bounded_by(TIMEOUT, action, call)
+}
+
+/// Like [`bounded_as`], with another `timeout`.
+pub(crate) async fn bounded_by<T, F: Future<Output = Result<T>>>(
+    timeout: Duration,
     action: &str,
     call: impl FnOnce() -> F,
 ) -> Result<T> {
     let failed = |how: &str| Error::new(ErrorKind::Store, format!("{action}: {how}"));
     let call = AssertUnwindSafe(async { call().await }).catch_unwind();
-    match tokio::time::timeout(TIMEOUT, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(Ok(result)) => result,
         Ok(Err(_)) => Err(failed("the store panicked")),
-        Err(_) => Err(failed(&format!("no response within {TIMEOUT:?}"))),
+        Err(_) => Err(failed(&format!("no response within {timeout:?}"))),
     }
 }

@@ -22,7 +22,7 @@ const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
 /// How often a running statement checks that its client is still connected, in milliseconds.
 const CONNECTION_CHECK: (&str, u64) = ("client_connection_check_interval", 250);
 
-/// Detects a vanished host after 30 seconds. A live one answers, however slow its handler is.
+/// Detects a dead host after 30 seconds. A slow handler does not affect keepalives.
 const KEEPALIVE: [(&str, u64); 3] =
     [("tcp_keepalives_idle", 15), ("tcp_keepalives_interval", 5), ("tcp_keepalives_count", 3)];
 
@@ -71,7 +71,7 @@ impl TransactionLimits<Postgres> for PostgresDialect {
     async fn may_be_running(pool: &PgPool, sent: Range<Instant>) -> bool {
         let running = on_extra_connection(pool, async |connection| {
             let (from, to) = (micros(sent.start.elapsed()), micros(sent.end.elapsed()));
-            let count = Statement::new(&RUNNING.into()).in_one_piece().integer(from).integer(to);
+            let count = Statement::new(&RUNNING.into()).inlined().integer(from).integer(to);
             let rows = Self::fetch(connection, count).await?;
             Ok(rows.first().and_then(|row| Self::integer(row, 0)) != Some(0))
         });
@@ -96,7 +96,7 @@ fn begin_sql(settings: &[(String, u64)], timeout: Option<Duration>) -> String {
 
 /// Reads the settings that this server supports.
 async fn read_settings(connection: &mut PgConnection) -> sqlx::Result<Vec<(String, u64)>> {
-    let statement = |sql: String| Statement::new(&sql.into()).in_one_piece();
+    let statement = |sql: String| Statement::new(&sql.into()).inlined();
     let mut names = vec![IDLE_TIMEOUT];
     names.extend(KEEPALIVE.map(|(name, _)| name));
     // It needs PostgreSQL 14, and some operating systems reject it.

@@ -5,15 +5,21 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::super::{ClaimRequest, OutboxRecord, RecordClaim, RelayOrder};
-use crate::error::Result;
+use crate::{
+    error::Result,
+    outbox::{
+        order::RelayOrder,
+        record::OutboxRecord,
+        store::{ClaimRequest, RecordClaim},
+    },
+};
 
 #[derive(Default)]
 pub(super) struct Rows {
     pub(super) by_id: HashMap<String, Row>,
-    /// What is neither published nor exhausted, in the order it goes out.
+    /// The unpublished records with attempts left, in publishing order.
     pub(super) waiting: BTreeSet<(SystemTime, String)>,
-    /// What has used up its attempts.
+    /// The records with no attempts left.
     pub(super) exhausted: BTreeSet<(SystemTime, String)>,
     /// The last time given to a record. Times must increase even if the clock is paused.
     last_added: Option<SystemTime>,
@@ -56,7 +62,7 @@ impl Rows {
                 locked_by: None,
                 locked_until: None,
             };
-            self.waiting.insert(row.place());
+            self.waiting.insert(row.sort_key());
             self.by_id.insert(record.id().to_owned(), row);
         }
         Ok(!new.is_empty())
@@ -67,8 +73,8 @@ impl Rows {
         *self.last_added.insert(next)
     }
 
-    /// The records that may be handed out now, oldest first.
-    pub(super) fn on_offer(&self, request: ClaimRequest, now: SystemTime) -> Vec<String> {
+    /// The ids that a claim may take now, oldest first.
+    pub(super) fn claimable_ids(&self, request: ClaimRequest, now: SystemTime) -> Vec<String> {
         if request.order == RelayOrder::Relaxed {
             let free = self
                 .waiting
@@ -76,13 +82,13 @@ impl Rows {
                 .filter(|(_, id)| self.by_id.get(id).is_some_and(|row| row.is_free(now)));
             return free.map(|(_, id)| id.clone()).take(request.records).collect();
         }
-        let mut held_up = HashSet::new();
-        let mut offered = Vec::new();
-        for place in self.waiting.union(&self.exhausted) {
-            if offered.len() == request.records {
+        let mut blocked = HashSet::new();
+        let mut ids = Vec::new();
+        for sort_key in self.waiting.union(&self.exhausted) {
+            if ids.len() == request.records {
                 break;
             }
-            let Some(row) = self.by_id.get(&place.1) else { continue };
+            let Some(row) = self.by_id.get(&sort_key.1) else { continue };
             let record = &row.record;
             let key = match request.order {
                 RelayOrder::Strict => ("", ""),
@@ -90,33 +96,33 @@ impl Rows {
                     (record.exchange(), record.routing_key())
                 }
             };
-            if held_up.contains(&key) {
+            if blocked.contains(&key) {
                 continue;
             }
-            if row.is_free(now) && !self.exhausted.contains(place) {
-                offered.push(place.1.clone());
+            if row.is_free(now) && !self.exhausted.contains(sort_key) {
+                ids.push(sort_key.1.clone());
             } else {
-                held_up.insert(key);
+                blocked.insert(key);
             }
         }
-        offered
+        ids
     }
 
-    /// Gives an exhausted record new attempts.
+    /// Resets the attempts of an exhausted record.
     pub(super) fn retry(&mut self, id: &str) -> bool {
         let Some(row) = self.by_id.get_mut(id) else { return false };
-        let place = row.place();
-        if !self.exhausted.remove(&place) {
+        let sort_key = row.sort_key();
+        if !self.exhausted.remove(&sort_key) {
             return false;
         }
         row.attempts = 0;
         row.unlock();
-        self.waiting.insert(place);
+        self.waiting.insert(sort_key);
         true
     }
 
-    /// The row of a claim that still holds it.
-    pub(super) fn held(&mut self, claim: &RecordClaim) -> Option<&mut Row> {
+    /// The claim's row, if it is unpublished and the fencing token matches.
+    pub(super) fn claimed_by(&mut self, claim: &RecordClaim) -> Option<&mut Row> {
         self.by_id.get_mut(claim.id()).filter(|row| {
             row.published_at.is_none() && row.locked_by.as_deref() == Some(claim.token())
         })
@@ -137,7 +143,7 @@ impl Row {
         self.locked_until = None;
     }
 
-    pub(super) fn place(&self) -> (SystemTime, String) {
+    pub(super) fn sort_key(&self) -> (SystemTime, String) {
         (self.record.created_at(), self.record.id().to_owned())
     }
 }

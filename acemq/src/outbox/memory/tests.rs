@@ -143,7 +143,7 @@ async fn adding_wakes_whoever_waits_for_the_signal() {
     tokio::time::timeout(LEASE, signal.changed()).await.unwrap();
 }
 
-/// What a user's store looks like that has only the three required methods.
+/// A custom store with only the three required methods.
 struct Minimal(MemoryOutboxStore);
 
 impl OutboxStore for Minimal {
@@ -191,8 +191,7 @@ async fn the_shared_wrapper_forwards_every_method() {
     assert!(store.signal().is_some());
 }
 
-/// What a store of another kind answers is a default of the trait's; a wrapper must not fall back
-/// to it.
+/// A wrapper must forward every method instead of using the trait's default.
 // promise: OB-13
 #[tokio::test(start_paused = true)]
 async fn records_are_counted_retried_and_discarded_also_through_the_shared_store() {

@@ -1,271 +1,270 @@
-//! The relay loop: claim, publish, mark, wait.
+//! The relay's background task. [`RelayTask::run_once`] shows the stages of one pass.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{panic::AssertUnwindSafe, sync::atomic::Ordering, time::Duration};
 
 use futures_util::FutureExt;
-use tokio::{sync::watch, time::Instant};
+use tokio::time::{Instant, sleep};
 
 use super::{
-    super::{ErasedOutboxStore, OutboxSignal, RelayLock},
-    OnError, RelayState, Settings,
-    notes::{Notes, in_time},
-    pass::Batch,
-    stuck::StuckCheck,
-    troubles::Troubles,
+    batch::Batch,
+    engine::Relay,
+    marks::call_store,
+    status::{FailureBackoff, MAX_STUCK, RelayState},
 };
 use crate::{
-    connection::{Client, ConnectionState},
+    connection::ConnectionState,
     error::{Error, ErrorKind, Result},
-    runtime::Lifecycle,
+    outbox::lock::RelayLock,
+    runtime::store_call,
 };
 
-/// The first look after a record was armed; each next one waits twice as long, up to the poll
-/// interval.
-pub(super) const FIRST_LOOK: Duration = Duration::from_millis(1);
+/// The first poll delay after a record is armed. It doubles up to the configured interval.
+pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// How long one question for the lock of the active relay waits for it.
-const STAND_BY: Duration = Duration::from_secs(10);
+/// How long one attempt of a standby waits for the leader lock.
+const STANDBY_WAIT: Duration = Duration::from_secs(10);
 
-/// How often the relay looks for other relays on its table.
-const LOOK_FOR_OTHERS: Duration = Duration::from_secs(60);
+/// How often the relay lists other relays and stuck records. Both may scan the backlog.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The longest pause after a store error, which bounds the recovery from a database failover.
-const LONGEST_STORE_PAUSE: Duration = Duration::from_secs(5);
+/// Caps the backoff after a store error, to recover quickly from a database failover.
+const MAX_STORE_BACKOFF: Duration = Duration::from_secs(5);
 
-pub(super) struct Core {
-    pub(super) client: Client,
-    pub(super) store: Arc<dyn ErasedOutboxStore>,
-    pub(super) signal: Option<OutboxSignal>,
-    pub(super) settings: Settings,
-    pub(super) on_error: Option<OnError>,
-    pub(super) notes: Notes,
-    /// Whether a batch is being published.
-    pub(super) sending: AtomicBool,
-    pub(super) published: AtomicU64,
-    pub(super) failed: AtomicU64,
-    /// How many milliseconds the record had waited that went out last; 0 once none was left.
-    pub(super) lag: AtomicU64,
-    /// Which records were stuck at the last look, in words.
-    pub(super) stuck: watch::Sender<Option<String>>,
-    pub(super) state: watch::Sender<RelayState>,
-    pub(super) lifecycle: Lifecycle,
+/// Runs the relay and its store's listener until the relay closes.
+pub(super) async fn run(relay: &Relay) {
+    let listening = async {
+        // The relay keeps polling if the listener returns or panics.
+        let _ = AssertUnwindSafe(relay.store.listen()).catch_unwind().await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = RelayTask::new(relay).run() => {}
+        () = listening => {}
+    }
 }
 
-/// What a started relay has at hand.
-#[derive(Default)]
-pub(super) struct Hand {
-    /// What was claimed while the batch before it was published.
-    pub(super) next: Option<Batch>,
-    pub(super) lock: Option<RelayLock>,
-    /// Another relay has the lock.
-    stands_by: bool,
+struct RelayTask<'a> {
+    relay: &'a Relay,
+    /// Claimed while the previous batch was being published.
+    prefetched: Option<Batch>,
+    lock: Option<RelayLock>,
+    /// Whether another relay holds the leader lock.
+    is_standby: bool,
+    backoff: FailureBackoff,
+    next_relay_check: Instant,
+    next_stuck_check: Instant,
+    has_checked_stuck: bool,
 }
 
-impl Core {
-    pub(super) async fn run(&self) {
-        let listening = async {
-            // A store that has nothing to listen to ends at once, and one of the user's own may
-            // panic; the relay does neither.
-            let _ = AssertUnwindSafe(self.store.listen()).catch_unwind().await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            () = self.work() => {}
-            () = listening => {}
+impl<'a> RelayTask<'a> {
+    fn new(relay: &'a Relay) -> Self {
+        Self {
+            relay,
+            prefetched: None,
+            lock: None,
+            is_standby: false,
+            backoff: FailureBackoff::new(relay.settings.poll),
+            next_relay_check: Instant::now(),
+            next_stuck_check: Instant::now() + CHECK_INTERVAL,
+            has_checked_stuck: false,
         }
     }
 
-    async fn work(&self) {
-        let mut hand = Hand::default();
-        let mut look = self.settings.poll;
-        let mut troubles = Troubles::new(self.settings.poll);
-        let mut look_for_others = Instant::now();
-        let mut stuck = StuckCheck::new();
-        while !self.lifecycle.is_closing() {
-            if Instant::now() >= look_for_others {
-                look_for_others = Instant::now() + LOOK_FOR_OTHERS;
-                let _ = tokio::time::timeout(LOOK_FOR_OTHERS, self.look_for_others()).await;
-            }
-            // A store of the user's own that panics is a store that failed.
-            let passed = AssertUnwindSafe(self.pass(&mut hand)).catch_unwind().await;
-            let passed = passed.unwrap_or_else(|_| {
-                Err(Error::new(ErrorKind::Store, "relay outbox records: the pass panicked"))
-            });
-            let went_on = match passed {
-                Ok(went_on) => {
-                    troubles.are_over();
-                    self.turn_to(match hand.stands_by {
-                        true => RelayState::StandingBy,
-                        false => RelayState::Active,
-                    });
-                    went_on
-                }
+    async fn run(mut self) {
+        let relay = self.relay;
+        let mut delay = relay.settings.poll;
+        while !relay.lifecycle.is_closing() {
+            self.warn_about_other_relays().await;
+            let pass = AssertUnwindSafe(self.run_once()).catch_unwind().await;
+            let has_more = match pass.unwrap_or_else(|_| Err(panicked())) {
+                Ok(has_more) => has_more,
                 Err(error) => {
-                    let pause = troubles.meet(&error, !self.notes.is_empty());
-                    self.report(&error);
-                    self.turn_to(RelayState::Failing { reason: error.to_string() });
-                    let is_the_store = error.kind() == ErrorKind::Store;
-                    self.recover(if is_the_store { pause.min(LONGEST_STORE_PAUSE) } else { pause })
-                        .await;
+                    self.back_off(&error).await;
                     continue;
                 }
             };
-            if !hand.stands_by && stuck.is_due(!went_on) {
-                // Nobody would renew its lease meanwhile.
-                self.put_down(hand.next.take());
-                stuck.run(self).await;
+            self.backoff.reset();
+            if self.is_standby {
+                relay.status.set_state(RelayState::StandingBy);
+                // A standby ignores the signal, which wakes only one relay: the leader.
+                self.sleep_unless_closing(relay.settings.poll.min(STANDBY_WAIT)).await;
+                delay = MIN_POLL_INTERVAL;
+                continue;
             }
-            look = match went_on {
-                true => FIRST_LOOK,
-                false if hand.stands_by => {
-                    // Without an ear for the signal, which wakes one relay: the active one.
-                    self.rest(self.settings.poll.min(STAND_BY)).await;
-                    FIRST_LOOK
-                }
-                false => self.wait(look).await,
-            };
+            relay.status.set_state(RelayState::Active);
+            self.check_stuck_records(!has_more).await;
+            delay = if has_more { MIN_POLL_INTERVAL } else { self.wait_for_records(delay).await };
         }
-        self.put_down(hand.next.take());
-        self.write_to_the_end().await;
-        if let Some(lock) = hand.lock {
+        self.release_prefetched();
+        relay.flush_marks().await;
+        if let Some(lock) = self.lock {
             lock.release().await;
         }
     }
 
-    /// Sends the batch in hand, or one that it takes; says whether to go on at once.
-    async fn pass(&self, hand: &mut Hand) -> Result<bool> {
-        if !self.leads(hand).await? {
+    /// One pass: lead, claim, publish, mark. Returns whether to start the next pass immediately.
+    ///
+    /// A batch that published nothing does not count as progress, because the store may return it
+    /// again.
+    async fn run_once(&mut self) -> Result<bool> {
+        let relay = self.relay;
+        if !self.ensure_leader().await? {
             return Ok(false);
         }
-        let batch = match hand.next.take() {
-            Some(batch) if !batch.is_stale() => batch,
-            // It waited too long for the one before it, and another relay may have it by now.
-            stale => {
-                self.put_down(stale);
-                self.notes.write(&*self.store).await?;
-                self.claim().await?
-            }
-        };
+        let batch = self.next_batch().await?;
         if batch.is_empty() {
-            self.lag.store(0, Ordering::Relaxed);
+            relay.status.set_lag(Duration::ZERO);
             return Ok(false);
         }
-        if self.lifecycle.is_closing() {
-            self.put_down(Some(batch));
+        if relay.lifecycle.is_closing() {
+            relay.release_batch(Some(batch));
             return Ok(false);
         }
-        self.sending.store(true, Ordering::SeqCst);
-        let sent = self.send_and_claim_next(batch, hand).await;
-        self.sending.store(false, Ordering::SeqCst);
-        sent
+        relay.is_publishing.store(true, Ordering::SeqCst);
+        let has_more = if self.lock.is_none() && batch.is_full() {
+            self.publish_and_prefetch(batch).await
+        } else {
+            let summary = relay.publish_and_mark(batch, self.lock.as_ref()).await;
+            summary.map(|summary| summary.published > 0)
+        };
+        relay.is_publishing.store(false, Ordering::SeqCst);
+        has_more
     }
 
-    /// Whether this relay is the active one, or need not be. Waits a while to become it.
-    async fn leads(&self, hand: &mut Hand) -> Result<bool> {
-        if !self.settings.order.is_kept() || hand.lock.as_ref().is_some_and(|it| !it.is_lost()) {
+    /// Returns whether this relay may publish: it is relaxed, or holds or gets the leader lock.
+    async fn ensure_leader(&mut self) -> Result<bool> {
+        let relay = self.relay;
+        let is_leader = self.lock.as_ref().is_some_and(|lock| !lock.is_lost());
+        if is_leader || !relay.settings.order.is_ordered() {
             return Ok(true);
         }
-        if let Some(lost) = hand.lock.take() {
+        if let Some(lost) = self.lock.take() {
             tracing::warn!("the outbox relay lost the leader lock; reacquiring it");
             lost.release().await;
-            self.put_down(hand.next.take());
+            self.release_prefetched();
         }
-        // Whoever is the active one next waits for these records, and would publish them again.
-        self.notes.write(&*self.store).await?;
-        let patience = if hand.stands_by { STAND_BY } else { Duration::ZERO };
-        let led = tokio::select! {
-            led = in_time(self.settings.lease, self.store.lead(patience)) => led?,
-            () = self.lifecycle.closing.cancelled() => None,
+        // Unmarked records would block the next leader, which would then republish them.
+        relay.write_marks().await?;
+        let wait = if self.is_standby { STANDBY_WAIT } else { Duration::ZERO };
+        let lock = tokio::select! {
+            lock = relay.acquire_leader_lock(wait) => lock?,
+            () = relay.lifecycle.closing.cancelled() => None,
         };
-        match &led {
+        match &lock {
             Some(_) => tracing::info!("this outbox relay is now active"),
-            None if hand.stands_by => {}
+            None if self.is_standby => {}
             None => tracing::info!("another outbox relay is active; standing by"),
         }
-        hand.stands_by = led.is_none();
-        hand.lock = led;
-        Ok(hand.lock.is_some())
+        self.is_standby = lock.is_none();
+        self.lock = lock;
+        Ok(!self.is_standby)
     }
 
-    /// Waits after a failed pass: this long, or until the connection is back if it is not there.
-    async fn recover(&self, wait: Duration) {
-        let mut connection = self.client.publishing();
+    /// Takes the prefetched batch, or writes all pending marks and then claims one.
+    async fn next_batch(&mut self) -> Result<Batch> {
+        match self.prefetched.take() {
+            Some(batch) if !batch.is_stale() => Ok(batch),
+            // Another relay may have claimed a stale batch by now.
+            stale => {
+                self.relay.release_batch(stale);
+                self.relay.write_marks().await?;
+                self.relay.claim().await
+            }
+        }
+    }
+
+    /// Publishes a batch while marking the previous one and claiming the next.
+    async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<bool> {
+        let relay = self.relay;
+        let (summary, written, claimed) =
+            tokio::join!(relay.publish(batch, None), relay.write_marks(), relay.claim());
+        if let Ok(batch) = claimed {
+            self.prefetched = (!batch.is_empty()).then_some(batch);
+        }
+        match summary.into_result(written) {
+            Ok(summary) => {
+                let has_more = summary.published > 0 || self.prefetched.is_some();
+                if !has_more {
+                    // The marks would otherwise wait for the next poll.
+                    relay.write_marks().await?;
+                }
+                Ok(has_more)
+            }
+            Err(error) => {
+                self.release_prefetched();
+                // If this fails, the next pass writes the marks before it claims.
+                let _ = relay.write_marks().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn release_prefetched(&mut self) {
+        self.relay.release_batch(self.prefetched.take());
+    }
+
+    /// Reports a failed pass and waits. If the broker was disconnected, reconnecting ends the wait.
+    async fn back_off(&mut self, error: &Error) {
+        let relay = self.relay;
+        let mut delay = self.backoff.on_failure(error, relay.has_unwritten_marks());
+        relay.notify_error(error);
+        relay.status.set_state(RelayState::Failing { reason: error.to_string() });
+        if error.kind() == ErrorKind::Store {
+            delay = delay.min(MAX_STORE_BACKOFF);
+        }
+        let mut connection = relay.client.publishing();
         let connected = |state: &ConnectionState| *state == ConnectionState::Connected;
         if connected(&connection.current()) {
-            return self.rest(wait).await;
+            return self.sleep_unless_closing(delay).await;
         }
         tokio::select! {
-            () = self.rest(wait) => {}
+            () = self.sleep_unless_closing(delay) => {}
             () = connection.wait_for(connected) => {}
         }
     }
 
-    /// Waits for something to do and says how long the next look may wait.
-    async fn wait(&self, look: Duration) -> Duration {
-        let Some(signal) = &self.signal else {
-            self.rest(self.settings.poll).await;
-            return self.settings.poll;
+    /// Waits for the signal or the next poll, which is after `delay` while a record is armed.
+    /// Returns the next `delay`.
+    async fn wait_for_records(&self, delay: Duration) -> Duration {
+        let poll = self.relay.settings.poll;
+        let Some(signal) = &self.relay.signal else {
+            self.sleep_unless_closing(poll).await;
+            return poll;
         };
-        // Armed while the last pass was under way, which may have looked too early for it.
+        // The last pass may have missed a record that was signalled while it ran.
         if signal.changed().now_or_never().is_some() {
-            return FIRST_LOOK;
+            return MIN_POLL_INTERVAL;
         }
         if signal.is_armed() {
-            if look >= self.settings.poll {
-                // Rolled back, or another relay's by now: from here on polling will find it.
-                signal.forget();
+            if delay >= poll {
+                // It was probably rolled back or claimed elsewhere. Regular polls cover the rest.
+                signal.disarm_all();
             } else {
                 tokio::select! {
-                    () = self.rest(look) => {}
-                    () = signal.changed() => return FIRST_LOOK,
+                    () = self.sleep_unless_closing(delay) => {}
+                    () = signal.changed() => return MIN_POLL_INTERVAL,
                 }
-                return (look * 2).min(self.settings.poll);
+                return (delay * 2).min(poll);
             }
         }
         tokio::select! {
-            () = self.rest(self.settings.poll) => self.settings.poll,
-            () = signal.changed() => FIRST_LOOK,
+            () = self.sleep_unless_closing(poll) => poll,
+            () = signal.changed() => MIN_POLL_INTERVAL,
         }
     }
 
-    async fn rest(&self, wait: Duration) {
-        tokio::select! {
-            () = self.lifecycle.closing.cancelled() => {}
-            () = tokio::time::sleep(wait) => {}
+    async fn sleep_unless_closing(&self, delay: Duration) {
+        self.relay.lifecycle.unless_closing(sleep(delay)).await;
+    }
+
+    /// Two relays on one table lose nothing, but may reorder records.
+    async fn warn_about_other_relays(&mut self) {
+        if Instant::now() < self.next_relay_check {
+            return;
         }
-    }
-
-    pub(super) fn is_running(&self) -> bool {
-        *self.state.borrow() != RelayState::Stopped
-    }
-
-    pub(super) fn turn_to(&self, state: RelayState) {
-        self.state.send_if_modified(|current| {
-            let changes = *current != state;
-            if changes {
-                *current = state;
-            }
-            changes
-        });
-    }
-
-    pub(super) fn report(&self, error: &Error) {
-        let Some(callback) = &self.on_error else { return };
-        if catch_unwind(AssertUnwindSafe(|| callback(error))).is_err() {
-            tracing::error!("the error callback of an outbox relay panicked");
-        }
-    }
-
-    /// Two relays on one table are safe, but then nothing keeps the order; that is said.
-    async fn look_for_others(&self) {
-        match self.store.other_relays().await {
+        self.next_relay_check = Instant::now() + CHECK_INTERVAL;
+        let list = || self.relay.store.other_relays();
+        match store_call::bounded_by(CHECK_INTERVAL, "cannot list other relays", list).await {
             Ok(others) if !others.is_empty() => tracing::warn!(
                 ?others,
                 "another relay is active on this outbox; records may be published out of order"
@@ -274,4 +273,33 @@ impl Core {
             Err(error) => tracing::debug!(%error, "listing other relays failed"),
         }
     }
+
+    /// Lists exhausted records for the health report: when first idle, and then periodically.
+    /// Claims never return them and an operator can retry them at any time, so this has to poll.
+    async fn check_stuck_records(&mut self, is_idle: bool) {
+        let relay = self.relay;
+        if Instant::now() < self.next_stuck_check && (!is_idle || self.has_checked_stuck) {
+            return;
+        }
+        // The query may outlast the leases of a prefetched batch and of unmarked records.
+        self.release_prefetched();
+        if relay.lifecycle.is_closing() {
+            return;
+        }
+        let list = async {
+            relay.write_marks().await?;
+            call_store(relay.settings.lease, || relay.store.stuck(MAX_STUCK + 1)).await
+        };
+        match list.await {
+            Ok(records) => relay.status.set_stuck(&records),
+            // The method is optional, and the next pass reports an outage.
+            Err(error) => tracing::debug!(%error, "listing stuck records failed"),
+        }
+        self.next_stuck_check = Instant::now() + CHECK_INTERVAL;
+        self.has_checked_stuck = true;
+    }
+}
+
+fn panicked() -> Error {
+    Error::new(ErrorKind::Store, "cannot relay outbox records: the pass panicked")
 }

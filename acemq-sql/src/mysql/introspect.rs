@@ -9,7 +9,10 @@ use crate::{
     table::{Column, Key, Kind, Layout, Table},
 };
 
-pub(super) async fn look(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Layout> {
+pub(super) async fn introspect(
+    connection: &mut MySqlConnection,
+    table: &Table,
+) -> sqlx::Result<Layout> {
     let schema = table.schema().map_or_else(|| "DATABASE()".to_owned(), literal);
     let this = format!("WHERE table_schema = {schema} AND table_name = {}", literal(table.name()));
     let server = format!(
@@ -43,7 +46,7 @@ pub(super) async fn look(connection: &mut MySqlConnection, table: &Table) -> sql
         keys: Key::group(keys.iter().map(|row| (text(row, 0), flag(row, 1), text(row, 2)))),
         faults: fault.into_iter().collect(),
         unsupported: unsupported(&version),
-        largest_statement: number(server, 1),
+        max_statement_bytes: number(server, 1),
         is_mariadb: version.contains("MariaDB"),
         ..Layout::default()
     })
@@ -89,7 +92,7 @@ fn unsupported(version: &str) -> Option<String> {
 fn column(row: &MySqlRow) -> Column {
     let (mut declared, charset) = (text(row, 1), text(row, 3));
     let kind = match text(row, 2).as_str() {
-        // Other character sets would make question marks of what they do not hold, and `char` drops
+        // Other character sets replace unsupported characters with `?`, and `char` drops trailing
         // spaces.
         "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" if charset == "utf8mb4" => {
             Kind::Text
@@ -120,7 +123,7 @@ fn column(row: &MySqlRow) -> Column {
     }
 }
 
-/// Whether different text is never the same for a collation, not even by its last spaces.
+/// Whether a collation distinguishes all strings, including by trailing spaces.
 fn compares_bytes(collation: &str) -> bool {
     collation.ends_with("_nopad_bin") || collation == "utf8mb4_0900_bin"
 }

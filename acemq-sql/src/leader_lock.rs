@@ -14,29 +14,29 @@ use tokio::{
 
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    outbox::ASK,
+    outbox::LOCK_RETRY_INTERVAL,
     statement::Statement,
 };
 
-/// How often the connection that holds the lock is looked at, and how long it may take to answer.
-const LOOK: Duration = Duration::from_secs(1);
-const ANSWER: Duration = Duration::from_secs(5);
+/// The interval and timeout of the check that the lock is still held.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After so many seconds of silence the server is to end the session, which frees the lock: a host
-/// that is cut off, or loses its power, takes no leave. A holder that is cut off knows it before.
-pub(crate) const SILENCE: u64 = 10;
+/// The server ends a session that is idle for this many seconds, which frees the lock of a crashed
+/// or partitioned host. The holder's heartbeat times out earlier.
+pub(crate) const SESSION_TIMEOUT_SECS: u64 = 10;
 
-/// The statements of a lock. `take` and `keep` end with a row of two flags: whether the lock is
-/// held, and whether the server is read-only.
+/// The statements of a lock. `take` and `heartbeat` end with a row of two flags: whether the lock
+/// is held, and whether the server is read-only.
 pub(crate) struct LockSql {
     pub(crate) take: Statement,
-    pub(crate) keep: Statement,
+    pub(crate) heartbeat: Statement,
     /// Undoes a `take`, whether or not it got the lock.
     pub(crate) release: Statement,
 }
 
 /// Takes the lock, or returns `None` if another relay holds it for all of `wait`.
-pub(crate) async fn by_session<DB: SqlDatabase>(
+pub(crate) async fn acquire<DB: SqlDatabase>(
     pool: &Pool<DB>,
     sql: LockSql,
     wait: Duration,
@@ -51,11 +51,10 @@ pub(crate) async fn by_session<DB: SqlDatabase>(
         }
         DialectOf::<DB>::run(&mut connection, sql.release.clone()).await?;
         if Instant::now() >= deadline {
-            // The server frees what a session holds when it sees the end of it; waiting for the
-            // farewell to be sent would gain nothing.
+            // Dropping the connection is enough, because the session holds no lock.
             return Ok(None);
         }
-        sleep(ASK.min(deadline - Instant::now())).await;
+        sleep(LOCK_RETRY_INTERVAL.min(deadline - Instant::now())).await;
     }
 }
 
@@ -66,12 +65,12 @@ async fn hold<DB: SqlDatabase>(
     release: oneshot::Receiver<()>,
 ) {
     tokio::select! {
-        () = heartbeat::<DB>(&mut connection, &sql.keep) => return,
+        () = heartbeat::<DB>(&mut connection, &sql.heartbeat) => return,
         _ = release => {}
     }
     // The server notices a closed connection only later, so the next relay could find the lock
     // still held. If this fails, closing the connection frees it.
-    let _ = timeout(ANSWER, async {
+    let _ = timeout(RESPONSE_TIMEOUT, async {
         DialectOf::<DB>::run(&mut connection, sql.release).await?;
         connection.close().await
     })
@@ -79,10 +78,11 @@ async fn hold<DB: SqlDatabase>(
 }
 
 /// Returns when the lock is lost.
-async fn heartbeat<DB: SqlDatabase>(connection: &mut DB::Connection, keep: &Statement) {
+async fn heartbeat<DB: SqlDatabase>(connection: &mut DB::Connection, check: &Statement) {
     loop {
-        sleep(LOOK).await;
-        if !matches!(timeout(ANSWER, holds::<DB>(connection, keep)).await, Ok(Ok(true))) {
+        sleep(HEARTBEAT_INTERVAL).await;
+        if !matches!(timeout(RESPONSE_TIMEOUT, holds::<DB>(connection, check)).await, Ok(Ok(true)))
+        {
             return;
         }
     }

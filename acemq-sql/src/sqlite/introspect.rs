@@ -17,15 +17,18 @@ const KEYS: &str = "SELECT '', 1, name FROM pragma_table_info($1, $2) WHERE pk >
     SELECT i.name, 0, c.name FROM pragma_index_list($1, $2) AS i, pragma_index_info(i.name, $2) AS c \
     WHERE i.\"unique\" AND NOT i.partial";
 
-pub(super) async fn look(connection: &mut SqliteConnection, table: &Table) -> sqlx::Result<Layout> {
-    let about = |sql: &str| {
-        let statement = Statement::new(&sql.into()).planned_each_time();
+pub(super) async fn introspect(
+    connection: &mut SqliteConnection,
+    table: &Table,
+) -> sqlx::Result<Layout> {
+    let query = |sql: &str| {
+        let statement = Statement::new(&sql.into()).uncached();
         statement.text(table.name()).text(table.schema().unwrap_or("main"))
     };
     let text = |row: &SqliteRow, column| SqliteDialect::text(row, column).unwrap_or_default();
     let flag = |row: &SqliteRow, column| SqliteDialect::integer(row, column) == Some(1);
-    let columns = SqliteDialect::fetch(connection, about(COLUMNS)).await?;
-    let keys = SqliteDialect::fetch(connection, about(KEYS)).await?;
+    let columns = SqliteDialect::fetch(connection, query(COLUMNS)).await?;
+    let keys = SqliteDialect::fetch(connection, query(KEYS)).await?;
     // Lengths are declared and not enforced.
     let column = |row| Column {
         name: text(row, 0),
@@ -41,7 +44,7 @@ pub(super) async fn look(connection: &mut SqliteConnection, table: &Table) -> sq
     Ok(Layout { columns: columns.iter().map(column).collect(), keys, ..Layout::default() })
 }
 
-/// SQLite holds anything anywhere; the declared type says what the table's maker puts there.
+/// SQLite does not enforce types, so the declared type only indicates the content.
 fn kinds(declared: &str) -> Vec<Kind> {
     let declared = declared.to_ascii_uppercase();
     let kinds: [(&[&str], &[Kind]); 6] = [

@@ -5,7 +5,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock};
+use super::store::{
+    ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock,
+};
 use crate::error::{Error, ErrorKind, Result};
 
 /// A record that has exhausted its attempts. An operator must retry or discard it.
@@ -119,7 +121,7 @@ pub trait OutboxStore: Send + Sync + 'static {
         request: ClaimRequest,
     ) -> impl Future<Output = Result<Vec<ClaimedRecord>>> + Send {
         async move {
-            if request.order.is_kept() {
+            if request.order.is_ordered() {
                 return Err(unsupported("claim records in order"));
             }
             self.claim_batch(request.records, request.lease).await
@@ -213,6 +215,9 @@ pub trait OutboxStore: Send + Sync + 'static {
     }
 }
 
-fn unsupported(what: &str) -> Error {
-    Error::new(ErrorKind::Unsupported, format!("{what}: not supported by this outbox store"))
+fn unsupported(operation: &str) -> Error {
+    Error::new(
+        ErrorKind::Unsupported,
+        format!("cannot {operation}: not supported by this outbox store"),
+    )
 }

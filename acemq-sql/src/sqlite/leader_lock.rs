@@ -15,12 +15,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{outbox::ASK, table::Table};
+use crate::{outbox::LOCK_RETRY_INTERVAL, table::Table};
 
-pub(super) async fn lead(
+pub(super) async fn acquire(
     pool: &SqlitePool,
     table: &Table,
-    alone: &Arc<Mutex<()>>,
+    local_lock: &Arc<Mutex<()>>,
     wait: Duration,
 ) -> sqlx::Result<Option<RelayLock>> {
     let database = table.schema().unwrap_or("main");
@@ -31,14 +31,16 @@ pub(super) async fn lead(
         .map(|row| row.try_get(0))
         .transpose()?;
     let Some(file) = file.filter(|file| !file.is_empty()) else {
-        // A database in memory: nobody outside of this process can see it.
-        let Ok(held) = timeout(wait, Arc::clone(alone).lock_owned()).await else { return Ok(None) };
+        // An in-memory database is private to this process.
+        let Ok(held) = timeout(wait, Arc::clone(local_lock).lock_owned()).await else {
+            return Ok(None);
+        };
         return Ok(Some(hold(held)));
     };
     let deadline = Instant::now() + wait;
     let path = format!("{file}-{}.relay", table.name());
     let failed = |error: io::Error| {
-        // As an `Io` it would read as a lost connection.
+        // An `Io` error would be classified as a lost connection.
         sqlx::Error::Configuration(format!("the lock file {path}: {error}").into())
     };
     let file =
@@ -48,12 +50,14 @@ pub(super) async fn lead(
             Ok(()) => return Ok(Some(hold(file))),
             Err(TryLockError::Error(error)) => return Err(failed(error)),
             Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return Ok(None),
-            Err(TryLockError::WouldBlock) => sleep(ASK.min(deadline - Instant::now())).await,
+            Err(TryLockError::WouldBlock) => {
+                sleep(LOCK_RETRY_INTERVAL.min(deadline - Instant::now())).await;
+            }
         }
     }
 }
 
-/// A lock that is not lost as long as the process lives.
+/// A lock that keeps `held` until it is released.
 fn hold(held: impl Send + 'static) -> RelayLock {
     RelayLock::new(async move {
         let _held = held;

@@ -48,16 +48,19 @@ const READS_CONFIGURATION: &str = "SELECT 1 WHERE has_table_privilege('pg_file_s
 const CONFIGURED_ZONE: &str = "SELECT setting FROM pg_file_settings \
     WHERE name ILIKE 'timezone' AND error IS NULL ORDER BY seqno DESC";
 
-pub(super) async fn look(connection: &mut PgConnection, table: &Table) -> sqlx::Result<Layout> {
+pub(super) async fn introspect(
+    connection: &mut PgConnection,
+    table: &Table,
+) -> sqlx::Result<Layout> {
     let version = connection.server_version_num().map(|number| number / 10_000);
     if let Some(version @ ..OLDEST_VERSION) = version {
         let why = format!("PostgreSQL {version} is not supported; use {OLDEST_VERSION} or later");
         return Ok(Layout { unsupported: Some(why), ..Layout::default() });
     }
-    let about = |sql: &str| Statement::new(&sql.into()).in_one_piece().text(table.quoted('"'));
-    let columns = PostgresDialect::fetch(connection, about(COLUMNS)).await?;
-    let keys = PostgresDialect::fetch(connection, about(KEYS)).await?;
-    let session = PostgresDialect::fetch(connection, about(SESSION)).await?;
+    let query = |sql: &str| Statement::new(&sql.into()).inlined().text(table.quoted('"'));
+    let columns = PostgresDialect::fetch(connection, query(COLUMNS)).await?;
+    let keys = PostgresDialect::fetch(connection, query(KEYS)).await?;
+    let session = PostgresDialect::fetch(connection, query(SESSION)).await?;
     let session = session.first().ok_or(sqlx::Error::RowNotFound)?;
     let key = |row: &PgRow| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
     let mut layout = Layout {
@@ -90,7 +93,7 @@ async fn likely_zone(connection: &mut PgConnection) -> sqlx::Result<Option<Strin
 }
 
 async fn first_value(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Option<String>> {
-    let rows = PostgresDialect::fetch(connection, Statement::new(&sql.into()).in_one_piece());
+    let rows = PostgresDialect::fetch(connection, Statement::new(&sql.into()).inlined());
     Ok(rows.await?.first().and_then(|row| PostgresDialect::text(row, 0)))
 }
 

@@ -1,0 +1,105 @@
+//! The statements of the idempotency store.
+
+use std::sync::Arc;
+
+use crate::{
+    database::Batch,
+    syntax::Syntax,
+    transaction::dialect::{BatchClaimSql, ClaimSql},
+};
+
+/// The idempotency statements that have a different structure on each database.
+pub trait IdempotencySyntax: Syntax {
+    fn idempotency_ddl(&self) -> Vec<String>;
+
+    /// Appended to the insert of a claim, so that it returns a row only if the key was new.
+    fn returning_if_claimed(&self) -> String {
+        " RETURNING 1".to_owned()
+    }
+
+    /// The upsert clause that confirms an existing row.
+    fn or_confirm(&self) -> &'static str {
+        "ON CONFLICT (message_id) DO UPDATE SET state = EXCLUDED.state, claimed_by = NULL, \
+         recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at"
+    }
+
+    /// See [`IdempotencySql::claim_batch`].
+    fn claim_batch(&self) -> BatchClaimSql;
+
+    /// See [`IdempotencySql::in_transaction`].
+    fn claim_in_transaction(&self) -> ClaimSql;
+}
+
+/// Durations are in microseconds.
+#[derive(Debug)]
+pub(crate) struct IdempotencySql {
+    /// `$1` key, `$2` token, `$3` lease. Keeps an existing row. Returns a row if the key was new.
+    pub(crate) insert: Arc<str>,
+    /// `$1` key. Returns the state, and 1 if the row has expired.
+    pub(crate) select: Arc<str>,
+    /// `$1` key, `$2` token, `$3` lease. Updates only an expired row.
+    pub(crate) take_over: Arc<str>,
+    /// `$1` key, `$2` retention. Inserts the row if it is missing.
+    pub(crate) confirm: Arc<str>,
+    /// `$1` keys, `$2` retention. Skips keys that have no row.
+    pub(crate) confirm_batch: Arc<str>,
+    /// `$1` key, `$2` token.
+    pub(crate) release: Arc<str>,
+    /// `$1` key, `$2` token, `$3` lease.
+    pub(crate) renew: Arc<str>,
+    pub(crate) purge: Batch,
+    pub(crate) size: Arc<str>,
+    /// Leases several keys, outside a transaction.
+    pub(crate) claim_batch: BatchClaimSql,
+    /// Claims keys in a handler's transaction.
+    pub(crate) in_transaction: ClaimSql,
+}
+
+impl IdempotencySql {
+    pub(crate) fn build<S: IdempotencySyntax>(syntax: &S) -> Self {
+        let (t, now, isolation) = (syntax.table(), syntax.written(), S::ISOLATION);
+        let (retention, lease) = (syntax.after("$2"), syntax.after("$3"));
+        let insert = format!(
+            "{isolation}INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)"
+        );
+        let expired = format!("expires_at <= {}", syntax.now());
+        let fenced = "message_id = $1 AND claimed_by = $2 AND state = 'CLAIMED'";
+        Self {
+            insert: format!(
+                "{insert} VALUES ($1, 'CLAIMED', $2, {now}, {lease}) {}{}",
+                syntax.or_ignore("message_id", "message_id"),
+                syntax.returning_if_claimed()
+            )
+            .into(),
+            select: format!(
+                "SELECT {}, {} FROM {t} WHERE message_id = $1",
+                syntax.text("state"),
+                syntax.flag(&expired)
+            )
+            .into(),
+            take_over: format!(
+                "{isolation}UPDATE {t} SET state = 'CLAIMED', claimed_by = $2, \
+                 recorded_at = {now}, expires_at = {lease} WHERE message_id = $1 AND {expired}"
+            )
+            .into(),
+            confirm: format!(
+                "{insert} VALUES ($1, 'CONFIRMED', NULL, {now}, {retention}) {}",
+                syntax.or_confirm()
+            )
+            .into(),
+            confirm_batch: format!(
+                "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = NULL, \
+                 recorded_at = {now}, expires_at = {retention} WHERE {}",
+                syntax.table_by_primary_key(),
+                syntax.in_list("message_id")
+            )
+            .into(),
+            release: format!("{isolation}DELETE FROM {t} WHERE {fenced}").into(),
+            renew: format!("{isolation}UPDATE {t} SET expires_at = {lease} WHERE {fenced}").into(),
+            purge: syntax.delete_batch("message_id", &expired, " ORDER BY expires_at"),
+            size: format!("SELECT count(*) FROM {t}").into(),
+            claim_batch: syntax.claim_batch(),
+            in_transaction: syntax.claim_in_transaction(),
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Publishes a claimed batch while renewing its lease.
+
+use std::{collections::HashMap, convert::Infallible, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::{
+    sync::watch,
+    time::{Instant, interval, sleep_until},
+};
+
+use super::{
+    marks::call_store,
+    outcome::{PendingRecord, RecordOutcome},
+};
+use crate::{
+    connection::{Client, Flight, Patience},
+    error::{Error, ErrorKind, Result},
+    outbox::{
+        erased::ErasedOutboxStore,
+        lock::RelayLock,
+        order::RelayOrder,
+        store::{ClaimRequest, ClaimedRecord, RecordClaim},
+    },
+};
+
+/// The records of one claim, oldest first.
+pub(super) struct Batch {
+    records: Vec<ClaimedRecord>,
+    claimed_at: Instant,
+    request: ClaimRequest,
+}
+
+impl Batch {
+    pub(super) async fn claim(
+        store: &dyn ErasedOutboxStore,
+        request: ClaimRequest,
+    ) -> Result<Self> {
+        let claimed_at = Instant::now();
+        let records = call_store(request.lease, || store.claim(request)).await?;
+        Ok(Self { records, claimed_at, request })
+    }
+
+    /// Whether the lease could expire before its first renewal.
+    pub(super) fn is_stale(&self) -> bool {
+        self.claimed_at.elapsed() >= self.request.lease / 2
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.records.len() == self.request.records
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.records.iter().map(|record| record.claim().id())
+    }
+
+    pub(super) fn claims(&self) -> Vec<RecordClaim> {
+        self.records.iter().map(|record| record.claim().clone()).collect()
+    }
+
+    /// Publishes the records: in order under a leader `lock`, otherwise with pipelined confirms.
+    pub(super) async fn publish(
+        self,
+        client: &Client,
+        store: &dyn ErasedOutboxStore,
+        lock: Option<&RelayLock>,
+    ) -> Vec<RecordOutcome> {
+        let claims = self.claims();
+        let lease = BatchLease::new(self.claimed_at, self.request.lease);
+        let publishing = async {
+            match lock {
+                Some(lock) => {
+                    let publisher = OrderedPublisher { client, lock, lease: &lease };
+                    publisher.publish(self.records, self.request.order).await
+                }
+                None => publish_pipelined(client, self.records).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            outcomes = publishing => outcomes,
+            never = lease.keep_renewing(store, &claims) => match never {},
+        }
+    }
+}
+
+/// The local view of a batch's lease. It counts from before each store call, so it never expires
+/// later than the lease in the store.
+struct BatchLease {
+    length: Duration,
+    expires_at: watch::Sender<Instant>,
+}
+
+impl BatchLease {
+    fn new(claimed_at: Instant, length: Duration) -> Self {
+        Self { length, expires_at: watch::Sender::new(claimed_at + length) }
+    }
+
+    fn is_expired(&self) -> bool {
+        Instant::now() >= *self.expires_at.borrow()
+    }
+
+    /// Waits until the lease expires, taking renewals into account.
+    async fn expired(&self) {
+        while !self.is_expired() {
+            let expires_at = *self.expires_at.borrow();
+            sleep_until(expires_at).await;
+        }
+    }
+
+    /// Renews the lease at a third of its length.
+    async fn keep_renewing(
+        &self,
+        store: &dyn ErasedOutboxStore,
+        claims: &[RecordClaim],
+    ) -> Infallible {
+        let mut renewals = interval(self.length / 3);
+        renewals.tick().await;
+        loop {
+            renewals.tick().await;
+            let started = Instant::now();
+            match call_store(self.length, || store.renew(claims, self.length)).await {
+                Ok(()) => {
+                    self.expires_at.send_replace(started + self.length);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to renew the lease on outbox records");
+                }
+            }
+        }
+    }
+}
+
+async fn publish_pipelined(client: &Client, records: Vec<ClaimedRecord>) -> Vec<RecordOutcome> {
+    let mut confirms = Flight::new();
+    let mut budget = Patience::default();
+    for record in records {
+        let send = PendingRecord::send(client, record, &mut budget);
+        let pending = confirms.meanwhile(send).await;
+        confirms.push(pending.outcome());
+    }
+    confirms.finish().await
+}
+
+/// Publishes in order for as long as both the leader lock and the lease are held.
+///
+/// Each record waits for the previous confirm. With several in flight, the broker could reject the
+/// first (queue full, no binding yet) and accept the second.
+struct OrderedPublisher<'a> {
+    client: &'a Client,
+    lock: &'a RelayLock,
+    lease: &'a BatchLease,
+}
+
+impl OrderedPublisher<'_> {
+    async fn publish(
+        &self,
+        mut records: Vec<ClaimedRecord>,
+        order: RelayOrder,
+    ) -> Vec<RecordOutcome> {
+        // The key of an unreadable record is unknown, so it blocks the rest of the batch. The store
+        // knows the key, and its next claim holds back only that one.
+        let unreadable = records.iter().position(|record| record.content().is_err());
+        let tail = unreadable.map(|n| records.split_off(n)).unwrap_or_default();
+
+        let sequences = sequences(records, order).into_iter();
+        let outcomes = join_all(sequences.map(|sequence| self.publish_sequence(sequence))).await;
+        let mut outcomes: Vec<_> = outcomes.into_iter().flatten().collect();
+        if outcomes.iter().all(RecordOutcome::is_published) || order == RelayOrder::PerKey {
+            outcomes.extend(self.publish_sequence(tail).await);
+        } else {
+            let skip = |record: ClaimedRecord| RecordOutcome::Skipped(record.claim().clone());
+            outcomes.extend(tail.into_iter().map(skip));
+        }
+        outcomes
+    }
+
+    /// Publishes one record at a time, and skips the rest after a failure.
+    async fn publish_sequence(&self, sequence: Vec<ClaimedRecord>) -> Vec<RecordOutcome> {
+        let mut outcomes = Vec::with_capacity(sequence.len());
+        let mut is_blocked = false;
+        for record in sequence {
+            let claim = record.claim().clone();
+            if is_blocked || self.lock.is_lost() || self.lease.is_expired() {
+                outcomes.push(RecordOutcome::Skipped(claim));
+                continue;
+            }
+            let publish = async {
+                let mut budget = Patience::default();
+                PendingRecord::send(self.client, record, &mut budget).await.outcome().await
+            };
+            let outcome = tokio::select! {
+                biased;
+                outcome = publish => outcome,
+                () = self.lease.expired() => {
+                    RecordOutcome::Released { claim, error: lease_expired() }
+                }
+            };
+            is_blocked = !outcome.is_published();
+            outcomes.push(outcome);
+        }
+        outcomes
+    }
+}
+
+/// Splits records into the sequences that must stay in order: one in all, or one per key.
+fn sequences(records: Vec<ClaimedRecord>, order: RelayOrder) -> Vec<Vec<ClaimedRecord>> {
+    if order == RelayOrder::Strict {
+        return vec![records];
+    }
+    let mut by_key: HashMap<Option<(String, String)>, Vec<ClaimedRecord>> = HashMap::new();
+    for record in records {
+        let key = record.content().ok();
+        let key = key.map(|record| (record.exchange().to_owned(), record.routing_key().to_owned()));
+        by_key.entry(key).or_default().push(record);
+    }
+    by_key.into_values().collect()
+}
+
+fn lease_expired() -> Error {
+    Error::new(
+        ErrorKind::Store,
+        "cannot relay outbox records in order: the lease expired before the broker confirmed, \
+         because the store did not renew it",
+    )
+}

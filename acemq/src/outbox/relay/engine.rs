@@ -1,0 +1,257 @@
+//! The state and operations that a relay's background task shares with `drain` and `close`.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use super::{
+    batch::Batch,
+    marks::{Mark, PendingMarks, call_store},
+    outcome::RecordOutcome,
+    status::{FailureBackoff, Status},
+};
+use crate::{
+    connection::Client,
+    error::{Error, ErrorKind, Result},
+    outbox::{
+        erased::ErasedOutboxStore, lock::RelayLock, order::RelayOrder, signal::OutboxSignal,
+        store::ClaimRequest,
+    },
+    runtime::{Component, ComponentKind, Lifecycle, Report},
+    util::BoxFuture,
+};
+
+pub(super) type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
+
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) name: Arc<str>,
+    pub(super) batch: usize,
+    pub(super) batch_bytes: u64,
+    pub(super) poll: Duration,
+    /// At least one second.
+    pub(super) lease: Duration,
+    pub(super) max_batches: usize,
+    pub(super) order: RelayOrder,
+}
+
+pub(super) struct Relay {
+    pub(super) client: Client,
+    pub(super) store: Arc<dyn ErasedOutboxStore>,
+    pub(super) signal: Option<OutboxSignal>,
+    pub(super) settings: Settings,
+    pub(super) status: Status,
+    pub(super) lifecycle: Lifecycle,
+    /// Whether the background task has a batch in flight.
+    pub(super) is_publishing: AtomicBool,
+    marks: PendingMarks,
+    on_error: Option<OnError>,
+}
+
+impl Relay {
+    pub(super) fn new(
+        client: Client,
+        store: Arc<dyn ErasedOutboxStore>,
+        settings: Settings,
+        on_error: Option<OnError>,
+    ) -> Self {
+        Self {
+            client,
+            signal: store.signal(),
+            store,
+            marks: PendingMarks::new(settings.lease),
+            settings,
+            status: Status::new(),
+            lifecycle: Lifecycle::default(),
+            is_publishing: AtomicBool::new(false),
+            on_error,
+        }
+    }
+
+    /// Publishes up to `batches` batches, and returns the number of records published.
+    pub(super) async fn drain(&self, batches: usize) -> Result<usize> {
+        self.write_marks().await?;
+        let mut lock = None;
+        if self.settings.order.is_ordered() {
+            lock = self.acquire_leader_lock(Duration::ZERO).await?;
+            if lock.is_none() {
+                return Ok(0);
+            }
+        }
+        let drained = self.drain_batches(lock.as_ref(), batches).await;
+        if let Some(lock) = lock {
+            // Awaited even after an error, so that the next drain finds the lock free.
+            lock.release().await;
+        }
+        drained
+    }
+
+    async fn drain_batches(&self, lock: Option<&RelayLock>, batches: usize) -> Result<usize> {
+        let mut published = 0;
+        for _ in 0..batches {
+            let batch = self.claim().await?;
+            let summary = self.publish_and_mark(batch, lock).await?;
+            published += summary.published;
+            // The batch was empty, or all of it was skipped.
+            if summary.published + summary.failed == 0 {
+                break;
+            }
+        }
+        Ok(published)
+    }
+
+    pub(super) async fn acquire_leader_lock(&self, wait: Duration) -> Result<Option<RelayLock>> {
+        call_store(self.settings.lease, || self.store.lead(wait)).await
+    }
+
+    pub(super) async fn claim(&self) -> Result<Batch> {
+        let Settings { batch, batch_bytes, lease, order, .. } = self.settings;
+        let request = ClaimRequest::new(batch, lease).bytes(batch_bytes).order(order);
+        let batch = Batch::claim(&*self.store, request).await?;
+        if let Some(signal) = &self.signal {
+            batch.ids().for_each(|id| signal.disarm(id));
+        }
+        Ok(batch)
+    }
+
+    pub(super) async fn publish_and_mark(
+        &self,
+        batch: Batch,
+        lock: Option<&RelayLock>,
+    ) -> Result<BatchSummary> {
+        // The previous batch may still be unmarked. If that write fails, it is retried below.
+        let (_, summary) = tokio::join!(biased; self.write_marks(), self.publish(batch, lock));
+        summary.into_result(self.write_marks().await)
+    }
+
+    /// Publishes a batch and queues its marks.
+    pub(super) async fn publish(&self, batch: Batch, lock: Option<&RelayLock>) -> BatchSummary {
+        let summary = self.record_outcomes(batch.publish(&self.client, &*self.store, lock).await);
+        let add = |total: &AtomicU64, count| total.fetch_add(count as u64, Ordering::Relaxed);
+        add(&self.status.published, summary.published);
+        add(&self.status.failed, summary.failed);
+        summary
+    }
+
+    fn record_outcomes(&self, outcomes: Vec<RecordOutcome>) -> BatchSummary {
+        let (mut published, mut failed, mut released) = (Vec::new(), Vec::new(), Vec::new());
+        let mut outage = None;
+        for outcome in outcomes {
+            match outcome {
+                RecordOutcome::Published { claim, lag } => {
+                    self.status.set_lag(lag);
+                    published.push(claim);
+                }
+                RecordOutcome::Failed { failure, attempt, error } => {
+                    let id = failure.claim.id();
+                    tracing::warn!(id, attempt, %error, "an outbox record failed");
+                    self.notify_error(&error);
+                    failed.push(failure);
+                }
+                RecordOutcome::Released { claim, error } => {
+                    outage.get_or_insert(error);
+                    released.push(claim);
+                }
+                RecordOutcome::Skipped(claim) => released.push(claim),
+            }
+        }
+        let summary = BatchSummary { published: published.len(), failed: failed.len(), outage };
+        self.marks.add(Mark::Published(published));
+        self.marks.add(Mark::Failed(failed));
+        self.marks.add(Mark::Released(released));
+        summary
+    }
+
+    /// Queues the release of a batch that will not be published.
+    pub(super) fn release_batch(&self, batch: Option<Batch>) {
+        if let Some(batch) = batch {
+            self.marks.add(Mark::Released(batch.claims()));
+        }
+    }
+
+    pub(super) fn has_unwritten_marks(&self) -> bool {
+        !self.marks.is_empty()
+    }
+
+    pub(super) async fn write_marks(&self) -> Result<()> {
+        self.marks.write(&*self.store).await
+    }
+
+    /// Retries until all marks are written. The caller bounds this by the shutdown deadline.
+    pub(super) async fn flush_marks(&self) {
+        let mut backoff = FailureBackoff::new(self.settings.poll);
+        while self.has_unwritten_marks() {
+            let Err(error) = self.write_marks().await else { continue };
+            sleep(backoff.on_failure(&error, true)).await;
+        }
+    }
+
+    pub(super) fn notify_error(&self, error: &Error) {
+        let Some(callback) = &self.on_error else { return };
+        if catch_unwind(AssertUnwindSafe(|| callback(error))).is_err() {
+            tracing::error!("the error callback of an outbox relay panicked");
+        }
+    }
+}
+
+impl Component for Relay {
+    fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let was_closed = self.lifecycle.abort.is_cancelled();
+            self.lifecycle.shutdown(deadline).await;
+            // A relay that drains on demand has no task to write its marks.
+            if !was_closed && !self.lifecycle.has_timed_out() {
+                self.lifecycle.until_deadline(self.flush_marks()).await;
+            }
+            self.lifecycle.abort.cancel();
+            // A relay that was only waiting for its store has nothing to drain.
+            let is_drained = !self.is_publishing.load(Ordering::SeqCst);
+            if was_closed || (is_drained && !self.has_unwritten_marks()) {
+                return Ok(());
+            }
+            let text = format!(
+                "cannot close outbox relay {:?}: the drain timeout expired while waiting for the \
+                 broker or the store; unmarked records are published again after their lease \
+                 expires",
+                self.settings.name
+            );
+            Err(Error::new(ErrorKind::Timeout, text))
+        })
+    }
+
+    fn report(&self) -> Option<Report> {
+        if self.lifecycle.is_closing() {
+            return None;
+        }
+        let condition = self.status.condition(&self.lifecycle)?;
+        Some(Report::new(ComponentKind::OutboxRelay, &self.settings.name, condition))
+    }
+
+    fn in_flight(&self) -> Option<String> {
+        self.status.is_running().then(|| format!("the outbox relay \"{}\"", self.settings.name))
+    }
+}
+
+pub(super) struct BatchSummary {
+    pub(super) published: usize,
+    failed: usize,
+    /// The first error of the broker, the network or the store.
+    outage: Option<Error>,
+}
+
+impl BatchSummary {
+    /// Fails after an outage during publishing, or else if the marks were not `written`.
+    pub(super) fn into_result(self, written: Result<()>) -> Result<Self> {
+        match self.outage {
+            Some(error) => Err(error),
+            None => written.map(|()| self),
+        }
+    }
+}
