@@ -3,8 +3,8 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxSignal, OutboxStore,
-    RecordClaim, RelayLock, StuckRecord,
+    store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
+    traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
 };
 use crate::{error::Result, util::erased_trait};
 
