@@ -1,6 +1,7 @@
 //! A RabbitMQ node of the test's own.
 
 mod certificates;
+mod ctl;
 mod host;
 mod install;
 mod node;
@@ -30,6 +31,14 @@ use crate::unique;
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(90);
 const STOP: Duration = Duration::from_secs(60);
+
+/// RabbitMQ 3 compiles every module of every application to look for boot steps, which is a third
+/// of its boot time. Erlang's own have none, so these applications are loaded with an empty list
+/// of modules. Their code is still loaded on demand.
+const LOAD_ON_DEMAND: &str = r#"-eval "[
+    application:load({application, Name, lists:keystore(modules, 1, Keys, {modules, []})})
+    || Name <- [asn1, compiler, inets, public_key, runtime_tools, ssl, syntax_tools, tools, xmerl],
+    {ok, [{_, _, Keys}]} <- [file:consult(code:where_is_file(lists:concat([Name, '.app'])))]]""#;
 
 /// The configuration of an [`OwnBroker`] or a [shared](Node::shared) node.
 #[derive(Clone, Debug, Default)]
@@ -223,7 +232,8 @@ impl OwnBroker {
     async fn run(&mut self) {
         let home = self.folder();
         let mut command = self.command(&home.join("server/sbin/rabbitmq-server"));
-        self.process.start(&mut command);
+        // Unlike ERL_FLAGS, these come before the flag that boots RabbitMQ.
+        self.process.start(command.env("ERL_AFLAGS", LOAD_ON_DEMAND));
         let end = Instant::now() + START;
         while !self.answers().await {
             assert!(
@@ -234,10 +244,8 @@ impl OwnBroker {
             );
             sleep(Duration::from_millis(50)).await;
         }
-        if self.management.is_some() {
-            // RabbitMQ 4.2 listens before it has finished booting, and answers 500 until then.
-            self.ctl(&["await_startup", "--timeout", &START.as_secs().to_string()]).await;
-        }
+        // A node listens before it has finished booting. Until then, management answers 500.
+        self.ctl(&["await_startup"]).await;
     }
 
     async fn answers(&self) -> bool {

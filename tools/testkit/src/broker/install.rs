@@ -29,6 +29,8 @@ pub(super) struct Install {
     pub(super) home: PathBuf,
     /// A `PATH` that finds the matching Erlang.
     pub(super) path: String,
+    /// That Erlang's `erl_call`.
+    pub(super) erl_call: PathBuf,
 }
 
 impl Install {
@@ -43,13 +45,15 @@ impl Install {
 
     fn distribution() -> Option<Self> {
         let server = fs::canonicalize(SERVER).ok()?;
-        Some(Self { home: server.parent()?.parent()?.to_owned(), path: SYSTEM_PATH.to_owned() })
+        let home = server.parent()?.parent()?.to_owned();
+        Some(Self { home, path: SYSTEM_PATH.to_owned(), erl_call: "erl_call".into() })
     }
 
     fn conda() -> Option<Self> {
         let root = variable("ACEMQ_TEST_RABBITMQ4_ROOT")?;
         let home = Path::new(&root).join("lib/rabbitmq").canonicalize().ok()?;
-        Some(Self { home, path: format!("{root}/bin:{SYSTEM_PATH}") })
+        let erl_call = Path::new(&root).join("lib/erlang/bin/erl_call");
+        Some(Self { home, path: format!("{root}/bin:{SYSTEM_PATH}"), erl_call })
     }
 
     /// Makes `server` in `folder`: this installation without most of the plugins, but with `wanted`.

@@ -1,4 +1,4 @@
-//! The addresses and command-line tools of a RabbitMQ node.
+//! The addresses and environment of a RabbitMQ node.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -22,9 +22,9 @@ pub struct Node {
     pub(super) amqp: u16,
     pub(super) amqps: Option<u16>,
     pub(super) management: Option<u16>,
-    distribution: u16,
+    pub(super) distribution: u16,
     folder: PathBuf,
-    name: String,
+    pub(super) name: String,
     scheduler_flags: &'static str,
 }
 
@@ -94,28 +94,6 @@ impl Node {
     pub fn log(&self) -> String {
         let path = self.folder().join("log").join(format!("{}.log", self.name));
         fs::read_to_string(path).unwrap_or_default()
-    }
-
-    /// Runs `rabbitmqctl` with `arguments`, and gives what it printed, without headings.
-    ///
-    /// # Panics
-    ///
-    /// When it fails.
-    pub async fn ctl(&self, arguments: &[&str]) -> String {
-        let mut command = self.command(&self.install.home.join("sbin/rabbitmqctl"));
-        command.args(["-q", "-n", &self.name]).args(arguments);
-        let output = tokio::process::Command::from(command)
-            .kill_on_drop(true)
-            .output()
-            .await
-            .expect("run rabbitmqctl");
-        assert!(
-            output.status.success(),
-            "rabbitmqctl {arguments:?}: {}{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     pub(super) fn address(&self) -> Ipv4Addr {

@@ -7,6 +7,7 @@
 )]
 
 mod broker;
+mod ctl;
 mod mariadb;
 mod postgres;
 mod proxy;
