@@ -1,4 +1,4 @@
-//! A RabbitMQ node of the test's own.
+//! Private RabbitMQ nodes.
 
 mod certificates;
 mod ctl;
@@ -47,13 +47,13 @@ pub struct BrokerOptions {
     pub version: BrokerVersion,
     /// Lines of `rabbitmq.conf` to add.
     pub config: String,
-    /// Whether it listens for TLS as well, with a certificate for `localhost` and
-    /// `127.0.0.1` by an authority of its own ([`Node::ca_file`]).
+    /// Adds a TLS listener, with a certificate for `localhost` and `127.0.0.1` from a new CA
+    /// ([`Node::ca_file`]).
     pub tls: bool,
-    /// What it is given for TLS instead, which it then listens for.
+    /// Adds a TLS listener with these certificates instead.
     pub tls_files: Option<TlsFiles>,
-    /// The plugins that it runs. `rabbitmq_management` listens at
-    /// [`Node::management_url`], for TLS where the broker does.
+    /// The enabled plugins. `rabbitmq_management` listens at [`Node::management_url`], and uses TLS
+    /// if the broker does.
     pub plugins: Vec<&'static str>,
     /// The network namespace that it runs in, without TLS and management.
     pub host: Option<Host>,
@@ -72,8 +72,8 @@ pub enum BrokerVersion {
     V4,
 }
 
-/// A RabbitMQ node that belongs to one test: private ports, data, cookie and name, no
-/// plugins but those asked for. It may be stopped, killed, paused and filled. Dropping it removes it all.
+/// A private RabbitMQ node with dedicated ports, data, cookie and name. A test may stop, kill,
+/// pause or block it. Dropping it kills the node and deletes its data.
 ///
 /// The user is `guest` with password `guest`, the virtual host `/`.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Deref for OwnBroker {
 }
 
 impl OwnBroker {
-    /// Starts a broker with the default options, or says that the test is left out.
+    /// Starts a broker with the default options, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -102,7 +102,7 @@ impl OwnBroker {
         Self::start_with(BrokerOptions::default()).await
     }
 
-    /// Starts a broker, or says that the test is left out.
+    /// Starts a broker, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -123,17 +123,17 @@ impl OwnBroker {
         Some(broker)
     }
 
-    /// Shuts it down in order. Its data and its ports stay.
+    /// Shuts the node down gracefully, keeping its data and ports.
     ///
     /// # Panics
     ///
-    /// When it does not end, or did not run.
+    /// When the node does not exit, or was not running.
     pub async fn stop(&mut self) {
         self.process.stop(Signal::TERM, STOP).await;
     }
 
-    /// Starts it again with the same ports and data, after shutting it down in order if
-    /// it runs.
+    /// Restarts the node with the same ports and data. A running node is shut down gracefully
+    /// first.
     ///
     /// # Panics
     ///
@@ -145,8 +145,8 @@ impl OwnBroker {
         self.run().await;
     }
 
-    /// Has it write down what was declared. Killed right after a declaration, a node forgets the
-    /// queue, or comes back with a quorum queue that never elects a leader (seen on 3.10).
+    /// Flushes declarations to disk. A node that is killed right after a declaration forgets the
+    /// queue, or restarts with a quorum queue that never elects a leader (seen on 3.10).
     ///
     /// # Panics
     ///
@@ -155,22 +155,22 @@ impl OwnBroker {
         self.ctl(&["eval", "mnesia:sync_log(), [dets:sync(Table) || Table <- dets:all()]."]).await;
     }
 
-    /// Ends it at once, as a power cut would. Its data and its ports stay.
+    /// Sends `SIGKILL`, keeping the data and ports.
     pub fn kill(&mut self) {
         self.process.kill();
     }
 
-    /// Stops it in its tracks: connections stay open and nothing answers.
+    /// Sends `SIGSTOP`. Connections stay open, but the node does not respond.
     pub fn pause(&self) {
         self.process.pause();
     }
 
-    /// Lets it go on after [`pause`](Self::pause).
+    /// Resumes the node after [`pause`](Self::pause).
     pub fn resume(&self) {
         self.process.resume();
     }
 
-    /// Writes what the node reads at its start.
+    /// Writes the configuration files.
     fn prepare(&self, extra: &str, tls: Option<&TlsFiles>, plugins: &[&str]) {
         let home = self.folder();
         self.install.link_needed_plugins(home, plugins);
@@ -209,8 +209,8 @@ impl OwnBroker {
                 format!("ssl_options.keyfile = {}", file(certificates::KEY)),
             ]);
         }
-        // A disk that is nearly full would block every publisher; neither can the size of
-        // the machine's memory be read everywhere.
+        // A nearly full disk would block publishers, and some machines do not report their memory
+        // size.
         let defaults = [
             ("disk_free_limit.absolute", "1MB"),
             ("total_memory_available_override_value", "4GB"),
@@ -265,13 +265,13 @@ fn write(path: &Path, text: &str) {
     fs::write(path, text).unwrap_or_else(|error| panic!("write {}: {error}", path.display()));
 }
 
-/// Whether a broker greets on `port`: it accepts connections a little earlier.
+/// Whether the broker starts the AMQP handshake. It accepts TCP connections slightly earlier.
 async fn greets(address: Ipv4Addr, port: u16) -> bool {
     let greeting = async {
         let mut stream = TcpStream::connect((address, port)).await?;
         stream.write_all(b"AMQP\0\0\x09\x01").await?;
         stream.read_u8().await
     };
-    // The first frame of a broker that takes us is a method frame, type 1.
+    // `connection.start` is a method frame, type 1.
     matches!(timeout(Duration::from_secs(5), greeting).await, Ok(Ok(1)))
 }

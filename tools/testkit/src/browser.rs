@@ -31,7 +31,7 @@ pub struct ChromeDriver {
 }
 
 impl ChromeDriver {
-    /// Starts the `chromedriver` on `PATH`, or returns `None` after saying that the test is left out.
+    /// Starts the `chromedriver` on `PATH`, or `None` if the test is skipped.
     ///
     /// # Panics
     ///

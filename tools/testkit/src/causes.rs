@@ -1,12 +1,12 @@
-//! What an error says, as whoever prints it with all its causes reads it.
+//! Checks an error's chain of sources.
 
 use std::{error::Error, iter::successors};
 
-/// Makes sure that an error and its causes say nothing twice, and gives all that they say.
+/// Returns the messages of an error and its sources, one per line.
 ///
 /// # Panics
 ///
-/// When one of them says what one before it has said.
+/// When a source repeats an earlier message.
 pub fn said_once(error: &(dyn Error + 'static)) -> String {
     let mut said = String::new();
     for cause in successors(Some(error), |&cause| cause.source()) {

@@ -1,4 +1,4 @@
-//! A database of the test's own on a shared server.
+//! Temporary databases on the shared servers.
 
 use std::future::Future;
 
@@ -28,7 +28,7 @@ struct Database {
 }
 
 impl PostgresDatabase {
-    /// Creates a database, or says that the test is left out.
+    /// Creates a database, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -41,7 +41,7 @@ impl PostgresDatabase {
         Some(Self(database))
     }
 
-    /// Where it is, with credentials.
+    /// The URL, with credentials.
     pub fn url(&self) -> &str {
         &self.0.url
     }
@@ -56,7 +56,7 @@ impl Drop for PostgresDatabase {
 }
 
 impl MariaDbDatabase {
-    /// Creates a database, or says that the test is left out.
+    /// Creates a database, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -73,14 +73,14 @@ impl MariaDbDatabase {
         Self(database)
     }
 
-    /// Where it is, with credentials.
+    /// The URL, with credentials.
     pub fn url(&self) -> &str {
         &self.0.url
     }
 }
 
 impl MySqlDatabase {
-    /// Creates a database, or says that the test is left out.
+    /// Creates a database, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -89,7 +89,7 @@ impl MySqlDatabase {
         Some(Self(MariaDbDatabase::on(mysql_url()?).await))
     }
 
-    /// Where it is, with credentials.
+    /// The URL, with credentials.
     pub fn url(&self) -> &str {
         self.0.url()
     }
@@ -97,14 +97,14 @@ impl MySqlDatabase {
 
 impl Drop for MariaDbDatabase {
     fn drop(&mut self) {
-        // An open transaction of a pool that is dropped later would hold it up.
+        // An open transaction of a pool that is dropped later would block the DROP.
         let drop = format!("SET lock_wait_timeout = 5; DROP DATABASE {}", self.0.name);
         self.0.drop_with(on_mariadb(self.0.server.clone(), drop));
     }
 }
 
 impl Database {
-    /// A name for a database on that server.
+    /// Chooses a unique database name on that server.
     fn on(server: String) -> Self {
         let name = unique("acemq_test");
         let mut url = Url::parse(&server).expect("the URL of a server");
@@ -113,7 +113,7 @@ impl Database {
     }
 
     fn drop_with(&self, drop: impl Future<Output = Result<(), sqlx::Error>> + Send) {
-        // A thread of its own, since the test's may be running a runtime.
+        // A separate thread, because the test's thread may be inside a runtime.
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let runtime = runtime::Builder::new_current_thread().enable_all().build();
@@ -125,7 +125,7 @@ impl Database {
     }
 }
 
-// The statements hold no word but ours: names cannot be bound.
+// Identifiers cannot be bound, and these statements contain only generated ones.
 
 async fn on_postgres(server: String, statement: String) -> Result<(), sqlx::Error> {
     let mut connection = PgConnection::connect(&server).await?;

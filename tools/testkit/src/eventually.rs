@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Short enough that a test loses no time, long enough that a server is not
-/// busy answering the question.
+/// The polling interval: a trade-off between test latency and server load.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Waits until `condition` holds.
 ///
 /// # Panics
 ///
-/// When it does not hold before `deadline` has passed, naming `what` was waited for.
-/// A condition that hangs is cut off at the deadline too.
+/// When it does not hold within `deadline`, even if the condition hangs. The message names `what`.
 pub async fn eventually(what: &str, deadline: Duration, mut condition: impl AsyncFnMut() -> bool) {
     let end = Instant::now() + deadline;
     let holds = async {

@@ -8,9 +8,9 @@ use tokio::{
     time::timeout,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a server answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct HttpResponse {
     /// The status code.
@@ -21,7 +21,7 @@ pub struct HttpResponse {
     pub body: String,
 }
 
-/// Sends a request without a body, such as `GET /acemq-health`, on a connection of its own.
+/// Sends a request without a body, such as `GET /acemq-health`, on a new connection.
 ///
 /// # Panics
 /// When no answer comes within a minute, or it is not HTTP.
@@ -30,7 +30,7 @@ pub async fn http(address: SocketAddr, request: &str) -> HttpResponse {
     let request = format!("{request} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("the request written");
     let mut answer = String::new();
-    let read = timeout(PATIENCE, stream.read_to_string(&mut answer)).await;
+    let read = timeout(TIMEOUT, stream.read_to_string(&mut answer)).await;
     read.expect("an answer in time").expect("an answer");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status");

@@ -1,13 +1,11 @@
-//! Starts, stops and reaches the servers that the tests need.
+//! Servers and helpers for the tests.
 //!
-//! Two kinds of server. *Shared* ones are named by environment variables that
-//! `./test` sets, or started once per run ([`Node::shared`]);
-//! a test makes names of its own on them ([`unique`]) and harms
-//! nobody else. A server of the *test's own* ([`OwnBroker`], [`OwnPostgres`]) has
-//! private ports and folders and may be killed, paused and restarted.
+//! *Shared* servers are named by environment variables that `./test` sets, or started once per run
+//! ([`Node::shared`]). Use [`unique`] names on them. A *private* server ([`OwnBroker`],
+//! [`OwnPostgres`]) has dedicated ports and directories, and may be killed, paused and restarted.
 //!
-//! What is missing is left out in plain sight, or fails where `ACEMQ_TEST_REQUIRE`
-//! lists it. See the `README.md` beside this crate.
+//! A test whose server is missing is reported as skipped, or fails if `ACEMQ_TEST_REQUIRE` lists
+//! the server. See this crate's `README.md`.
 
 #![expect(
     clippy::expect_used,
@@ -58,17 +56,15 @@ pub use rustix::process::Signal;
 pub use s3::S3Server;
 pub use shared::{amqp_url, amqp4_url, brokers, mariadb_url, node_modules, postgres_url, python};
 
-/// The processor time that this thread has taken: what a test bounds that looks for work that
-/// grows too fast, since what else the machine does takes none of it.
+/// The CPU time of this thread. Unlike wall time, it does not depend on the machine's load.
 pub fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).expect("it is not negative")
 }
 
-/// Makes a name that no other call makes, for a queue, a schema or a database.
+/// Returns a unique name for a queue, a schema or a database.
 ///
-/// It holds lower-case letters, digits and underscores where `prefix` does, and is
-/// `prefix` plus 33 bytes long.
+/// It appends 33 bytes to `prefix`: an underscore and lower-case hexadecimal digits.
 pub fn unique(prefix: &str) -> String {
     format!("{prefix}_{}", uuid::Uuid::new_v4().simple())
 }

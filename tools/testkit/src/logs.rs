@@ -1,4 +1,4 @@
-//! What is logged while a test runs.
+//! Captures log output.
 
 use std::{
     io,
@@ -26,8 +26,8 @@ impl io::Write for Capture {
     }
 }
 
-/// Keeps what this thread logs and the spans that end on it, from `DEBUG` on, until the guard is
-/// dropped: the tasks of a test of one thread run on it.
+/// Captures this thread's events and closed spans at `DEBUG` and above, until the guard is dropped.
+/// A single-threaded test runs all its tasks on this thread.
 pub fn of_this_thread() -> (ThreadLog, DefaultGuard) {
     let log = ThreadLog::default();
     let writer = log.clone();
@@ -40,11 +40,10 @@ pub fn of_this_thread() -> (ThreadLog, DefaultGuard) {
     (log, to_this_thread(subscriber))
 }
 
-/// Gives a subscriber what this thread says, until the guard is dropped.
+/// Sets this thread's subscriber until the guard is dropped.
 ///
-/// Not to be had by `set_default` alone: while a thread's subscriber is the only one there is,
-/// what another thread says first, to nobody, is taken for what nobody wants to hear, and never
-/// asked about again. So there is always a second one, which hears nothing.
+/// `set_default` alone is not enough. With only one subscriber, `tracing` caches a callsite as
+/// disabled if another thread reaches it first. A second, no-op subscriber prevents that.
 pub fn to_this_thread(subscriber: impl Subscriber + Send + Sync + 'static) -> DefaultGuard {
     static SECOND: OnceLock<Dispatch> = OnceLock::new();
     SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
@@ -56,7 +55,7 @@ pub fn to_this_thread(subscriber: impl Subscriber + Send + Sync + 'static) -> De
 pub struct ThreadLog(Arc<Mutex<Vec<u8>>>);
 
 impl ThreadLog {
-    /// The lines so far that hold all of `parts`.
+    /// The captured lines that contain all of `parts`.
     pub fn lines_with(&self, parts: &[&str]) -> Vec<String> {
         lines_with(&locked(&self.0), parts)
     }
@@ -73,7 +72,7 @@ impl io::Write for ThreadLog {
     }
 }
 
-/// Begins to keep what is logged by whatever thread of the process, at every level.
+/// Starts capturing the events of all threads, at every level.
 pub fn capture() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -85,7 +84,7 @@ pub fn capture() {
     });
 }
 
-/// The process's lines so far that hold all of `parts`.
+/// The lines from [`capture`] that contain all of `parts`.
 pub fn of_the_process(parts: &[&str]) -> Vec<String> {
     lines_with(&locked(&LINES), parts)
 }
@@ -98,7 +97,7 @@ fn lines_with(log: &[u8], parts: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// What is there, also after a test that failed while it wrote.
+/// Ignores poisoning by a test that panicked while logging.
 fn locked(lines: &Mutex<Vec<u8>>) -> MutexGuard<'_, Vec<u8>> {
     lines.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! A MySQL server of the test's own, and the one that the tests of a run share.
+//! Private and shared MySQL servers.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -29,8 +29,8 @@ CREATE USER acemq_test IDENTIFIED BY 'acemq_test';
 GRANT ALL ON `acemq\\_test%`.* TO acemq_test;
 ";
 
-/// `ACEMQ_TEST_MYSQL_URL`, or else a MySQL that the tests of this run share, or `None` after
-/// saying that the test is left out. Its user may create databases named `acemq_test…`.
+/// `ACEMQ_TEST_MYSQL_URL`, or else a MySQL that the tests of this run share, or `None` if the test
+/// is skipped. Its user may create databases named `acemq_test…`.
 ///
 /// # Panics
 ///
@@ -47,7 +47,7 @@ pub fn mysql_url() -> Option<String> {
     variable("ACEMQ_TEST_MYSQL_URL").or_else(|| root().map(start)).or_else(|| missing(&SHARED))
 }
 
-/// A MySQL server with a private port and data. Dropping it removes it all.
+/// A private MySQL server. Dropping it kills the server and deletes its data.
 #[derive(Debug)]
 pub struct OwnMySql {
     process: Process,
@@ -55,7 +55,7 @@ pub struct OwnMySql {
 }
 
 impl OwnMySql {
-    /// Starts a server, or says that the test is left out. Blocks for a few seconds.
+    /// Starts a server, or skips the test and returns `None`. Blocks for a few seconds.
     ///
     /// # Panics
     ///
@@ -104,7 +104,7 @@ impl OwnMySql {
         }
         process.start(&mut command);
         let end = Instant::now() + START;
-        // It listens early, but greets only after the setup.
+        // It listens early, but sends its handshake only after the setup.
         let greeting = || {
             let mut stream = TcpStream::connect(("127.0.0.1", port.number()))?;
             stream.set_read_timeout(Some(START))?;

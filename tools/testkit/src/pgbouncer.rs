@@ -1,4 +1,4 @@
-//! A PgBouncer of the test's own.
+//! A private PgBouncer.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts it with these lines of configuration, or says that the test is left out.
+    /// Starts it with these lines of configuration, or skips the test and returns `None`.
     ///
     /// # Panics
     ///

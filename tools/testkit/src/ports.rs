@@ -1,26 +1,24 @@
-//! Ports that stay ours while a server is down.
+//! Ports that stay reserved while a server is down.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
 
 use uuid::Uuid;
 
-/// Below the range from which systems take the ports of outgoing connections, so
-/// that nobody's connection takes the port while its server restarts.
+/// Below the ephemeral range, so that no outgoing connection takes the port during a restart.
 const RANGE: std::ops::Range<u16> = 10_000..30_000;
 
 /// A free port of this machine, held against other tests until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Port {
     number: u16,
-    /// Tests run in several processes: the lock is what they agree on, and it goes
-    /// with the process however that ends.
+    /// Reserves the port across test processes. The OS releases it however the process exits.
     _lock: File,
 }
 
 impl Port {
     pub(crate) fn lease() -> Self {
-        // A folder for each user, who could not lock another's files.
+        // One directory per user, because users cannot lock each other's files.
         let user = rustix::process::geteuid().as_raw();
         let locks = std::env::temp_dir().join(format!("acemq-test-ports-{user}"));
         fs::create_dir_all(&locks).expect("make the folder of port locks");

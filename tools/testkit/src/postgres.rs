@@ -1,4 +1,4 @@
-//! A PostgreSQL cluster of the test's own.
+//! Private PostgreSQL servers.
 
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
@@ -24,8 +24,8 @@ const INSTALLED: Server = Server {
 const START: Duration = Duration::from_secs(60);
 const STOP: Duration = Duration::from_secs(30);
 
-/// A PostgreSQL server that belongs to one test: private port and data. It may be
-/// stopped, killed and paused. Dropping it removes it all.
+/// A private PostgreSQL server, which a test may stop, kill or pause. Dropping it stops the server
+/// and deletes its data.
 #[derive(Debug)]
 pub struct OwnPostgres {
     programs: PathBuf,
@@ -34,7 +34,7 @@ pub struct OwnPostgres {
 }
 
 impl OwnPostgres {
-    /// Starts a server with an empty database, or says that the test is left out.
+    /// Starts a server with an empty database, or skips the test and returns `None`.
     ///
     /// # Panics
     ///
@@ -63,21 +63,21 @@ impl OwnPostgres {
         standby
     }
 
-    /// Where it listens. The user may do everything.
+    /// The URL of a superuser.
     pub fn url(&self) -> String {
         format!("postgres://acemq_test@127.0.0.1:{}/postgres", self.port.number())
     }
 
-    /// Shuts it down, ending its sessions. Its data and its port stay.
+    /// Shuts the server down and closes its sessions, keeping its data and port.
     ///
     /// # Panics
     ///
-    /// When it does not end, or did not run.
+    /// When the server does not exit, or was not running.
     pub async fn stop(&mut self) {
         self.process.stop(Signal::INT, STOP).await;
     }
 
-    /// Starts it again with the same port and data, after shutting it down if it runs.
+    /// Restarts the server with the same port and data. A running server is shut down first.
     ///
     /// # Panics
     ///
@@ -89,19 +89,19 @@ impl OwnPostgres {
         self.run().await;
     }
 
-    /// Ends it at once. Its data and its port stay. Sessions that are open are processes of their own,
-    /// and end a moment later.
+    /// Sends `SIGKILL`, keeping the data and port. Open sessions are separate processes, and exit
+    /// shortly afterwards.
     pub fn kill(&mut self) {
         self.process.kill();
     }
 
-    /// Stops it in its tracks: new connections get no answer. Sessions that are open
-    /// are processes of their own, and go on.
+    /// Sends `SIGSTOP`, so new connections hang. Open sessions are separate processes, and keep
+    /// working.
     pub fn pause(&self) {
         self.process.pause();
     }
 
-    /// Lets it go on after [`pause`](Self::pause).
+    /// Resumes the server after [`pause`](Self::pause).
     pub fn resume(&self) {
         self.process.resume();
     }
@@ -119,8 +119,8 @@ impl OwnPostgres {
         let end = Instant::now() + START;
         loop {
             if !self.process.is_running() {
-                // Also again: after a kill the old sessions take a moment to notice, and
-                // until they have, the server refuses to start.
+                // After a kill, the server refuses to start until the old sessions have exited, so
+                // this may take several attempts.
                 self.process.kill();
                 let mut command = self.command("postgres");
                 command.arg("-D").arg(self.data());
@@ -158,8 +158,7 @@ impl OwnPostgres {
 
 impl Drop for OwnPostgres {
     fn drop(&mut self) {
-        // Its sessions are processes of their own that this ends as well, before the
-        // folder goes; a kill leaves them to notice it by themselves.
+        // Unlike SIGKILL, SIGQUIT also stops the sessions before their directory is deleted.
         if self.process.is_running() {
             self.process.resume();
             self.process.signal(Signal::QUIT);

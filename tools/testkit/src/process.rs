@@ -1,4 +1,4 @@
-//! A server process with a folder of its own, neither of which outlives the test run.
+//! A server process and its temporary directory. Neither outlives the test run.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-/// Sends a signal to a process of the test's own, by its id.
+/// Sends a signal to a process that the test started.
 ///
 /// # Panics
 ///
@@ -22,7 +22,7 @@ pub fn signal(id: u32, signal: Signal) {
     kill_process(id, signal).expect("signal a process");
 }
 
-/// A command for a server, in a session of its own.
+/// A command that runs a server in a new session.
 ///
 /// Ctrl-C then reaches only the tests, which end the server. Linux also shares CPU time between
 /// sessions first, so a server starts in seconds however many tests are busy.
@@ -90,14 +90,14 @@ impl Process {
             .stderr(log)
             .spawn()
             .unwrap_or_else(|error| panic!("start {command:?}: {error}"));
-        self.tell_watchdog(&child.id().to_string());
+        self.notify_watchdog(&child.id().to_string());
         self.child = Some(child);
     }
 
     /// Leaves the server running until the process `owner` exits. `file` is removed with it.
     pub(crate) fn detach(mut self, owner: Pid, file: &Path) {
         let [server, owner] = [self.id(), owner].map(Pid::as_raw_nonzero);
-        self.tell_watchdog(&format!("{server} {owner} {}", file.display()));
+        self.notify_watchdog(&format!("{server} {owner} {}", file.display()));
         std::mem::forget(self);
     }
 
@@ -113,7 +113,7 @@ impl Process {
         waitpid(Some(self.id()), WaitOptions::UNTRACED).expect("wait for a server to pause");
     }
 
-    /// Lets the server go on after [`pause`](Self::pause).
+    /// Resumes the server after [`pause`](Self::pause).
     pub(crate) fn resume(&self) {
         self.signal(Signal::CONT);
     }
@@ -123,7 +123,7 @@ impl Process {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// Asks the server to end by `signal`, and waits for that.
+    /// Sends `signal` and waits for the server to exit.
     pub(crate) async fn stop(&mut self, signal: Signal, within: Duration) {
         self.signal(signal);
         let end = Instant::now() + within;
@@ -138,7 +138,7 @@ impl Process {
         self.forget();
     }
 
-    /// Ends the server at once, running, paused or stopped.
+    /// Kills the server, whether it is running, paused or stopped.
     pub(crate) fn kill(&mut self) {
         if let Some(child) = &mut self.child {
             child.kill().ok();
@@ -147,7 +147,7 @@ impl Process {
         self.forget();
     }
 
-    /// The end of what the server printed, for the message of a failure.
+    /// The last lines of the server's output, for failure messages.
     pub(crate) fn output(&self) -> String {
         let output = std::fs::read(self.home().join("output")).unwrap_or_default();
         let text = String::from_utf8_lossy(&output);
@@ -161,10 +161,10 @@ impl Process {
 
     fn forget(&mut self) {
         self.child = None;
-        self.tell_watchdog("");
+        self.notify_watchdog("");
     }
 
-    fn tell_watchdog(&mut self, line: &str) {
+    fn notify_watchdog(&mut self, line: &str) {
         if let Some(input) = &mut self.watchdog.stdin {
             writeln!(input, "{line}").ok();
         }
@@ -174,7 +174,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
-        // The folder goes with `TempDir`; a killed watchdog removes nothing.
+        // `TempDir` deletes the directory, so the watchdog is not needed.
         self.watchdog.kill().ok();
         self.watchdog.wait().ok();
     }

@@ -1,4 +1,4 @@
-//! A relay between a client and a server, with faults.
+//! A TCP proxy that injects network faults.
 
 mod relay;
 
@@ -15,7 +15,7 @@ use url::Url;
 use self::relay::{Faults, Network, relay};
 use crate::ports::Port;
 
-/// Which way bytes go.
+/// The direction of traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the client to the server.
@@ -24,7 +24,7 @@ pub enum Direction {
     ToClient,
 }
 
-/// Relays TCP connections to a server, until it is told to do worse.
+/// Forwards TCP connections to a server, and injects faults on request.
 ///
 /// Dropping it closes every connection and stops listening.
 #[derive(Debug)]
@@ -96,53 +96,52 @@ impl Proxy {
         }
     }
 
-    /// Keeps connections open and accepts new ones, but forwards nothing until
-    /// [`restore`](Self::restore). What was sent meanwhile arrives then.
+    /// Keeps connections open and accepts new ones, but buffers their data until
+    /// [`restore`](Self::restore).
     pub fn stall(&self) {
         self.faults.send_modify(|faults| faults.stalled = true);
     }
 
-    /// How many bytes it has taken from either side and not delivered yet.
+    /// The number of bytes that were read but not yet delivered.
     pub fn under_way(&self) -> usize {
         self.under_way.load(Ordering::Relaxed)
     }
 
-    /// Delivers every byte this much later, in both directions; zero ends that.
+    /// Adds latency in both directions. Zero disables it.
     pub fn delay(&self, delay: Duration) {
         self.faults.send_modify(|faults| faults.delay = delay);
     }
 
-    /// Delivers at most so many bytes a second in each direction of a connection; zero ends that.
+    /// Limits the bandwidth of each connection and direction. Zero disables the limit.
     pub fn slow(&self, bytes_per_second: usize) {
         self.faults.send_modify(|faults| faults.rate = bytes_per_second);
     }
 
-    /// Takes what comes in that direction and delivers none of it, until
-    /// [`restore`](Self::restore). A connection that has lost bytes stays deaf for good, as behind
-    /// a firewall that has forgotten it.
+    /// Discards traffic in that direction until [`restore`](Self::restore). A connection that has
+    /// lost bytes never recovers, as when a firewall has dropped its state.
     pub fn lose(&self, direction: Direction) {
         self.faults.send_modify(|faults| faults.way_mut(direction).lost = true);
     }
 
-    /// Delivers so many more bytes in that direction of the connection that next sends any, and
-    /// then closes it. It is done once.
+    /// Closes the next connection that sends in that direction, after delivering `bytes` more.
+    /// Applies once.
     pub fn truncate(&self, direction: Direction, bytes: usize) {
         self.faults.send_modify(|faults| faults.way_mut(direction).truncated = Some(bytes));
     }
 
-    /// Ends that direction of every open connection. The other one goes on; what is still sent in
-    /// the one that has ended is lost.
+    /// Shuts down that direction of every open connection and discards further data in it. The
+    /// other direction stays open.
     pub fn half_close(&self, direction: Direction) {
         self.faults.send_modify(|faults| faults.way_mut(direction).ends += 1);
     }
 
-    /// Ends every open connection at once, with a reset to both sides. New ones are accepted.
+    /// Resets both sides of every open connection. New connections are accepted.
     pub fn reset(&self) {
         self.faults.send_modify(|faults| faults.resets += 1);
     }
 
-    /// Undoes [`cut`](Self::cut), [`stall`](Self::stall) and [`lose`](Self::lose), and a
-    /// [`truncate`](Self::truncate) that has not happened; a delay and a bound stay.
+    /// Undoes [`cut`](Self::cut), [`stall`](Self::stall), [`lose`](Self::lose) and a pending
+    /// [`truncate`](Self::truncate). Latency and bandwidth limits remain.
     pub async fn restore(&mut self) {
         self.faults.send_modify(Faults::restore);
         if self.listening.is_some() {
@@ -190,7 +189,7 @@ async fn accept(
                     }
                 });
             }
-            // Else those that ended would pile up.
+            // Reaps finished tasks.
             Some(_) = relays.join_next() => {}
         }
     }

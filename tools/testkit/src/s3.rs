@@ -1,4 +1,4 @@
-//! An object store that speaks S3, inside the test's process.
+//! An in-process S3 server.
 
 use std::net::SocketAddr;
 
@@ -17,10 +17,10 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-/// An S3 server of the test's own, with one empty bucket, on a port of its own.
+/// A private S3 server with one empty bucket.
 ///
-/// It checks signatures, takes uploads in parts and keeps its objects in a folder, which goes with
-/// it. Dropping it closes every connection.
+/// It checks signatures, supports multipart uploads and stores objects in a temporary directory.
+/// Dropping it closes every connection.
 #[derive(Debug)]
 pub struct S3Server {
     address: SocketAddr,
@@ -87,7 +87,7 @@ impl Drop for S3Server {
 }
 
 async fn serve(listener: TcpListener, service: S3Service) {
-    // Dropped with this task, which closes what is open.
+    // Aborting this task drops the set, which closes the connections.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

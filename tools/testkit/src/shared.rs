@@ -1,4 +1,4 @@
-//! The servers that tests share, and the rule for one that is not there.
+//! The shared servers, and the handling of missing ones.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -12,9 +12,9 @@ const REQUIRE: &str = "ACEMQ_TEST_REQUIRE";
 pub(crate) struct Server {
     /// As listed in `ACEMQ_TEST_REQUIRE`.
     pub(crate) name: &'static str,
-    /// As people write it.
+    /// The display name.
     pub(crate) title: &'static str,
-    /// What to do so that the test runs.
+    /// How to provide the server.
     pub(crate) remedy: &'static str,
 }
 
@@ -33,7 +33,7 @@ const NODE: Server =
 const PYTHON: Server =
     Server { name: "python", title: "Python with its libraries", remedy: "set ACEMQ_TEST_PYTHON" };
 
-/// The shared RabbitMQ 3.x, or `None` after saying that the test is left out.
+/// The shared RabbitMQ 3.x, or `None` if the test is skipped.
 ///
 /// # Panics
 ///
@@ -42,7 +42,7 @@ pub fn amqp_url() -> Option<String> {
     variable("ACEMQ_TEST_AMQP_URL").or_else(|| missing(&RABBITMQ))
 }
 
-/// The shared RabbitMQ 4.x, or `None` after saying that the test is left out.
+/// The shared RabbitMQ 4.x, or `None` if the test is skipped.
 ///
 /// # Panics
 ///
@@ -51,7 +51,7 @@ pub fn amqp4_url() -> Option<String> {
     variable("ACEMQ_TEST_AMQP4_URL").or_else(|| missing(&RABBITMQ4))
 }
 
-/// The shared brokers that are there, as `("rabbitmq3", url)` and `("rabbitmq4", url)`.
+/// The available shared brokers, as `("rabbitmq3", url)` and `("rabbitmq4", url)`.
 ///
 /// # Panics
 ///
@@ -63,8 +63,7 @@ pub fn brokers() -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// The shared PostgreSQL, or `None` after saying that the test is left out. Its user
-/// may create databases.
+/// The shared PostgreSQL, or `None` if the test is skipped. Its user may create databases.
 ///
 /// # Panics
 ///
@@ -73,8 +72,8 @@ pub fn postgres_url() -> Option<String> {
     variable("ACEMQ_TEST_POSTGRES_URL").or_else(|| missing(&POSTGRES))
 }
 
-/// The shared MariaDB, or `None` after saying that the test is left out. Its user may
-/// create databases whose names start with `acemq_test`.
+/// The shared MariaDB, or `None` if the test is skipped. Its user may create databases whose names
+/// start with `acemq_test`.
 ///
 /// # Panics
 ///
@@ -83,8 +82,7 @@ pub fn mariadb_url() -> Option<String> {
     variable("ACEMQ_TEST_MARIADB_URL").or_else(|| missing(&MARIADB))
 }
 
-/// Python with the libraries of `scripts/python.txt`, or `None` after saying that the test is
-/// left out.
+/// Python with the libraries of `scripts/python.txt`, or `None` if the test is skipped.
 ///
 /// # Panics
 ///
@@ -93,7 +91,7 @@ pub fn python() -> Option<String> {
     variable("ACEMQ_TEST_PYTHON").or_else(|| missing(&PYTHON))
 }
 
-/// A `node_modules` directory with amqplib, or `None` after saying that the test is left out.
+/// A `node_modules` directory with amqplib, or `None` if the test is skipped.
 ///
 /// # Panics
 ///
@@ -112,7 +110,7 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Fails the test when `server` is required, else says that the test is left out.
+/// Fails the test if `server` is required, and otherwise reports it as skipped.
 pub(crate) fn missing<T>(server: &Server) -> Option<T> {
     let required = variable(REQUIRE).unwrap_or_default();
     let thread = thread::current();

@@ -13,11 +13,11 @@ pub(super) const AUTHORITY: &str = "ca.pem";
 pub(super) const CERTIFICATE: &str = "certificate.pem";
 pub(super) const KEY: &str = "key.pem";
 
-/// An authority of the test's own, which signs certificates.
+/// A test CA.
 #[derive(Debug)]
 pub struct Authority {
     pem: String,
-    /// What is the organization in all of its certificates.
+    /// The organization name in all of its certificates.
     organization: Option<&'static str>,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -31,24 +31,24 @@ pub struct Identity {
     pub key: String,
 }
 
-/// What a broker is given for TLS, in PEM.
+/// A broker's TLS files, in PEM.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
-    /// Of whom it takes client certificates.
+    /// The CA that it trusts for client certificates.
     pub authority: String,
-    /// Its own certificate.
+    /// The server certificate.
     pub certificate: String,
     /// Its key.
     pub key: String,
 }
 
 impl Authority {
-    /// An authority of this name.
+    /// Creates a CA with this common name.
     pub fn new(name: &str) -> Self {
         Self::make(name, None).expect("make an authority")
     }
 
-    /// An authority with the mark of the family's certificates for development.
+    /// Creates a CA with the marker of AceMQ's development certificates.
     pub fn made_for_development() -> Self {
         let mark = "ACEMQ DEVELOPMENT ONLY - DO NOT TRUST";
         Self::make("an authority for development", Some(mark)).expect("make an authority")
@@ -73,7 +73,7 @@ impl Authority {
         self.identity("acemq test broker", names, false)
     }
 
-    /// A certificate for a server that was valid once.
+    /// An expired server certificate.
     pub fn expired_server(&self, names: &[&str]) -> Identity {
         self.identity("acemq test broker", names, true)
     }
@@ -83,12 +83,12 @@ impl Authority {
         self.identity(name, &[], false)
     }
 
-    /// What a broker with a certificate for `localhost` and 127.0.0.1 is given.
+    /// TLS files with a certificate for `localhost` and 127.0.0.1.
     pub fn files(&self) -> TlsFiles {
         self.files_of(self.server(&["localhost", "127.0.0.1"]))
     }
 
-    /// What a broker with this certificate is given.
+    /// TLS files with this server certificate.
     pub fn files_of(&self, server: Identity) -> TlsFiles {
         let Identity { certificate, key } = server;
         TlsFiles { authority: self.pem.clone(), certificate, key }
@@ -126,7 +126,7 @@ fn named(
     Ok(params)
 }
 
-/// Writes them to a broker's folder.
+/// Writes the files to a broker's directory.
 pub(super) fn write(folder: &Path, files: &TlsFiles) {
     for (name, pem) in
         [(AUTHORITY, &files.authority), (CERTIFICATE, &files.certificate), (KEY, &files.key)]

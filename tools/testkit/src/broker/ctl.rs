@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::{Node, START};
 
-/// What `erl_call` prints after the output of code that ends with `ok`.
+/// `erl_call` prints this after the output of code that evaluates to `ok`.
 const SUCCESS: &str = "{ok, ok}";
 
 impl Node {

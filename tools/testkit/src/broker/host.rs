@@ -1,4 +1,4 @@
-//! A network namespace as the host of a node, so that several nodes can be a cluster.
+//! Runs nodes in network namespaces, so that they can form a cluster.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -12,13 +12,14 @@ const NAMESPACES: Server = Server {
     remedy: "be root, with the packages iproute2 and libfaketime",
 };
 
-/// Only what is in the caller's own namespaces can reach these nodes.
+/// These nodes are reachable only from the caller's namespaces.
 pub(super) const COOKIE: &str = "acemq-test-cluster";
 
-/// Where an [`OwnBroker`](super::OwnBroker) runs instead of on the loopback interface.
+/// The network namespace of an [`OwnBroker`](super::OwnBroker) that does not use the loopback
+/// interface.
 ///
-/// Its folder becomes a `tmpfs` of its own, which can be filled. The caller is in mount and PID
-/// namespaces of its own: that mount and the node's `epmd` go only with those.
+/// The node's directory becomes a `tmpfs`, which a test can fill. The caller must be in private
+/// mount and PID namespaces, which clean up that mount and the node's `epmd`.
 #[derive(Clone, Debug)]
 pub struct Host {
     /// The network namespace, as `ip netns` names it.
@@ -65,8 +66,8 @@ pub(super) fn mount_disk(folder: &Path) {
     assert!(status.expect("run mount").success(), "mount a tmpfs at {}", folder.display());
 }
 
-/// The library that shifts a process's clock, where it is installed and this process may make
-/// namespaces and networks; else `None`, after saying that the test is left out.
+/// The path of libfaketime, if it is installed and this process may create namespaces and networks.
+/// Otherwise skips the test and returns `None`.
 ///
 /// # Panics
 ///

@@ -34,7 +34,7 @@ pub(super) struct Install {
 }
 
 impl Install {
-    /// Finds `version`, or reports that the test is left out.
+    /// Finds `version`, or skips the test.
     pub(super) fn find(version: BrokerVersion) -> Option<Self> {
         let (install, server) = match version {
             BrokerVersion::V3 => (Self::distribution(), DISTRIBUTION),
@@ -56,7 +56,7 @@ impl Install {
         Some(Self { home, path: format!("{root}/bin:{SYSTEM_PATH}"), erl_call })
     }
 
-    /// Makes `server` in `folder`: this installation without most of the plugins, but with `wanted`.
+    /// Creates `server` in `folder`: this installation with only the `wanted` plugins.
     ///
     /// Erlang looks for each module in the folder of every plugin, used or not, and
     /// those misses are more than half of the time a node takes to start.
@@ -82,7 +82,7 @@ impl Install {
     }
 }
 
-/// What a plugin wants beside itself.
+/// The dependencies of a plugin.
 fn needs(plugin: &str) -> &'static [&'static str] {
     match plugin {
         "rabbitmq_management" => {

@@ -50,17 +50,17 @@ impl Node {
         }
     }
 
-    /// Where it listens, with credentials.
+    /// The AMQP URL, with credentials.
     pub fn url(&self) -> String {
         format!("amqp://guest:guest@{}:{}", self.address(), self.amqp)
     }
 
-    /// The folder of its data and its log.
+    /// The directory of its data and log.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Where it listens for TLS, with credentials.
+    /// The AMQPS URL, with credentials.
     ///
     /// # Panics
     ///
@@ -70,7 +70,7 @@ impl Node {
         format!("amqps://guest:guest@localhost:{port}")
     }
 
-    /// Where its management interface listens, with credentials and the virtual host `/`.
+    /// The management URL, with credentials.
     ///
     /// # Panics
     ///
@@ -85,7 +85,7 @@ impl Node {
         format!("{at}:{port}")
     }
 
-    /// The PEM file of the authority that signed the broker's certificate.
+    /// The PEM file of the CA that signed the broker's certificate.
     pub fn ca_file(&self) -> PathBuf {
         self.folder().join(certificates::AUTHORITY)
     }
@@ -125,15 +125,14 @@ impl Node {
             .env("LANG", "C.UTF-8")
             // The Erlang cookie is read from here.
             .env("HOME", home)
-            // The start script replaces itself by the server where this is set, so that
-            // the process started is the one to signal.
+            // With this set, the start script execs the server, so signals reach it.
             .env("detached", "true")
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")
             .env("ERL_FLAGS", [self.scheduler_flags, ON_LOOPBACK, REPEATS_SOON].join(" "))
             // The rabbitmqctl of 4.2 overwrites ERL_FLAGS.
             .env("RABBITMQ_CTL_ERL_ARGS", [ONE_SCHEDULER, ON_LOOPBACK].join(" "))
             .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
-            // Else the distribution's settings would be read.
+            // Overrides the distribution's settings.
             .env("RABBITMQ_CONF_ENV_FILE", home.join("environment"))
             .env("RABBITMQ_ADVANCED_CONFIG_FILE", home.join("advanced.config"))
             .env("RABBITMQ_CONFIG_FILE", home.join("rabbitmq"))

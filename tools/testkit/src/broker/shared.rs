@@ -1,4 +1,4 @@
-//! Configured nodes that the tests of a run share, and a test's own virtual host on one.
+//! Configured nodes that the tests of a run share, and virtual hosts on them.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
@@ -9,8 +9,8 @@ use crate::run::SharedServer;
 use crate::unique;
 
 impl Node {
-    /// The node that all tests with these options share, or `None` after saying that the test is
-    /// left out. The first caller starts it, and it runs until the test run ends.
+    /// The node that all tests with these options share, or `None` if the test is skipped. The
+    /// first caller starts it, and it runs until the test run ends.
     ///
     /// Use unique names on it. A test that raises an alarm, closes the connections of others or
     /// stops the node needs an [`OwnBroker`].
@@ -67,7 +67,7 @@ pub struct VirtualHost {
 }
 
 impl VirtualHost {
-    /// Creates one on [`Node::managed`], or says that the test is left out.
+    /// Creates one on [`Node::managed`], or skips the test and returns `None`.
     pub async fn create(version: BrokerVersion) -> Option<Self> {
         let host = Self { node: Node::managed(version).await?, name: unique("vhost") };
         host.node.ctl(&["add_vhost", &host.name]).await;

@@ -12,23 +12,23 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Direction;
 
-/// What is wrong with the network.
+/// The active network faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Faults {
     pub(super) stalled: bool,
     pub(super) delay: Duration,
-    /// Bytes a second; zero is no bound.
+    /// Bytes per second; zero is unlimited.
     pub(super) rate: usize,
     /// How often all connections were reset.
     pub(super) resets: usize,
     ways: [Way; 2],
 }
 
-/// What is wrong in one direction.
+/// The active faults in one direction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Way {
     pub(super) lost: bool,
-    /// How often it was ended on all connections.
+    /// How often this direction was shut down on all connections.
     pub(super) ends: usize,
     /// How many more bytes the next connection to send any delivers.
     pub(super) truncated: Option<usize>,
@@ -43,7 +43,7 @@ impl Faults {
         &mut self.ways[direction as usize]
     }
 
-    /// Lets everything through that still can be.
+    /// Clears the faults that can be undone.
     pub(super) fn restore(&mut self) {
         self.stalled = false;
         for way in &mut self.ways {
@@ -52,21 +52,21 @@ impl Faults {
     }
 }
 
-/// What the connections of one proxy share.
+/// State shared by the connections of one proxy.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     pub(super) faults: Arc<watch::Sender<Faults>>,
     pub(super) under_way: Arc<AtomicUsize>,
 }
 
-/// Bytes on their way, and when they were sent.
+/// Bytes in flight, and when they were sent.
 struct Chunk {
     bytes: Vec<u8>,
     sent: Instant,
     _counted: Counted,
 }
 
-/// Bytes count as under way until they are delivered or lost.
+/// Bytes are in flight until they are delivered or discarded.
 struct Counted(Arc<AtomicUsize>, usize);
 
 impl Counted {
@@ -82,12 +82,11 @@ impl Drop for Counted {
     }
 }
 
-/// As much as may be under way in one direction, in chunks. Past that the sender is
-/// held back, as a network does.
+/// The maximum number of chunks in flight per direction. Beyond it, the sender gets backpressure.
 const UNDER_WAY: usize = 64;
 const CHUNK: usize = 16 * 1024;
 
-/// The connection is to end.
+/// A fault closes the connection.
 struct Over;
 
 /// Relays both directions until both are closed, or a fault ends the connection.
@@ -192,7 +191,7 @@ async fn deliver(
     Ok(())
 }
 
-/// Waits until the faults are such. Holds no look at them, which would keep them from changing.
+/// Waits for a condition on the faults. Returns no borrow, which would block updates.
 async fn until(faults: &mut watch::Receiver<Faults>, such: impl FnMut(&Faults) -> bool) {
     // The sender is held by the connection too.
     faults.wait_for(such).await.map(drop).ok();
@@ -201,7 +200,7 @@ async fn until(faults: &mut watch::Receiver<Faults>, such: impl FnMut(&Faults) -
 /// How many more bytes this connection may deliver, if it is the one to be truncated.
 fn truncation(network: &watch::Sender<Faults>, direction: Direction) -> Option<usize> {
     let mut bytes = None;
-    // Nobody waits for this.
+    // No task needs to be notified.
     network.send_if_modified(|faults| {
         bytes = faults.way_mut(direction).truncated.take();
         false
@@ -209,7 +208,7 @@ fn truncation(network: &watch::Sender<Faults>, direction: Direction) -> Option<u
     bytes
 }
 
-/// Writes as fast as the network is.
+/// Writes within the bandwidth limit.
 async fn write(
     mut bytes: &[u8],
     to: &mut WriteHalf<'_>,
@@ -217,7 +216,7 @@ async fn write(
 ) -> std::io::Result<()> {
     while !bytes.is_empty() {
         let rate = faults.borrow().rate;
-        // So small that a change of the rate shows soon.
+        // Small writes let a new limit take effect quickly.
         let size = if rate == 0 { bytes.len() } else { (rate / 20).clamp(1, bytes.len()) };
         if rate > 0 {
             sleep(Duration::from_secs_f64(size as f64 / rate as f64)).await;

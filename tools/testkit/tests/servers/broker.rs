@@ -1,4 +1,4 @@
-//! A broker of the test's own does what its tests do to it.
+//! Private RabbitMQ nodes.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

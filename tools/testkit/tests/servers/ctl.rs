@@ -20,7 +20,7 @@ async fn changes_are_exported(version: BrokerVersion) {
         r#""max-channels":71"#,
         r#""apply-to":"queues""#,
         r#""max-length":72"#,
-        r#""max-length":73"#,
+        r#""component":"operator_policy""#,
         r#""max-queues":74"#,
     ] {
         assert!(exported.contains(part), "{part} is not in {exported}");

@@ -1,4 +1,4 @@
-//! Databases of the test's own.
+//! Temporary MariaDB databases.
 
 use sqlx::{Connection as _, MySqlConnection};
 use testkit::{MariaDbDatabase, mariadb_url};

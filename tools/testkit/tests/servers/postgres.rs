@@ -1,4 +1,4 @@
-//! Databases and clusters of the test's own.
+//! Temporary PostgreSQL databases and private servers.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn a_cluster_keeps_its_data_through_stop_kill_and_restart() {
 
     let mut open = PgConnection::connect(&url).await.unwrap();
     server.kill();
-    // Sessions are processes of their own, which take a moment to see that theirs is gone.
+    // Sessions are separate processes, which take a moment to notice that the server is gone.
     eventually("the open session ends", Duration::from_secs(30), async || {
         sqlx::raw_sql("SELECT 1").execute(&mut open).await.is_err()
     })
