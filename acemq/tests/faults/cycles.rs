@@ -17,10 +17,15 @@ use crate::{
 
 const QUEUE: &str = "orders";
 
-// promise: BX-9, ID-1, ID-3
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn through_fifty_cycles_of_faults_on_rabbitmq_4_every_confirmed_message_has_one_effect() {
-    cycles(BrokerVersion::V4, 50).await;
+/// Runs only in `./test --all`.
+mod soak {
+    use super::*;
+
+    // promise: BX-9, ID-1, ID-3
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn through_fifty_cycles_of_faults_on_rabbitmq_4_every_confirmed_message_has_one_effect() {
+        cycles(BrokerVersion::V4, 50).await;
+    }
 }
 
 // promise: BX-9, ID-1, ID-3
