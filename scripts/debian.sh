@@ -67,7 +67,11 @@ start_postgres() {
     say postgres "creating the role and database acemq_test"
     [ -n "$("${psql[@]}" "SELECT 1 FROM pg_roles WHERE rolname = 'acemq_test'")" ] ||
         quietly "${psql[@]}" 'CREATE ROLE acemq_test'
-    quietly "${psql[@]}" "ALTER ROLE acemq_test LOGIN CREATEDB PASSWORD 'acemq_test'"
+    # The password acemq_test, hashed once. The default 4,096 iterations slow down every connection
+    # of a debug build.
+    local hash='SCRAM-SHA-256$1:YWNlbXFfdGVzdA==$u+WzCldvUHItf5/WeSdRMvTbN6sOq+dNwR9C0qPQ004='
+    hash+=':rAUizFTXb1Ua2fn0MGspxj2yHH2pjPVXoelztLW/Rfc='
+    quietly "${psql[@]}" "ALTER ROLE acemq_test LOGIN CREATEDB PASSWORD '$hash'"
     [ -n "$("${psql[@]}" "SELECT 1 FROM pg_database WHERE datname = 'acemq_test'")" ] ||
         quietly "${psql[@]}" 'CREATE DATABASE acemq_test OWNER acemq_test'
 }
