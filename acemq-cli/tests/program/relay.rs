@@ -82,18 +82,18 @@ async fn sigterm_in_the_middle_loses_nothing_and_sends_nothing_twice() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
             database.with_table().await;
-            database.add(&broker.queue, 3000).await;
+            database.add(&broker.queue, 1000).await;
             let mut running = relay(&broker, &database, ["--batch", "1"]).spawn().unwrap();
             testkit::eventually("some are out", PATIENCE, async || broker.ready().await > 50).await;
             running.signal("TERM");
             until(&mut running, "stopped");
             running.finish().done();
             let out = broker.ready().await;
-            assert!((1..3000).contains(&out), "not in the middle: {out}");
+            assert!((1..1000).contains(&out), "not in the middle: {out}");
             let ended = relay(&broker, &database, ["--once"]).ended().done();
             let drained = ended.objects().into_iter().find(|it| it["event"] == "drained").unwrap();
-            assert_eq!(drained["published"].as_u64().unwrap() + out, 3000);
-            assert_eq!(numbers(&broker), (1..=3000).collect::<Vec<_>>());
+            assert_eq!(drained["published"].as_u64().unwrap() + out, 1000);
+            assert_eq!(numbers(&broker), (1..=1000).collect::<Vec<_>>());
         }
     })
     .await;

@@ -83,7 +83,7 @@ on_both! {
         declare(&broker, "orders").await;
         declare(&broker, "backlog").await;
         for alarm in [Alarm::Memory, Alarm::Disk] {
-            // It outwaits two rabbitmqctl calls, which are slow on a busy machine.
+            // It outwaits the alarm, even on a busy machine.
             let patient = acemq::connect(broker.url()).blocked_timeout(5 * SOON).await.unwrap();
             for _ in 0..20 {
                 patient.send_to_queue("backlog", "o-1").await.unwrap();

@@ -267,7 +267,7 @@ impl Remains for str {
 /// A node of the test's own. It shows what is ready and what is not acknowledged, in all its queues.
 impl Remains for OwnBroker {
     async fn remains(&self, queue: &str) -> Vec<String> {
-        // Asking the program takes a second.
+        // The node's statistics for a quorum queue lag by seconds, but AMQP's count does not.
         let remains = self.url().remains(queue).await;
         if !remains.is_empty() {
             return remains;

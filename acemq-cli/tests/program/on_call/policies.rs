@@ -33,7 +33,8 @@ fn with_retries(name: &str) -> Queue {
 #[tokio::test(flavor = "multi_thread")]
 async fn harmful_policies_old_delay_queues_and_held_dead_letters_are_reported() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let Some((broker, site)) = start(version, "").await else { continue };
+        let config = "collect_statistics_interval = 500";
+        let Some((broker, site)) = start(version, config).await else { continue };
         declare_under_policies(&broker, &site).await;
         exactly_the_harmful_settings_are_reported(&site, version).await;
         an_old_delay_queue_is_reported_only_while_it_holds_messages(&site).await;

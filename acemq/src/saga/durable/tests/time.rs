@@ -26,6 +26,8 @@ async fn a_retry_waits_in_the_store_and_nobody_holds_the_instance_meanwhile() {
     // Whoever waited dies, which neither shortens the wait nor forgets the attempt.
     drop(worker);
     let _other = saga.worker().start();
+    // `until` would poll 720,000 times in these two hours.
+    tokio::time::sleep_until(began + 2 * hour - SECOND).await;
     until(&saga, "o-1", SagaStatus::Completed).await;
     assert!(began.elapsed() >= 2 * hour && began.elapsed() < 2 * hour + 5 * SECOND);
     assert_eq!(trace.all(), ["pay 1 #1", "pay 1 #2", "pay 1 #3"]);

@@ -107,11 +107,12 @@ async fn a_refused_login_says_whether_it_is_the_password_or_the_virtual_host() {
             broker.ctl(&["add_vhost", dots]).await;
             broker.ctl(&["set_permissions", "-p", dots, "guest", ".*", ".*", ".*"]).await;
             dial(&format!("amqp://guest:guest@{at}/{dots}")).await.close().await;
-            let used = broker.ctl(&["list_queues", "-p", dots]).await;
+            let list_queues = ["list_queues", "--no-table-headers", "-p", dots, "name"];
+            let used = broker.ctl(&list_queues).await;
             assert!(used.is_empty(), "{used}");
             let link = dial(&format!("amqp://guest:guest@{at}/{}", dots.replace('.', "%2e"))).await;
             let queue = declare(&link, Headers::new()).await;
-            let used = broker.ctl(&["list_queues", "-p", dots, "name"]).await;
+            let used = broker.ctl(&list_queues).await;
             assert!(used.contains(&queue), "{used}");
             link.close().await;
         }
