@@ -29,10 +29,12 @@ pub(super) struct Install {
     pub(super) home: PathBuf,
     /// A `PATH` that finds the matching Erlang.
     pub(super) path: String,
+    /// That Erlang's `erl_call`.
+    pub(super) erl_call: PathBuf,
 }
 
 impl Install {
-    /// Finds `version`, or reports that the test is left out.
+    /// Finds `version`, or skips the test.
     pub(super) fn find(version: BrokerVersion) -> Option<Self> {
         let (install, server) = match version {
             BrokerVersion::V3 => (Self::distribution(), DISTRIBUTION),
@@ -43,16 +45,18 @@ impl Install {
 
     fn distribution() -> Option<Self> {
         let server = fs::canonicalize(SERVER).ok()?;
-        Some(Self { home: server.parent()?.parent()?.to_owned(), path: SYSTEM_PATH.to_owned() })
+        let home = server.parent()?.parent()?.to_owned();
+        Some(Self { home, path: SYSTEM_PATH.to_owned(), erl_call: "erl_call".into() })
     }
 
     fn conda() -> Option<Self> {
         let root = variable("ACEMQ_TEST_RABBITMQ4_ROOT")?;
         let home = Path::new(&root).join("lib/rabbitmq").canonicalize().ok()?;
-        Some(Self { home, path: format!("{root}/bin:{SYSTEM_PATH}") })
+        let erl_call = Path::new(&root).join("lib/erlang/bin/erl_call");
+        Some(Self { home, path: format!("{root}/bin:{SYSTEM_PATH}"), erl_call })
     }
 
-    /// Makes `server` in `folder`: this installation without most of the plugins, but with `wanted`.
+    /// Creates `server` in `folder`: this installation with only the `wanted` plugins.
     ///
     /// Erlang looks for each module in the folder of every plugin, used or not, and
     /// those misses are more than half of the time a node takes to start.
@@ -78,7 +82,7 @@ impl Install {
     }
 }
 
-/// What a plugin wants beside itself.
+/// The dependencies of a plugin.
 fn needs(plugin: &str) -> &'static [&'static str] {
     match plugin {
         "rabbitmq_management" => {

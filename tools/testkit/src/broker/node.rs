@@ -1,4 +1,4 @@
-//! The addresses and command-line tools of a RabbitMQ node.
+//! The addresses and environment of a RabbitMQ node.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -22,9 +22,9 @@ pub struct Node {
     pub(super) amqp: u16,
     pub(super) amqps: Option<u16>,
     pub(super) management: Option<u16>,
-    distribution: u16,
+    pub(super) distribution: u16,
     folder: PathBuf,
-    name: String,
+    pub(super) name: String,
     scheduler_flags: &'static str,
 }
 
@@ -50,17 +50,17 @@ impl Node {
         }
     }
 
-    /// Where it listens, with credentials.
+    /// The AMQP URL, with credentials.
     pub fn url(&self) -> String {
         format!("amqp://guest:guest@{}:{}", self.address(), self.amqp)
     }
 
-    /// The folder of its data and its log.
+    /// The directory of its data and log.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Where it listens for TLS, with credentials.
+    /// The AMQPS URL, with credentials.
     ///
     /// # Panics
     ///
@@ -70,7 +70,7 @@ impl Node {
         format!("amqps://guest:guest@localhost:{port}")
     }
 
-    /// Where its management interface listens, with credentials and the virtual host `/`.
+    /// The management URL, with credentials.
     ///
     /// # Panics
     ///
@@ -85,7 +85,7 @@ impl Node {
         format!("{at}:{port}")
     }
 
-    /// The PEM file of the authority that signed the broker's certificate.
+    /// The PEM file of the CA that signed the broker's certificate.
     pub fn ca_file(&self) -> PathBuf {
         self.folder().join(certificates::AUTHORITY)
     }
@@ -94,28 +94,6 @@ impl Node {
     pub fn log(&self) -> String {
         let path = self.folder().join("log").join(format!("{}.log", self.name));
         fs::read_to_string(path).unwrap_or_default()
-    }
-
-    /// Runs `rabbitmqctl` with `arguments`, and gives what it printed, without headings.
-    ///
-    /// # Panics
-    ///
-    /// When it fails.
-    pub async fn ctl(&self, arguments: &[&str]) -> String {
-        let mut command = self.command(&self.install.home.join("sbin/rabbitmqctl"));
-        command.args(["-q", "-n", &self.name]).args(arguments);
-        let output = tokio::process::Command::from(command)
-            .kill_on_drop(true)
-            .output()
-            .await
-            .expect("run rabbitmqctl");
-        assert!(
-            output.status.success(),
-            "rabbitmqctl {arguments:?}: {}{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     pub(super) fn address(&self) -> Ipv4Addr {
@@ -147,15 +125,14 @@ impl Node {
             .env("LANG", "C.UTF-8")
             // The Erlang cookie is read from here.
             .env("HOME", home)
-            // The start script replaces itself by the server where this is set, so that
-            // the process started is the one to signal.
+            // With this set, the start script execs the server, so signals reach it.
             .env("detached", "true")
             .env("ERL_EPMD_ADDRESS", "127.0.0.1")
             .env("ERL_FLAGS", [self.scheduler_flags, ON_LOOPBACK, REPEATS_SOON].join(" "))
             // The rabbitmqctl of 4.2 overwrites ERL_FLAGS.
             .env("RABBITMQ_CTL_ERL_ARGS", [ONE_SCHEDULER, ON_LOOPBACK].join(" "))
             .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
-            // Else the distribution's settings would be read.
+            // Overrides the distribution's settings.
             .env("RABBITMQ_CONF_ENV_FILE", home.join("environment"))
             .env("RABBITMQ_ADVANCED_CONFIG_FILE", home.join("advanced.config"))
             .env("RABBITMQ_CONFIG_FILE", home.join("rabbitmq"))
