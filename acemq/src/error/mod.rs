@@ -40,6 +40,9 @@ pub enum ErrorKind {
     Decode,
     /// A payload or header cannot be encoded. Not transient.
     Encode,
+    /// A peek or replay could not read every message, for example because the queue has another
+    /// consumer. Transient.
+    Incomplete,
     /// An interceptor refused the message. Not transient.
     Interceptor,
     /// Graceful shutdown was cut short by a second signal, or the application's server failed. See
@@ -246,6 +249,7 @@ impl Error {
         match self.0.kind {
             ErrorKind::Blocked
             | ErrorKind::Connect
+            | ErrorKind::Incomplete
             | ErrorKind::LimitReached
             | ErrorKind::Lost
             | ErrorKind::Rejected

@@ -1,6 +1,6 @@
 //! The replay builder.
 
-use std::{collections::HashMap, fmt, future::IntoFuture, sync::Arc, time::Duration};
+use std::{collections::HashMap, fmt, fs::File, future::IntoFuture, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::{
     connection::Client,
     consume::RateLimit,
     error::{Error, ErrorKind, Result},
-    topology::{dead_letter_queue, parking_queue},
+    topology::{dead_letter_queue, holds_failures, parking_queue},
     util::{BoxFuture, sync::Mutex},
 };
 
@@ -40,7 +40,8 @@ use crate::{
 /// ```
 ///
 /// A replay reads only as many messages as were ready at its start, so a message that fails again
-/// is not moved twice. It publishes them in order, directly to the target queue, and acknowledges
+/// is not moved twice. It publishes them in delivery order, each directly to the
+/// [queue in which it failed](QueuedMessage::replay_target), and acknowledges
 /// each original once its copy is confirmed and routed. The copy has attempt 1, no failure reason,
 /// and the headers `acemq-replayed-from`, `acemq-replayed-at` and `acemq-replay-count`.
 ///
@@ -48,7 +49,8 @@ use crate::{
 /// on about one channel per 1,024 messages, and on at most half of the connection's free channels.
 /// The pass fails if it holds them past the broker's consumer timeout (30 minutes by default).
 ///
-/// The outcome is [`Failed`](super::ReplayReason::Failed) unless the broker took every ack.
+/// The outcome is [`Failed`](super::ReplayReason::Failed) unless the broker took every ack. It
+/// is also `Failed` if the replay is [incomplete](super::Peek#completeness).
 ///
 /// Replay is at least once. A crash between confirm and ack leaves a message in both queues with
 /// the same id, which an idempotent consumer deduplicates.
@@ -59,6 +61,9 @@ pub struct ReplayBuilder {
     from: Option<String>,
     /// `None` discards.
     into: Option<String>,
+    redirects: bool,
+    save_to: Option<File>,
+    requires_complete: bool,
     limit: Option<u64>,
     deadline: Option<Duration>,
     filter: Option<Filter>,
@@ -79,6 +84,9 @@ impl Client {
         ReplayBuilder {
             client: self.clone(),
             into: Some(queue.clone()),
+            redirects: false,
+            save_to: None,
+            requires_complete: false,
             queue,
             from: None,
             limit: None,
@@ -108,9 +116,10 @@ impl ReplayBuilder {
         self
     }
 
-    /// Sets the target queue. Defaults to the queue in which the messages failed.
+    /// Replays every message to this queue, instead of the one in which it failed.
     pub fn into_queue(mut self, queue: impl Into<String>) -> Self {
         self.into = Some(queue.into());
+        self.redirects = true;
         self
     }
 
@@ -130,6 +139,24 @@ impl ReplayBuilder {
     /// ```
     pub fn discard(mut self) -> Self {
         self.into = None;
+        self
+    }
+
+    /// Makes a [`discard`](Self::discard) reversible. Each message is written to `file` as a line in
+    /// the export format, which [`Client::import`] takes, and is deleted only once that line is on
+    /// disk. If writing fails or takes over a minute, the discard fails with [`ErrorKind::Store`].
+    ///
+    /// `file` must be a regular file that is empty or open for appending. Sync its directory if you
+    /// have just created it. A dry run writes nothing.
+    pub fn save_to(mut self, file: File) -> Self {
+        self.save_to = Some(file);
+        self
+    }
+
+    /// Fails if the replay is [incomplete](super::Peek#completeness), whatever the source queue's
+    /// name. By default this applies only to a `.dlq` or `.parked` queue.
+    pub fn require_complete(mut self) -> Self {
+        self.requires_complete = true;
         self
     }
 
@@ -234,7 +261,8 @@ impl ReplayBuilder {
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if source and target are the same, a queue name is empty, the limit or
-    /// rate is 0, `only` is empty, or a replacement body is not for the replay of one message.
+    /// rate is 0, `only` is empty, a replacement body is not for the replay of one message, or
+    /// `save_to` is not for a discard.
     /// [`ErrorKind::Closed`] if the client is closed. Later failures, including a missing queue,
     /// are reported in the [`ReplayOutcome`].
     pub fn start(self) -> Result<Replay> {
@@ -268,11 +296,17 @@ impl ReplayBuilder {
             let why = "a replacement body needs a replay of one message; use `only` or `limit(1)`";
             return refuse(ErrorKind::Config, why);
         }
+        if self.save_to.is_some() && into.is_some() {
+            return refuse(ErrorKind::Config, "`save_to` needs `discard`");
+        }
         if self.client.is_closed() {
             return refuse(ErrorKind::Closed, "the client is closed");
         }
         let settings = Settings {
+            requires_complete: self.requires_complete || holds_failures(&from),
             from: Arc::from(from),
+            redirects: self.redirects,
+            save_to: self.save_to.map(Arc::new),
             rate_limit: self.rate_limit.filter(|_| into.is_some() && !self.dry_run),
             into,
             limit,

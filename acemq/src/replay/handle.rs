@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    fs::File,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -41,6 +42,11 @@ pub(super) struct Settings {
     pub(super) from: Arc<str>,
     /// `None` discards.
     pub(super) into: Option<String>,
+    /// Whether `into` also takes the messages that failed in another queue.
+    pub(super) redirects: bool,
+    /// Receives each message before it is discarded.
+    pub(super) save_to: Option<Arc<File>>,
+    pub(super) requires_complete: bool,
     pub(super) limit: u64,
     pub(super) deadline: Option<Duration>,
     pub(super) filter: Option<Filter>,
@@ -110,19 +116,20 @@ pub(super) fn spawn_peek(
     client: Client,
     settings: Settings,
     viewer: mpsc::Sender<QueuedMessage>,
-) -> JoinHandle<Result<u64>> {
+) -> JoinHandle<(u64, Result<()>)> {
     let running = Core::new(client, settings);
     // Handlers may still peek while their client drains.
     running.client.register(Phase::Producers, &running);
     let core = Arc::clone(&running);
     let task = async move {
-        match core.run(Some(viewer)).await? {
+        let read = core.run(Some(viewer)).await.and_then(|reason| match reason {
             ReplayReason::Cancelled => {
                 let text = format!("read queue {:?}: the client is closed", core.settings.from);
                 Err(Error::new(ErrorKind::Closed, text))
             }
-            _ => Ok(core.progress.borrow().total),
-        }
+            _ => Ok(()),
+        });
+        (core.progress.borrow().total, read)
     };
     running.lifecycle.spawn(task, || ())
 }

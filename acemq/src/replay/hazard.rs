@@ -57,6 +57,11 @@ pub(super) async fn delivery_limit(link: &dyn Link, queue: &str) -> Result<Optio
     Ok(limit.and_then(|limit| limit.parse().ok()))
 }
 
+/// Whether an existing classic queue delivers by priority.
+pub(super) async fn has_max_priority(link: &dyn Link, queue: &str) -> Result<bool> {
+    Ok(existing_value(link, Queue::new(queue).classic(), "x-max-priority").await?.is_some())
+}
+
 /// The existing queue's value of `property`, if it differs from that of `queue`.
 async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result<Option<String>> {
     // The broker compares `durable`, then `auto_delete`, then the arguments.

@@ -2,6 +2,9 @@
 //!
 //! A quorum queue counts every requeue against its delivery limit, and a policy can set a limit that
 //! AMQP does not reveal. Republishing the message to the same queue starts a new count.
+//!
+//! A quorum queue delivers by priority, so a copy can overtake messages that are still unread. A pass
+//! therefore [marks](Mark) its copies.
 
 use std::sync::Arc;
 
@@ -13,10 +16,11 @@ use crate::{
     error::{Error, ErrorKind, Result},
     handler::Destination,
     topology::holds_failures,
-    transport::{Delivery, Link, Outgoing, Properties, QueueType},
+    transport::{Delivery, Link, Outgoing, Properties, QueueType, properties_frame_len},
 };
 
 const DELIVERY_COUNT: &str = "x-delivery-count";
+const MARK: &str = "x-acemq-pass";
 
 /// RabbitMQ 4's default.
 const DEFAULT_DELIVERY_LIMIT: u32 = 20;
@@ -27,7 +31,7 @@ pub(super) enum Keep {
     Requeue,
     /// Requeue the message, but republish it once it has been requeued this many times.
     RequeueUpTo(u32),
-    /// Republish the whole queue, which keeps its order.
+    /// Republish the whole queue, which keeps the order within each priority.
     Rotate,
 }
 
@@ -36,9 +40,9 @@ impl Keep {
         client: &Client,
         link: &dyn Link,
         settings: &Settings,
+        queue_type: Option<QueueType>,
     ) -> Result<Self> {
         let queue = &*settings.from;
-        let queue_type = link.queue_type(queue).await?;
         if matches!(queue_type, Some(QueueType::Classic | QueueType::Stream)) {
             return Ok(Self::Requeue);
         }
@@ -66,13 +70,43 @@ impl Keep {
     pub(super) fn republishes(self, delivery: &Delivery) -> bool {
         match self {
             Self::Requeue => false,
-            Self::RequeueUpTo(most) => {
-                let count = delivery.properties.headers.others().get(DELIVERY_COUNT);
-                count.and_then(|count| count.as_i64()).unwrap_or(0) >= most.into()
-            }
+            Self::RequeueUpTo(most) => delivery_count(delivery) >= most.into(),
             Self::Rotate => true,
         }
     }
+}
+
+/// Identifies the copies that one pass has published to the queue that it reads.
+pub(super) struct Mark(String);
+
+impl Mark {
+    pub(super) fn new() -> Self {
+        Self(uuid::Uuid::new_v4().simple().to_string())
+    }
+
+    /// Marks a copy, unless that would make its headers too large to publish.
+    pub(super) fn put(&self, copy: &mut Properties, frame_max: Option<usize>) {
+        copy.headers.others_mut().insert(MARK.to_owned(), self.0.as_str().into());
+        if frame_max.is_some_and(|frame_max| properties_frame_len(copy) > frame_max) {
+            copy.headers.others_mut().remove(MARK);
+        }
+    }
+
+    /// Removes the mark of any pass, so that no caller sees it. Returns whether it was this one.
+    pub(super) fn take(&self, delivery: &mut Delivery) -> bool {
+        let mark = delivery.properties.headers.others_mut().remove(MARK);
+        mark.is_some_and(|mark| mark.as_str() == Some(&self.0))
+    }
+}
+
+/// How often a message that cannot be republished may be requeued: half of the delivery limit.
+pub(super) async fn max_requeues(link: &dyn Link, queue: &str) -> Result<u32> {
+    Ok(hazard::delivery_limit(link, queue).await?.unwrap_or(DEFAULT_DELIVERY_LIMIT).div_ceil(2))
+}
+
+pub(super) fn delivery_count(delivery: &Delivery) -> i64 {
+    let count = delivery.properties.headers.others().get(DELIVERY_COUNT);
+    count.and_then(|count| count.as_i64()).unwrap_or(0)
 }
 
 /// Finds out whether this client can republish, before any message is touched.

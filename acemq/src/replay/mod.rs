@@ -21,6 +21,7 @@
 //! ```
 
 mod builder;
+mod coverage;
 mod export;
 mod handle;
 mod hazard;
@@ -30,6 +31,7 @@ mod pass;
 mod peek;
 mod pull;
 mod queued;
+mod save;
 
 pub use self::{
     builder::ReplayBuilder,

@@ -24,7 +24,9 @@ pub enum ReplayReason {
     Cancelled,
     /// The deadline passed.
     Deadline,
-    /// All messages that were ready at the start were read, or taken by another consumer.
+    /// All messages that were ready at the start were read. On a queue other than a `.dlq` or
+    /// `.parked`, other consumers may have taken some: see
+    /// [`require_complete`](super::ReplayBuilder::require_complete).
     Drained,
     /// An error occurred; see [`ReplayOutcome::error`].
     Failed,

@@ -1,6 +1,8 @@
 //! One pass over a queue: read, select, publish, and acknowledge what the broker has confirmed.
 
 use std::{
+    collections::HashSet,
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -13,10 +15,12 @@ use tokio::{
 };
 
 use super::{
-    QueuedMessage, ReplayReason,
+    QueuedMessage, ReplayProgress, ReplayReason,
+    coverage::{Coverage, incomplete, other_reader},
     handle::Core,
-    keep::{self, Keep},
-    pull::{Pull, ready},
+    keep::{self, Keep, Mark},
+    pull::{Pull, PullOptions, WINDOW, inspect},
+    save,
 };
 use crate::{
     codec::remove_compression_header,
@@ -25,12 +29,16 @@ use crate::{
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::for_queue},
-    transport::{Delivery, Outgoing},
+    transport::{Delivery, Link, Outgoing},
     util::counted,
 };
 
 /// A rate-limited replay collects its confirms during a wait of this length, to report progress.
 const LONG_WAIT: Duration = Duration::from_millis(20);
+
+/// The window of a pass that publishes nothing. It waits for no confirms, so small windows cost
+/// little, and they limit the memory that a sudden run of large bodies takes.
+const READ_ONLY_WINDOW: u16 = 32;
 
 /// Receives the messages of a peek. Closing it stops the selection.
 type Viewer = mpsc::Sender<QueuedMessage>;
@@ -73,9 +81,13 @@ async fn open(
 ) -> Result<Option<Pass<'_>>> {
     let Core { client, settings, .. } = core;
     let link = client.consuming_link().await?;
-    let total = ready(&*link, &settings.from, "read").await?;
+    let source = inspect(&*link, &settings.from, "read").await?;
+    let (total, is_shared) = (source.messages, source.consumers > 0);
     if let Some(into) = &settings.into {
-        ready(&*link, into, "replay to").await?;
+        inspect(&*link, into, "replay to").await?;
+    }
+    if is_shared && settings.requires_complete {
+        return Err(other_reader(&settings.from));
     }
     let bound = if settings.filter.is_some() { total } else { total.min(settings.limit) };
     let only_counts = settings.dry_run && settings.filter.is_none() && viewer.is_none();
@@ -88,27 +100,57 @@ async fn open(
     if bound == 0 || only_counts {
         return Ok(None);
     }
-    let keep = Keep::choose(client, &*link, settings).await?;
+    let queue_type = link.queue_type(&settings.from).await?;
+    let keep = Keep::choose(client, &*link, settings, queue_type).await?;
     if viewer.as_ref().is_some_and(Viewer::is_closed) {
         return Ok(None);
     }
     let bound = if keep == Keep::Rotate { total } else { bound };
-    let from = Arc::clone(&settings.from);
-    let max_prefetch = settings.rate_limit.as_ref().map(RateLimit::max_prefetch);
-    let pull = Pull::open(client, link, from, bound, !settings.dry_run, max_prefetch).await?;
-    let (patience, unconfirmed) = (Patience::default(), Vec::new());
-    Ok(Some(Pass { core, deadline, viewer, pull, keep, patience, unconfirmed, selected: 0 }))
+    let max_window = match &settings.rate_limit {
+        Some(rate_limit) => RateLimit::max_prefetch(rate_limit).min(WINDOW),
+        None if settings.dry_run && keep == Keep::Requeue => READ_ONLY_WINDOW,
+        None => WINDOW,
+    };
+    // A rotation that holds its own copies also acknowledges originals.
+    let removes = !settings.dry_run || keep == Keep::Rotate;
+    let options = PullOptions { bound, removes, max_window, queue_type, is_shared };
+    let pull = Pull::open(client, Arc::clone(&link), Arc::clone(&settings.from), options).await?;
+    Ok(Some(Pass {
+        core,
+        deadline,
+        viewer,
+        link,
+        pull,
+        keep,
+        mark: Mark::new(),
+        max_requeues: None,
+        coverage: Coverage::default(),
+        patience: Patience::default(),
+        targets: settings.into.iter().cloned().collect(),
+        unconfirmed: Vec::new(),
+        unsaved: Vec::new(),
+        selected: 0,
+    }))
 }
 
 struct Pass<'a> {
     core: &'a Core,
     deadline: Option<Instant>,
     viewer: Option<Viewer>,
+    link: Arc<dyn Link>,
     pull: Pull,
     keep: Keep,
+    mark: Mark,
+    /// Looked up on first use, because the broker logs the probe as an error.
+    max_requeues: Option<u32>,
+    coverage: Coverage,
     patience: Patience,
+    /// The target queues that are known to exist.
+    targets: HashSet<String>,
     /// Messages of the current window whose copies are in flight.
     unconfirmed: Vec<(Delivery, Target, InFlight)>,
+    /// Messages of the current window to discard once they are saved.
+    unsaved: Vec<QueuedMessage>,
     selected: u64,
 }
 
@@ -120,15 +162,30 @@ enum Target {
 
 impl Pass<'_> {
     async fn read(&mut self) -> Result<(), Stop> {
-        let mut position = 0;
+        let settings = &self.core.settings;
+        // Two passes that start together have both found the queue without a consumer.
+        if settings.requires_complete
+            && inspect(&*self.link, &settings.from, "read").await?.consumers > 1
+        {
+            return Err(other_reader(&settings.from).into());
+        }
         // A rotation has to finish for the queue to keep its order.
-        while self.wants_more() || self.keep == Keep::Rotate {
+        while !self.pull.has_reached_bound() && (self.wants_more() || self.keep == Keep::Rotate) {
             let next = until_stopped(self.core, self.deadline, self.pull.next()).await?;
-            let Some(delivery) = next else {
-                self.await_confirms().await?;
+            let Some(mut delivery) = next else {
+                self.end_window().await?;
                 if self.pull.next_window().await? { continue } else { break }
             };
-            position += 1;
+            if self.mark.take(&mut delivery) {
+                self.pull.discount();
+                if !self.keep_own_copy(delivery).await? {
+                    let why = "its messages have different priorities and its delivery limit is 0; \
+                               replay them to a classic queue";
+                    return Err(incomplete(&settings.from, why).into());
+                }
+                continue;
+            }
+            let position = self.coverage.add(&delivery);
             match self.take(position, &delivery).await {
                 Ok(true) => {}
                 Ok(false) => self.keep(delivery).await?,
@@ -138,7 +195,18 @@ impl Pass<'_> {
                 }
             }
         }
-        Ok(())
+        Ok(self.settle().await?)
+    }
+
+    /// Releases the bodies of a window before the next one is delivered.
+    async fn end_window(&mut self) -> Result<(), Stop> {
+        self.settle().await?;
+        let Some(viewer) = &self.viewer else { return Ok(()) };
+        let emptied = async {
+            _ = viewer.reserve_many(viewer.max_capacity()).await;
+            Ok(())
+        };
+        until_stopped(self.core, self.deadline, emptied).await
     }
 
     fn wants_more(&self) -> bool {
@@ -163,19 +231,43 @@ impl Pass<'_> {
         if let Some(viewer) = &self.viewer {
             let shown = async { Ok(viewer.send(message()).await.is_ok()) };
             until_stopped(self.core, self.deadline, shown).await?;
-        } else if settings.dry_run {
-            self.count_moved(position, delivery);
         } else if let Some(into) = &settings.into {
+            let target = self.target(into, message()).await?;
+            if settings.dry_run {
+                self.count_moved(position, delivery);
+                return Ok(false);
+            }
             self.pace().await?;
-            let copy = Arc::new(replayed(self.core, into, delivery));
+            let copy = Arc::new(replayed(self.core, &target, delivery));
             let published = client.hand_over(copy, &mut self.patience);
             let in_flight = until_stopped(self.core, self.deadline, published).await?;
             self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
+        } else if settings.dry_run {
+            self.count_moved(position, delivery);
+        } else if settings.save_to.is_some() {
+            self.unsaved.push(message());
         } else {
             self.pull.remove(delivery.tag);
             self.count_moved(position, delivery);
         }
         Ok(!settings.dry_run)
+    }
+
+    /// The queue to replay a message to, which must exist.
+    async fn target(&mut self, into: &str, message: QueuedMessage) -> Result<String> {
+        let target = if self.core.settings.redirects { into } else { message.replay_target(into) };
+        if !self.targets.contains(target) {
+            if self.link.inspect_queue(target).await?.is_none() {
+                let text = format!(
+                    "cannot replay message {} to queue {target:?}, in which it failed: there is no \
+                     such queue; choose a target with `into_queue()` (CLI: --to)",
+                    message.id()
+                );
+                return Err(Error::new(ErrorKind::NotFound, text).with_queue(target));
+            }
+            self.targets.insert(target.to_owned());
+        }
+        Ok(target.to_owned())
     }
 
     /// Waits until the rate limit allows the next copy.
@@ -184,23 +276,92 @@ impl Pass<'_> {
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return Ok(()) };
         let due = sleep_until(Instant::now() + wait);
         if wait >= LONG_WAIT {
-            self.await_confirms().await?;
+            self.settle().await?;
         }
         until_stopped(self.core, self.deadline, due.map(Ok)).await
     }
 
     /// Leaves a message in the queue. If republishing fails, it is requeued.
     async fn keep(&mut self, delivery: Delivery) -> Result<()> {
-        if self.keep.republishes(&delivery) {
-            let Core { client, settings, .. } = self.core;
-            let copy = Arc::new(keep::republished(&settings.from, &delivery, client.frame_max()));
-            let published = client.hand_over(copy, &mut self.patience).await;
-            let in_flight = published.inspect_err(|_| self.pull.hold(delivery.tag))?;
-            self.unconfirmed.push((delivery, Target::SameQueue, in_flight));
-        } else {
+        if !self.keep.republishes(&delivery) {
             self.pull.hold(delivery.tag);
+            return Ok(());
+        }
+        let Core { client, settings, .. } = self.core;
+        let mut copy = keep::republished(&settings.from, &delivery, client.frame_max());
+        self.mark.put(&mut copy.properties, client.frame_max());
+        match client.hand_over(Arc::new(copy), &mut self.patience).await {
+            Ok(in_flight) => self.unconfirmed.push((delivery, Target::SameQueue, in_flight)),
+            Err(error) => self.requeue_instead(&delivery, error).await?,
         }
         Ok(())
+    }
+
+    /// Holds a copy that has overtaken unread messages, because another copy would overtake them
+    /// again. Returns `false` if the delivery limit forbids that.
+    async fn keep_own_copy(&mut self, delivery: Delivery) -> Result<bool> {
+        let may_requeue = self.may_requeue(&delivery).await?;
+        if may_requeue {
+            self.pull.hold(delivery.tag);
+        } else {
+            self.keep(delivery).await?;
+        }
+        Ok(may_requeue)
+    }
+
+    /// Holds a message that could not be republished. If the broker only refused the copy, the pass
+    /// continues as long as the message is far from its delivery limit.
+    async fn requeue_instead(&mut self, delivery: &Delivery, cause: Error) -> Result<()> {
+        self.pull.hold(delivery.tag);
+        if !matches!(cause.kind(), ErrorKind::Rejected | ErrorKind::TooLarge) {
+            return Err(cause);
+        }
+        if self.may_requeue(delivery).await? {
+            return Ok(());
+        }
+        let queue = &*self.core.settings.from;
+        let text = format!(
+            "cannot read quorum queue {queue:?} safely: it refuses copies of its messages, and \
+             further reads will exceed their delivery limit; raise its length limit, or replay it \
+             without a filter"
+        );
+        Err(Error::new(cause.kind(), text).with_queue(queue).with_source(cause))
+    }
+
+    async fn may_requeue(&mut self, delivery: &Delivery) -> Result<bool> {
+        let settings = &self.core.settings;
+        if settings.allow_requeue {
+            return Ok(true);
+        }
+        let max = match self.max_requeues {
+            Some(max) => max,
+            None => keep::max_requeues(&*self.link, &settings.from).await?,
+        };
+        self.max_requeues = Some(max);
+        Ok(keep::delivery_count(delivery) < max.into())
+    }
+
+    /// Removes or keeps each message of the window so far, and returns the first error.
+    async fn settle(&mut self) -> Result<()> {
+        let saved = self.save().await;
+        saved.and(self.await_confirms().await)
+    }
+
+    /// Discards the selected messages if they can be saved, and keeps them otherwise.
+    async fn save(&mut self) -> Result<()> {
+        let messages = mem::take(&mut self.unsaved);
+        let file = self.core.settings.save_to.as_ref().filter(|_| !messages.is_empty());
+        let Some(file) = file else { return Ok(()) };
+        let mut saved = save::append(Arc::clone(file), messages.clone()).await;
+        for message in messages {
+            if saved.is_ok() {
+                self.pull.remove(message.delivery.tag);
+                self.count_moved(message.position(), &message.delivery);
+            } else {
+                saved = saved.and(self.keep(message.delivery).await);
+            }
+        }
+        saved
     }
 
     /// Removes each message whose copy is confirmed, keeps the others, and returns the first error.
@@ -211,43 +372,59 @@ impl Pass<'_> {
                 (delivery, target, in_flight.confirmed().await)
             });
             for (delivery, target, confirmed) in join_all(confirms).await {
-                let is_confirmed = confirmed.is_ok();
-                result = result.and(confirmed);
-                match (is_confirmed, target) {
-                    (true, Target::Replay { position }) => {
-                        self.pull.remove(delivery.tag);
-                        self.count_moved(position, &delivery);
-                    }
-                    (true, Target::SameQueue) => self.pull.remove(delivery.tag),
-                    (false, Target::Replay { .. }) => {
-                        result = result.and(self.keep(delivery).await);
-                    }
-                    (false, Target::SameQueue) => self.pull.hold(delivery.tag),
+                if confirmed.is_ok() {
+                    self.pull.remove(delivery.tag);
                 }
+                let settled = match (confirmed, target) {
+                    (Ok(()), Target::Replay { position }) => {
+                        self.count_moved(position, &delivery);
+                        Ok(())
+                    }
+                    (Ok(()), Target::SameQueue) => Ok(()),
+                    (Err(error), Target::Replay { .. }) => {
+                        // The replay's error is the one to report.
+                        _ = self.keep(delivery).await;
+                        Err(error)
+                    }
+                    (Err(error), Target::SameQueue) => self.requeue_instead(&delivery, error).await,
+                };
+                result = result.and(settled);
             }
         }
         result
     }
 
-    /// Settles every delivered message, however the reading ended.
+    /// Settles every delivered message, however the reading ended. If it ended for lack of
+    /// messages, checks that it was complete.
     async fn finish(mut self, read: Result<(), Stop>) -> Result<(), Stop> {
         let kept = self.keep_prefetched().await;
-        let settled = self.await_confirms().await.and(kept);
+        let settled = self.settle().await.and(kept);
         let Core { settings, progress, .. } = self.core;
-        let moved = if settings.dry_run { 0 } else { progress.borrow().moved };
-        match (self.pull.close().await, read) {
-            (Err(cause), _) if moved > 0 => {
-                Err(unacknowledged(&settings.from, moved, cause).into())
+        let ReplayProgress { total, moved, .. } = *progress.borrow();
+        let removed = if settings.dry_run { 0 } else { moved };
+        let must_be_complete = settings.requires_complete && self.wants_more();
+        let after = match (self.pull.close().await, read) {
+            (Err(cause), _) if removed > 0 => Err(unacknowledged(&settings.from, removed, cause))?,
+            (_, Err(Stop::Failed(error))) => Err(error)?,
+            (closed, read) => {
+                let after = settled.and(closed)?;
+                read.map(|()| after)?
             }
-            (_, failed @ Err(Stop::Failed(_))) => failed,
-            (closed, read) => settled.and(closed).map_err(Stop::from).and(read),
+        };
+        if must_be_complete {
+            self.coverage.check(&*self.link, &settings.from, (total, removed), after).await?;
         }
+        Ok(())
     }
 
     async fn keep_prefetched(&mut self) -> Result<()> {
         self.pull.cancel().await?;
-        while let Some(delivery) = self.pull.next().await? {
-            self.keep(delivery).await?;
+        while let Some(mut delivery) = self.pull.next().await? {
+            if self.mark.take(&mut delivery) {
+                self.keep_own_copy(delivery).await?;
+            } else {
+                self.keep(delivery).await?;
+            }
         }
         Ok(())
     }
@@ -319,8 +496,8 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
 fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {
     let text = format!(
         "read queue {queue:?}: the broker did not confirm the acknowledgements; up to {} counted as \
-         replayed or discarded may still be in it",
+         replayed or discarded may still be in it ({cause})",
         counted(moved, "message")
     );
-    Error::new(ErrorKind::Lost, text).with_queue(queue).with_source(cause)
+    Error::new(ErrorKind::Lost, text).with_queue(queue).with_quoted_source(cause)
 }

@@ -8,16 +8,17 @@ use super::{
     PeekHazard, QueuedMessage,
     handle::{Settings, spawn_peek},
     hazard,
-    pull::ready,
+    pull::inspect,
 };
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
+    topology::holds_failures,
 };
 
-/// How many messages are listed unless said otherwise.
+/// The default limit of [`Peek::messages`].
 const LISTED: u64 = 100;
-/// How many different reasons are told apart.
+/// The most distinct reasons that are counted.
 const REASONS: usize = 1_000;
 /// How many messages the reading task may be ahead of the caller.
 const READ_AHEAD: usize = 32;
@@ -51,19 +52,32 @@ const READ_AHEAD: usize = 32;
 ///
 /// * **Classic queue:** they are requeued in place and marked as redelivered.
 /// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
-///   used up. This needs write permission on the default exchange. It restarts message TTLs and
+///   used up. A message whose copy is refused, or overtakes unread messages by its priority, is
+///   requeued once. This needs write permission on the default exchange. It restarts message TTLs and
 ///   drops `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
 /// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
 ///   This needs the same permission.
 ///
 /// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
+///
+/// # Completeness
+///
+/// A peek or replay of a `.dlq` or `.parked` queue reads each message exactly once, up to its limit,
+/// or fails with [`ErrorKind::Incomplete`]. It fails before it reads anything if the queue has
+/// another consumer. It fails at the end if messages expired or went to another reader, or if new
+/// ones may have overtaken them by priority. AMQP does not reveal messages that a client holds
+/// without a consumer, as after `basic.get`.
+///
+/// A peek at any other queue returns the messages that its consumers leave, unless you call
+/// [`require_complete`](Self::require_complete).
 #[must_use = "a peek reads nothing until a method such as `messages` is awaited"]
 pub struct Peek {
     client: Client,
     queue: Arc<str>,
     limit: Option<u64>,
     allow_requeue: bool,
+    requires_complete: bool,
 }
 
 /// Message counts by failure reason. Returned by [`Peek::reasons`].
@@ -98,6 +112,7 @@ impl Client {
             queue: Arc::from(queue.into()),
             limit: None,
             allow_requeue: false,
+            requires_complete: false,
         }
     }
 }
@@ -118,11 +133,18 @@ impl Peek {
         self
     }
 
+    /// Fails if the peek is [incomplete](Self#completeness), whatever the queue's name. By default
+    /// this applies only to a `.dlq` or `.parked` queue.
+    pub fn require_complete(mut self) -> Self {
+        self.requires_complete = true;
+        self
+    }
+
     /// Returns the first messages with their bodies, in queue order.
     ///
     /// # Errors
     /// [`ErrorKind::NotFound`] if the queue does not exist, [`ErrorKind::Refused`] if it is in
-    /// exclusive use, or a connection error.
+    /// exclusive use, [`ErrorKind::Incomplete`], or a connection error.
     pub async fn messages(mut self) -> Result<Vec<QueuedMessage>> {
         self.limit.get_or_insert(LISTED);
         let mut messages = Vec::new();
@@ -207,7 +229,7 @@ impl Peek {
     /// See [`messages`](Self::messages).
     pub async fn hazard(&self) -> Result<Option<PeekHazard>> {
         let link = self.client.consuming_link().await?;
-        ready(&*link, &self.queue, "inspect").await?;
+        inspect(&*link, &self.queue, "inspect").await?;
         hazard::of(&*link, &self.queue).await
     }
 
@@ -218,7 +240,7 @@ impl Peek {
     /// As [`messages`](Self::messages).
     pub async fn delivery_limit(&self) -> Result<Option<u32>> {
         let link = self.client.consuming_link().await?;
-        ready(&*link, &self.queue, "inspect").await?;
+        inspect(&*link, &self.queue, "inspect").await?;
         hazard::delivery_limit(&*link, &self.queue).await
     }
 
@@ -234,16 +256,25 @@ impl Peek {
             limit: self.limit.unwrap_or(u64::MAX),
             dry_run: true,
             allow_requeue: self.allow_requeue,
+            requires_complete: self.requires_complete || holds_failures(&self.queue),
             ..Settings::default()
         };
         let (viewer, mut messages) = mpsc::channel(READ_AHEAD);
         let pass = spawn_peek(self.client, settings, viewer);
-        while messages.recv().await.is_some_and(&mut see) {}
+        let mut wants_more = true;
+        while wants_more && let Some(message) = messages.recv().await {
+            wants_more = see(message);
+        }
         drop(messages);
-        pass.await.map_err(|cause| {
+        let (total, read) = pass.await.map_err(|cause| {
             let text = format!("read queue {:?}: the reading task ended", self.queue);
             Error::new(ErrorKind::Closed, text).with_source(cause)
-        })?
+        })?;
+        match read {
+            // The pass reads ahead, so it may have missed messages that the caller did not want.
+            Err(error) if error.kind() == ErrorKind::Incomplete && !wants_more => Ok(total),
+            read => read.map(|()| total),
+        }
     }
 }
 

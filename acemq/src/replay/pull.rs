@@ -2,6 +2,7 @@
 //!
 //! Each window is a consumer whose prefetch is the size of the window. Its messages are acknowledged
 //! only after that consumer is cancelled, so the broker never delivers a message past the bound.
+//! RabbitMQ has no prefetch in bytes, so each window is sized by the bodies of the previous ones.
 //!
 //! Messages that stay are held unacknowledged until the end, or they would be delivered again.
 //! RabbitMQ scans a channel's unacknowledged messages for every ack, so acks behind many held
@@ -11,28 +12,38 @@ use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
 
+use super::coverage::Aftermath;
 use crate::{
     connection::Client,
     envelope::Headers,
     error::{Error, ErrorKind, Result},
-    transport::{ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, Subscription},
+    transport::{
+        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, QueueInfo, QueueType,
+        Subscription,
+    },
 };
 
 /// The most message bodies in memory, and the most duplicates that a crash can leave.
-const WINDOW: u16 = 256;
+pub(super) const WINDOW: u16 = 256;
+
+/// The first window, before any body size is known.
+const FIRST_WINDOW: u16 = 8;
+
+/// The size of the bodies in a window, if they are no larger than recent ones.
+const WINDOW_BYTES: usize = 16 * 1024 * 1024;
 
 /// How many messages a channel holds, if the connection has enough channels.
 const HELD_PER_CHANNEL: u64 = 1_024;
 
 /// The backoff for asking the broker whether a silent queue is empty.
 const FIRST_QUIET: Duration = Duration::from_millis(200);
-const LONGEST_QUIET: Duration = Duration::from_secs(2);
+const MAX_QUIET: Duration = Duration::from_secs(2);
 
 /// How long a queue that has messages may deliver none, on top of the publishing timeouts.
-const LONGEST_SILENCE: Duration = Duration::from_secs(30);
+const MAX_SILENCE: Duration = Duration::from_secs(30);
 
 /// How long to wait for more requeued messages to become ready. Expired ones never do.
-const LONGEST_RETURN: Duration = Duration::from_secs(2);
+const RETURN_TIMEOUT: Duration = Duration::from_secs(2);
 const RETURN_POLL: Duration = Duration::from_millis(10);
 
 /// A queue being read.
@@ -42,14 +53,29 @@ pub(super) struct Pull {
     current: Segment,
     earlier: Vec<Segment>,
     held_per_channel: u64,
-    /// Whether the queue had other consumers, which take requeued messages at once.
+    queue_type: Option<QueueType>,
     is_shared: bool,
-    patience: Duration,
+    silence_timeout: Duration,
     /// Messages still to read: in all, and in the current window.
     left: u64,
     left_in_window: u16,
-    widest_window: u16,
+    max_window: u16,
+    /// The largest recent body, in bytes.
+    largest_body: usize,
+    /// Whether deliveries were [discounted](Self::discount), so that more than `left` may come.
+    has_discounted: bool,
     reading: Reading,
+}
+
+pub(super) struct PullOptions {
+    /// The most messages to read.
+    pub(super) bound: u64,
+    /// Whether some messages may be acknowledged while others are held.
+    pub(super) removes: bool,
+    pub(super) max_window: u16,
+    pub(super) queue_type: Option<QueueType>,
+    /// Whether the queue has other consumers, which take requeued messages at once.
+    pub(super) is_shared: bool,
 }
 
 /// A channel, and the stretch of the queue that was read on it.
@@ -68,42 +94,37 @@ enum Reading {
     Over,
 }
 
-/// The number of ready messages in a queue that must exist. `doing` names the operation in errors.
-pub(super) async fn ready(link: &dyn Link, queue: &str, doing: &str) -> Result<u64> {
-    match link.inspect_queue(queue).await? {
-        Some(info) => Ok(info.messages),
-        None => {
-            let text = format!("{doing} queue {queue:?}: there is no such queue");
-            Err(Error::new(ErrorKind::NotFound, text).with_queue(queue))
-        }
-    }
+/// Inspects a queue that must exist. `operation` is named in errors.
+pub(super) async fn inspect(link: &dyn Link, queue: &str, operation: &str) -> Result<QueueInfo> {
+    link.inspect_queue(queue).await?.ok_or_else(|| {
+        let text = format!("{operation} queue {queue:?}: there is no such queue");
+        Error::new(ErrorKind::NotFound, text).with_queue(queue)
+    })
 }
 
 impl Pull {
-    /// Starts to read at most `bound` messages. `removes` says whether some may be acknowledged
-    /// while others are held. `max_prefetch` narrows the windows of a slow reader.
     pub(super) async fn open(
         client: &Client,
         link: Arc<dyn Link>,
         queue: Arc<str>,
-        bound: u64,
-        removes: bool,
-        max_prefetch: Option<u16>,
+        PullOptions { bound, removes, max_window, queue_type, is_shared }: PullOptions,
     ) -> Result<Self> {
         let options = client.options();
-        let widest_window = max_prefetch.map_or(WINDOW, |most| most.min(WINDOW));
-        let first_window = window(bound, widest_window);
+        let first_window = window(bound, max_window.min(FIRST_WINDOW));
         // Half of the free channels are left to the application.
         let channels = if removes { (link.free_channels() as u64 / 2).max(1) } else { 1 };
         Ok(Self {
-            is_shared: link.inspect_queue(&queue).await?.is_some_and(|queue| queue.consumers > 0),
+            queue_type,
+            is_shared,
             current: Segment::open(&*link, &queue, first_window).await?,
             earlier: Vec::new(),
             held_per_channel: bound.div_ceil(channels).max(HELD_PER_CHANNEL),
-            patience: LONGEST_SILENCE + options.confirm_timeout + options.blocked_timeout,
+            silence_timeout: MAX_SILENCE + options.confirm_timeout + options.blocked_timeout,
             left: bound,
             left_in_window: first_window,
-            widest_window,
+            max_window,
+            largest_body: 0,
+            has_discounted: false,
             reading: Reading::Subscribed,
             link,
             queue,
@@ -112,13 +133,24 @@ impl Pull {
 
     /// The next message of the current window. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Delivery>> {
+        // The broker has requeued the messages of a closed channel, so they would be read again.
+        if self.reading == Reading::Subscribed
+            && self.earlier.first().is_some_and(|oldest| !oldest.is_open())
+        {
+            let why = "the broker closed a channel that held skipped messages, as it does after its \
+                       consumer timeout";
+            return Err(self.error(ErrorKind::Lost, why));
+        }
         let silent_since = Instant::now();
         let mut quiet = FIRST_QUIET;
         while self.left_in_window > 0 && self.reading != Reading::Over {
             let event = poll_fn(|context| self.current.channel.poll_next(context));
             match timeout(quiet, event).await {
+                // It can no longer be acknowledged, so a copy would be a duplicate.
+                Ok(ConsumeEvent::Delivery(_)) if !self.current.is_open() => {}
                 Ok(ConsumeEvent::Delivery(delivery)) => {
-                    self.left -= 1;
+                    self.largest_body = self.largest_body.max(delivery.body.len());
+                    self.left = self.left.saturating_sub(1);
                     self.left_in_window -= 1;
                     self.current.delivered += 1;
                     return Ok(Some(*delivery));
@@ -129,21 +161,31 @@ impl Pull {
                         return Err(self.error(ErrorKind::Lost, &end.to_string()));
                     }
                 }
-                Err(_) if silent_since.elapsed() > self.patience => {
+                Err(_) if silent_since.elapsed() > self.silence_timeout => {
                     let why = format!(
                         "it has messages but delivered none for {:?}; another consumer may be its \
                          single active consumer",
-                        self.patience
+                        self.silence_timeout
                     );
                     return Err(self.error(ErrorKind::Timeout, &why));
                 }
-                Err(_) if ready(&*self.link, &self.queue, "read").await? == 0 => {
+                Err(_) if inspect(&*self.link, &self.queue, "read").await?.messages == 0 => {
                     self.cancel().await?;
                 }
-                Err(_) => quiet = (quiet * 2).min(LONGEST_QUIET),
+                Err(_) => quiet = (quiet * 2).min(MAX_QUIET),
             }
         }
         Ok(None)
+    }
+
+    /// Does not count the last delivery towards the bound.
+    pub(super) fn discount(&mut self) {
+        self.left += 1;
+        self.has_discounted = true;
+    }
+
+    pub(super) fn has_reached_bound(&self) -> bool {
+        self.left == 0
     }
 
     /// Requeues a message of the current window when the reader closes.
@@ -161,7 +203,11 @@ impl Pull {
         if self.left == 0 || self.reading != Reading::Subscribed {
             return Ok(false);
         }
-        self.left_in_window = window(self.left, self.widest_window);
+        let wanted = if self.has_discounted { u64::MAX } else { self.left };
+        let fitting = WINDOW_BYTES / self.largest_body.max(1);
+        self.left_in_window = window(wanted.min(fitting as u64), self.max_window);
+        // One large body must not slow the rest of the queue.
+        self.largest_body /= 2;
         // The new consumer starts first, so an auto-delete queue is never without one.
         let scanned = self.current.delivered.saturating_mul(self.current.held.len() as u64);
         if scanned < self.held_per_channel.saturating_pow(2) {
@@ -187,21 +233,32 @@ impl Pull {
 
     /// Requeues the held messages, after [`cancel`](Self::cancel). `Ok` means that the broker has
     /// taken every ack.
-    pub(super) async fn close(self) -> Result<()> {
-        let Self { link, queue, mut current, earlier: mut segments, .. } = self;
+    pub(super) async fn close(self) -> Result<Aftermath> {
+        let Self { link, queue, queue_type, mut current, earlier: mut segments, .. } = self;
         current.acknowledge();
         segments.push(current);
         let held: usize = segments.iter().map(|segment| segment.held.len()).sum();
-        let before =
-            if held > 0 && !self.is_shared { link.inspect_queue(&queue).await? } else { None };
-        // Newest first: a classic queue searches from its head for a requeued message's position.
-        while let Some(segment) = segments.pop() {
-            segment.close().await?;
+        let before = if self.is_shared { None } else { link.inspect_queue(&queue).await? };
+        // A quorum queue orders messages by when they were requeued. A classic queue searches from
+        // its head for their old position, which is quickest for the newest first.
+        let is_quorum = queue_type == Some(QueueType::Quorum);
+        if !is_quorum {
+            segments.reverse();
         }
-        match before {
-            Some(before) => wait_until_ready(&*link, &queue, before.messages + held as u64).await,
-            None => Ok(()),
+        for segment in segments {
+            segment.close(is_quorum).await?;
         }
+        let Some(before) = before else {
+            return Ok(Aftermath { ready: 0, has_other_consumer: self.is_shared });
+        };
+        // A quorum queue counts a cancelled consumer until its messages are settled.
+        let is_classic = queue_type == Some(QueueType::Classic);
+        let expected = if held > 0 { before.messages + held as u64 } else { 0 };
+        let Some(after) = wait_until_released(&*link, &queue, expected, !is_classic).await? else {
+            return Ok(Aftermath::default());
+        };
+        let consumers = if is_classic { before.consumers } else { after.consumers };
+        Ok(Aftermath { ready: after.messages, has_other_consumer: consumers > 0 })
     }
 
     fn error(&self, kind: ErrorKind, why: &str) -> Error {
@@ -217,16 +274,20 @@ impl Segment {
         Ok(Self { channel, delivered: 0, held: Vec::new(), to_ack: Vec::new() })
     }
 
+    fn is_open(&self) -> bool {
+        self.channel.settler().is_open()
+    }
+
     /// If the channel is lost, [`close`](Self::close) reports it.
     fn acknowledge(&mut self) {
         self.channel.settler().ack_all(&self.to_ack);
         self.to_ack.clear();
     }
 
-    async fn close(mut self) -> Result<()> {
+    async fn close(mut self, is_quorum: bool) -> Result<()> {
         // Nacks keep a quorum queue's order, but take quadratic time on a classic queue, which
         // requeues a closed channel's messages in one step.
-        if self.held.len() <= WINDOW.into() {
+        if is_quorum || self.held.len() <= WINDOW.into() {
             self.held.sort_unstable();
             let settler = self.channel.settler();
             for tag in &self.held {
@@ -237,28 +298,37 @@ impl Segment {
     }
 }
 
-/// Requeued messages become ready some time after the channel closes; the next pass would miss them.
-async fn wait_until_ready(link: &dyn Link, queue: &str, expected: u64) -> Result<()> {
-    let (mut most, mut grew) = (0, Instant::now());
-    while let Some(now) = link.inspect_queue(queue).await?
-        && now.messages < expected
-    {
-        if now.messages > most {
-            (most, grew) = (now.messages, Instant::now());
-        } else if grew.elapsed() > LONGEST_RETURN {
-            let missing = expected - now.messages;
-            tracing::warn!(
-                queue,
-                missing,
-                "requeued messages are not ready; they may have expired"
-            );
-            break;
+/// Waits until `expected` messages are ready and, with `unused`, the queue has no consumer. Both lag
+/// behind the closing of a channel, which would mislead the next pass.
+async fn wait_until_released(
+    link: &dyn Link,
+    queue: &str,
+    expected: u64,
+    unused: bool,
+) -> Result<Option<QueueInfo>> {
+    let (mut fewest_missing, mut progressed) = (expected, Instant::now());
+    while let Some(now) = link.inspect_queue(queue).await? {
+        let missing = expected.saturating_sub(now.messages);
+        if missing == 0 && (!unused || now.consumers == 0) {
+            return Ok(Some(now));
+        }
+        if missing < fewest_missing {
+            (fewest_missing, progressed) = (missing, Instant::now());
+        } else if progressed.elapsed() > RETURN_TIMEOUT {
+            if missing > 0 {
+                tracing::warn!(
+                    queue,
+                    missing,
+                    "requeued messages are not ready; they may have expired"
+                );
+            }
+            return Ok(Some(now));
         }
         sleep(RETURN_POLL).await;
     }
-    Ok(())
+    Ok(None)
 }
 
-fn window(bound: u64, widest: u16) -> u16 {
-    u16::try_from(bound).map_or(widest, |bound| bound.clamp(1, widest))
+fn window(bound: u64, max: u16) -> u16 {
+    u16::try_from(bound).map_or(max, |bound| bound.clamp(1, max))
 }

@@ -13,6 +13,7 @@ use crate::{
     codec::{Decode, Json, is_textual},
     envelope::{self, Envelope, HeaderValue, Headers},
     handler::Destination,
+    topology::holds_failures,
     transport::{Delivery, Properties},
 };
 
@@ -101,6 +102,24 @@ impl QueuedMessage {
     #[must_use]
     pub fn dead_lettered_from(&self) -> Option<&str> {
         last_death(&self.delivery.properties.headers)?.get("queue")?.as_str()
+    }
+
+    /// The queue to which [`Client::replay(queue)`](crate::Client::replay) returns this message.
+    ///
+    /// That is `queue`, unless the broker dead-lettered the message only from other queues, as
+    /// happens when several share a dead-letter queue. It is then the last of those.
+    #[must_use]
+    pub fn replay_target<'a>(&'a self, queue: &'a str) -> &'a str {
+        let sources = || {
+            let deaths = deaths(&self.delivery.properties.headers).filter(|death| {
+                // A message that a consumer gave up on has expired only in delay queues.
+                let reason = death.get("reason").and_then(HeaderValue::as_str);
+                self.envelope.error().is_none() || reason != Some("expired")
+            });
+            let names = deaths.filter_map(|death| death.get("queue")?.as_str());
+            names.filter(|name| !name.is_empty() && *name != self.queue() && !holds_failures(name))
+        };
+        sources().find(|name| *name == queue).or_else(|| sources().next()).unwrap_or(queue)
     }
 
     /// The failure reason recorded by the consumer, or else the broker's: `rejected`, `expired`,
@@ -214,11 +233,20 @@ impl fmt::Debug for QueuedMessage {
     }
 }
 
-/// The broker's record of the last time that it dead-lettered a message.
+/// The broker's records of dead-lettering a message, newest first.
+fn deaths(headers: &Headers) -> impl Iterator<Item = &Headers> {
+    let deaths = match headers.get("x-death") {
+        Some(HeaderValue::List(deaths)) => &deaths[..],
+        _ => &[],
+    };
+    deaths.iter().filter_map(|death| match death {
+        HeaderValue::Table(death) => Some(death),
+        _ => None,
+    })
+}
+
 fn last_death(headers: &Headers) -> Option<&Headers> {
-    let HeaderValue::List(deaths) = headers.get("x-death")? else { return None };
-    let HeaderValue::Table(death) = deaths.first()? else { return None };
-    Some(death)
+    deaths(headers).next()
 }
 
 #[cfg(test)]
@@ -260,6 +288,29 @@ mod tests {
         ];
         for (content_type, body, expected) in cases {
             assert_eq!(message(content_type, body).view(), expected, "{content_type:?} {body:?}");
+        }
+    }
+
+    #[test]
+    fn replay_target_ignores_delay_and_dead_letter_queues() {
+        for (error, deaths, target) in [
+            (None, &[][..], "q"),
+            (None, &[("other", "rejected")], "other"),
+            (None, &[("other.parked", "maxlen"), ("other", "expired")], "other"),
+            (None, &[("q.wait", "expired"), ("q", "rejected")], "q"),
+            (Some("timed out"), &[("q.retry.5s", "expired")], "q"),
+            (Some("timed out"), &[("other", "delivery_limit")], "other"),
+        ] {
+            let death = |&(queue, reason): &(&str, &str)| {
+                let fields = [("queue", queue), ("reason", reason)];
+                Headers::from(fields.map(|(name, it)| (name.to_owned(), it.into()))).into()
+            };
+            let deaths = HeaderValue::List(deaths.iter().map(death).collect());
+            let mut headers = Headers::from([("x-death".to_owned(), deaths)]);
+            headers.extend(error.map(|error: &str| (envelope::ERROR.to_owned(), error.into())));
+            let mut delivery = message(None, b"").delivery;
+            delivery.properties.headers = headers.into();
+            assert_eq!(QueuedMessage::new("q.dlq".into(), 1, delivery).replay_target("q"), target);
         }
     }
 

@@ -114,6 +114,7 @@ fn is_its_own_fault(error: &Error) -> bool {
         | ErrorKind::Blocked
         | ErrorKind::Closed
         | ErrorKind::Connect
+        | ErrorKind::Incomplete
         | ErrorKind::LimitReached
         | ErrorKind::Lost
         | ErrorKind::Responder

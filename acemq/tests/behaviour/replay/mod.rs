@@ -1,10 +1,13 @@
 //! What going back out of a dead-letter queue promises, and looking into it, on every broker.
 
 mod acks;
+mod complete;
 mod foreign;
 mod looking;
 mod moving;
 mod quorum;
+mod saving;
+mod targets;
 mod trouble;
 
 use acemq::{Client, HandlerError, Message};

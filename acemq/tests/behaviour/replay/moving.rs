@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use acemq::{ReplayReason, RetryPolicy};
+use acemq::{ErrorKind, ReplayReason, RetryPolicy};
 use testkit::eventually;
 
 use super::{always_fails, fill, number, numbers, with_dead_letters};
@@ -269,7 +269,7 @@ on_every_broker! {
         next(&mut taken).await;
         begin.send(()).unwrap();
         let outcome = replay.outcome().await;
-        assert_eq!(outcome.reason, ReplayReason::Drained);
+        assert_eq!(outcome.error().map(acemq::Error::kind), Some(ErrorKind::Incomplete));
         assert!(outcome.moved < 400, "{outcome}");
         eventually("every message is somewhere", SOON, async || {
             outcome.moved + consumer.counters().acknowledged == 400
