@@ -12,7 +12,7 @@ use crate::{
 
 /// An interface, who we are there, and the virtual host that is meant. Shown without the password.
 pub(super) struct Target {
-    /// Scheme, host and port.
+    /// Scheme, host, port and path prefix.
     pub(super) base: Url,
     pub(super) vhost: String,
     pub(super) login: Credentials,
@@ -22,7 +22,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Parses `http[s]://[user[:password]@]host[:port][/vhost]`.
+    /// Parses `http[s]://[user[:password]@]host[:port][/vhost][?path_prefix=/prefix]`.
     ///
     /// # Errors
     /// `Config`, without the address as it was given, since that holds the password.
@@ -31,9 +31,11 @@ impl Target {
         if !matches!(url.scheme(), "http" | "https") {
             return Err(invalid(&format!("its scheme is {:?}, not http or https", url.scheme())));
         }
-        if url.query().is_some() || url.fragment().is_some() {
-            return Err(invalid("it has a query or fragment; write ? # as %3f %23"));
-        }
+        let prefix = url.query().map_or(Some(""), |query| query.strip_prefix("path_prefix="));
+        let prefix = prefix.filter(|it| !it.contains(['&', '@']) && url.fragment().is_none());
+        let prefix = prefix.ok_or_else(|| {
+            invalid("it has a fragment, or a query other than path_prefix; write ? # as %3f %23")
+        })?;
         // What ends with it is the rest of a password, which is not to be taken for anything else.
         if url.path().contains('@') {
             return Err(invalid(
@@ -51,7 +53,8 @@ impl Target {
             None => String::new(),
         };
         let vhost = virtual_host(url.path()).map_err(|why| invalid(&why))?;
-        Self::new(bare(url)?, vhost, Credentials::new(user, password), None)
+        let prefix = decode("path prefix", prefix)?;
+        Self::new(base(url, &prefix)?, vhost, Credentials::new(user, password), None)
     }
 
     /// RabbitMQ's usual port on the host of a broker's address.
@@ -83,7 +86,11 @@ impl Target {
         let host = base.host_str().unwrap_or_default();
         let port = base.port_or_known_default().unwrap_or_default();
         let path = if vhost == "/" { "" } else { &vhost };
-        let shown = format!("{}://{user}@{host}:{port}/{path}", base.scheme());
+        let query = match base.path() {
+            "/" => String::new(),
+            prefix => format!("?path_prefix={prefix}"),
+        };
+        let shown = format!("{}://{user}@{host}:{port}/{path}{query}", base.scheme());
         Ok(Self { base, vhost, login, tls, shown })
     }
 
@@ -92,11 +99,12 @@ impl Target {
     }
 }
 
-/// The same without login and path.
-fn bare(mut url: Url) -> Result<Url> {
+/// The URL without credentials and query, with `prefix` as its path.
+fn base(mut url: Url, prefix: &str) -> Result<Url> {
     let removed = url.set_password(None).and_then(|()| url.set_username(""));
     removed.map_err(|()| invalid("it has no host"))?;
-    url.set_path("");
+    url.set_query(None);
+    url.set_path(prefix.trim_matches('/'));
     Ok(url)
 }
 
@@ -137,6 +145,13 @@ mod tests {
                 "/shop",
                 "p#1/x",
             ),
+            (
+                "http://mq/a?path_prefix=/b/c/",
+                "http://guest@mq:80/a?path_prefix=/b/c",
+                "a",
+                "guest",
+            ),
+            ("http://mq?path_prefix=%2Fb", "http://guest@mq:80/?path_prefix=/b", "/", "guest"),
             ("http://ada:x@[::1]:15672/shop/", "", "", ""),
             ("http://ada:x@[::1]:15672/shop", "http://ada@[::1]:15672/shop", "shop", "x"),
         ] {

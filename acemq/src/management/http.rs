@@ -152,7 +152,7 @@ impl Http {
             return Err(self.error(ErrorKind::Unsupported, doing, &why));
         }
         let mut url = self.base.clone();
-        let mut text = "/api".to_owned();
+        let mut text = format!("{}/api", url.path().trim_end_matches('/'));
         for part in path {
             text.push('/');
             text.extend(utf8_percent_encode(part, NON_ALPHANUMERIC));
@@ -215,7 +215,7 @@ impl Http {
     fn foreign(&self, doing: &str, status: StatusCode) -> Error {
         let why = format!(
             "the response ({status}) is not from RabbitMQ's management API; check the URL and \
-             port, usually 15672"
+             port, usually 15672, and add ?path_prefix=/PREFIX if the broker has one"
         );
         self.error(ErrorKind::Config, doing, &why)
     }

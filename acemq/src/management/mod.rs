@@ -130,6 +130,8 @@ impl Management {
     /// User, password and virtual host may be percent-encoded, as for
     /// [`connect`](crate::connect()). They default to `guest`, `guest` and `/`. The port defaults
     /// to 80, or 443 for `https`; RabbitMQ normally listens on 15672 or 15671.
+    ///
+    /// If the broker sets `management.path_prefix`, append it as `?path_prefix=/rabbitmq`.
     pub fn at(url: impl AsRef<str>) -> ManagementBuilder {
         ManagementBuilder { target: Target::parse(url.as_ref()), tls: None, timeout: TIMEOUT }
     }

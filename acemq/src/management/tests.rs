@@ -95,6 +95,18 @@ async fn what_is_no_management_interface_is_said_to_be_none() {
 }
 
 #[tokio::test]
+async fn path_prefix_precedes_the_api_path() {
+    let server = Server::start(|line| match line {
+        "GET /mq/admin/api/consumers/shop HTTP/1.1" => response("200 OK", "application/json", "[]"),
+        _ => response("404 Not Found", "text/html", ""),
+    })
+    .await;
+    let url = format!("http://127.0.0.1:{}/shop?path_prefix=/mq/admin", server.port);
+    let builder = Management::at(url).credentials(&Credentials::new("ada", "s3cret"));
+    assert!(builder.build().unwrap().consumers().await.unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn each_refusal_has_a_kind_by_which_one_can_act() {
     let json = "application/json";
     for (status, body, kind) in [

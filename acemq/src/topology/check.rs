@@ -1,8 +1,11 @@
 //! Offline topology validation.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use super::{ALTERNATE, Exchange, Queue, Topology, headers, objects::Objects};
+use super::{
+    ALTERNATE, Exchange, Queue, Topology, headers,
+    objects::{Objects, binding_key, duplicates},
+};
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
@@ -19,6 +22,9 @@ impl Topology {
     /// * conflicting dead-letter targets and unusable alternate exchanges;
     /// * limits, strategies or expiry that the queue type rejects or ignores.
     ///
+    /// A [`lenient`](Self::lenient) topology may have ineffective bindings, alternate exchanges and
+    /// queue arguments.
+    ///
     /// [`Client::plan`](crate::Client::plan), `apply` and `validate` call this first.
     ///
     /// ```
@@ -32,27 +38,30 @@ impl Topology {
     /// [`ErrorKind::Config`] for the first problem found. [`ErrorKind::TooLarge`] if a name,
     /// including a derived one, exceeds 255 bytes.
     pub fn check(&self) -> Result<()> {
-        let mut exchanges = HashSet::new();
+        let mut exchanges = HashMap::new();
         for exchange in &self.exchanges {
             let name = &*exchange.0.name;
             if name.is_empty() {
                 return refuse("an exchange has no name; the default exchange cannot be declared");
             }
-            if !exchanges.insert(name) {
+            if exchanges.insert(name, exchange.0.kind).is_some() {
                 return refuse(&format!("two exchanges are called \"{name}\""));
             }
-            exchange.check_alternate()?;
+            if !self.is_lenient {
+                exchange.check_alternate()?;
+            }
         }
         let mut queues = HashSet::new();
         for queue in &self.queues {
-            queue.check()?;
+            queue.check(self.is_lenient)?;
             if !queues.insert(&*queue.spec.name) {
                 return refuse(&format!("two queues are called \"{}\"", queue.spec.name));
             }
         }
-        for (place, binding) in self.bindings.iter().enumerate() {
-            self.check_binding(binding)?;
-            if self.bindings.iter().take(place).any(|other| other == binding) {
+        let duplicates = duplicates(&self.bindings, binding_key);
+        for (binding, is_duplicate) in self.bindings.iter().zip(duplicates) {
+            self.check_binding(binding, exchanges.get(&*binding.exchange).copied())?;
+            if is_duplicate {
                 let BindingSpec { target, exchange, routing_key: key, .. } = binding;
                 return refuse(&format!(
                     "{target} is bound twice to exchange \"{exchange}\" with \"{key}\""
@@ -64,7 +73,8 @@ impl Topology {
         objects.check_lengths()
     }
 
-    fn check_binding(&self, binding: &BindingSpec) -> Result<()> {
+    /// `kind` is that of the source exchange, if the topology lists it.
+    fn check_binding(&self, binding: &BindingSpec, kind: Option<ExchangeKind>) -> Result<()> {
         let BindingSpec { target, exchange, .. } = binding;
         if target.name().is_empty() {
             let kind = target.kind();
@@ -79,13 +89,15 @@ impl Topology {
                 "{target} is bound to the default exchange, which {why}; remove the binding"
             ));
         }
+        if self.is_lenient {
+            return Ok(());
+        }
         if target.is_exchange(exchange) {
             return refuse(&format!("{target} is bound to itself; remove the binding"));
         }
         if let Some(fault) = headers::fault(binding) {
             return refuse(&format!("the binding of {target} to exchange \"{exchange}\" {fault}"));
         }
-        let kind = self.exchanges.iter().find(|it| it.0.name == *exchange).map(|it| it.0.kind);
         if binding.arguments.contains_key("x-match")
             && kind.is_some_and(|kind| kind != ExchangeKind::Headers)
         {
@@ -139,7 +151,7 @@ impl Exchange {
 }
 
 impl Queue {
-    fn check(&self) -> Result<()> {
+    fn check(&self, is_lenient: bool) -> Result<()> {
         let spec = &self.spec;
         if spec.name.is_empty() {
             return refuse("a queue has no name; use `Client::declare_queue` for a generated name");
@@ -154,6 +166,7 @@ impl Queue {
             )),
             // An untyped queue may become either type, so only the broker can check it.
             None => Ok(()),
+            _ if is_lenient => Ok(()),
             kind => self.check_limits(kind == Some("quorum")),
         }
     }

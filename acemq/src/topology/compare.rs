@@ -1,5 +1,7 @@
 //! Comparing a topology with the broker's.
 
+use std::collections::HashSet;
+
 use super::{
     Topology,
     existing::{declare_auxiliary, declare_primary, has_fallback},
@@ -55,7 +57,7 @@ impl Client {
         topology.check()?;
         let objects = Objects::of(topology)?;
         let link = self.consuming_link().await?;
-        let mut items = Vec::new();
+        let (mut items, listed) = (Vec::new(), topology.listed_queues());
         for exchange in &objects.exchanges {
             let exists = link.exchange_exists(&exchange.name).await;
             let same = async || link.declare_exchange(exchange).await;
@@ -66,14 +68,16 @@ impl Client {
         }
         for queue in &objects.queues {
             let exists = link.inspect_queue(&queue.name).await.map(|queue| queue.is_some());
-            let same = async || match topology.is_auxiliary(&queue.name) {
-                true => declare_auxiliary(&*link, queue).await,
-                false => declare_primary(&*link, queue).await.map(drop),
+            let same = async || match listed.contains(&*queue.name) {
+                true => declare_primary(&*link, queue).await.map(drop),
+                false => declare_auxiliary(&*link, queue).await,
             };
             items.push(PlannedObject { status: status(exists, same).await?, object: queue.into() });
         }
+        let exchanges = objects.exchanges.iter().map(|exchange| &*exchange.name).collect();
+        let queues = objects.queues.iter().map(|queue| &*queue.name).collect();
         for binding in &objects.bindings {
-            let status = match look_for_ends(&*link, &objects, binding).await {
+            let status = match check_ends(&*link, &exchanges, &queues, binding).await {
                 Ok(()) => PlannedStatus::Create,
                 // Such as a queue that is exclusive to another connection.
                 Err(error) if error.kind() == ErrorKind::Refused => {
@@ -110,7 +114,7 @@ impl Client {
 
     /// Checks that all exchanges and queues exist with these settings, without changing anything.
     /// Use it at service startup. Without configure permission only existence is checked, which is
-    /// logged. Bindings are not checked. A classic delay queue is accepted in place of a missing
+    /// logged. Bindings are checked only by `Client::validate_with` (feature `management`). A classic delay queue is accepted in place of a missing
     /// quorum one, with a warning.
     ///
     /// # Errors
@@ -118,7 +122,16 @@ impl Client {
     /// [`ErrorKind::Refused`] if one could not be inspected. Each includes the plan. See also
     /// [`plan`](Self::plan).
     pub async fn validate(&self, topology: &Topology) -> Result<()> {
-        let plan = self.plan(topology).await?;
+        self.validate_plan(topology, self.plan(topology).await?, false).await
+    }
+
+    /// `knows_bindings` is whether the plan lists existing bindings as present.
+    pub(super) async fn validate_plan(
+        &self,
+        topology: &Topology,
+        plan: TopologyPlan,
+        knows_bindings: bool,
+    ) -> Result<()> {
         if plan.has_drift() {
             return Err(differs("validate a topology", &plan));
         }
@@ -137,12 +150,13 @@ impl Client {
                 item.object
             );
         }
-        let link = self.consuming_link().await?;
+        let (link, listed) = (self.consuming_link().await?, topology.listed_queues());
         for item in plan.changes() {
             match &item.object {
-                TopologyObject::Binding { .. } | TopologyObject::ExchangeBinding { .. } => {}
+                TopologyObject::Binding { .. } | TopologyObject::ExchangeBinding { .. }
+                    if !knows_bindings => {}
                 TopologyObject::Queue { name, .. }
-                    if topology.is_auxiliary(name) && has_fallback(&*link, name).await => {}
+                    if !listed.contains(&**name) && has_fallback(&*link, name).await => {}
                 _ => {
                     let what = "some objects are missing; apply the topology";
                     return Err(refused(ErrorKind::NotFound, "validate a topology", what, &plan));
@@ -170,18 +184,21 @@ async fn status(exists: Result<bool>, same: impl AsyncFn() -> Result<()>) -> Res
     }
 }
 
-/// Refuses a binding one of whose ends is nowhere.
-async fn look_for_ends(link: &dyn Link, objects: &Objects, binding: &BindingSpec) -> Result<()> {
+/// Fails if a binding's source or destination is neither in the topology nor on the broker.
+async fn check_ends(
+    link: &dyn Link,
+    exchanges: &HashSet<&str>,
+    queues: &HashSet<&str>,
+    binding: &BindingSpec,
+) -> Result<()> {
     let BindingSpec { target, exchange, .. } = binding;
     for end in [&BindTarget::Exchange(exchange.clone()), target] {
         let exists = match end {
             BindTarget::Queue(name) => {
-                objects.queues.iter().any(|it| it.name == *name)
-                    || link.inspect_queue(name).await?.is_some()
+                queues.contains(&**name) || link.inspect_queue(name).await?.is_some()
             }
             BindTarget::Exchange(name) => {
-                objects.exchanges.iter().any(|it| it.name == *name)
-                    || link.exchange_exists(name).await?
+                exchanges.contains(&**name) || link.exchange_exists(name).await?
             }
         };
         if !exists {

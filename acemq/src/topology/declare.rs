@@ -171,7 +171,7 @@ pub(crate) async fn declare_for_consumer(
     policy: &RetryPolicy,
 ) -> Result<()> {
     let mut objects = Objects::set_aside(queue, DeadLetterType::Classic);
-    objects.add(Objects::waiting(queue, &policy.rungs(queue)));
+    objects.append(Objects::waiting(queue, &policy.rungs(queue)));
     objects.declare(link).await
 }
 

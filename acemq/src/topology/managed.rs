@@ -1,11 +1,11 @@
 //! Comparing a topology through the management API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::{
     Topology,
     existing::is_essential,
-    objects::Objects,
+    objects::{Objects, binding_key},
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
 use crate::{
@@ -57,11 +57,12 @@ impl Client {
                 plan.notes.push(format!("policy \"{policy}\" applies to exchange {name}"));
             }
         }
+        let listed = topology.listed_queues();
         for (item, declared) in queues.iter_mut().zip(&objects.queues) {
             let there = management.queue(&declared.name).await?;
             let mut differences = there.as_ref().map(|there| of_queue(there, declared));
             if let Some(differences) = &mut differences
-                && topology.is_auxiliary(&declared.name)
+                && !listed.contains(&*declared.name)
             {
                 // Each difference starts with the name of the property.
                 differences.retain(|it| {
@@ -72,19 +73,42 @@ impl Client {
             compare(item, differences, is_anothers, management)?;
             plan.notes.extend(there.as_ref().and_then(policies));
         }
-        let there = bindings_there(management, &objects).await?;
+        let existing = existing_bindings(management, &objects).await?;
+        let (existing_by_key, declared_by_key) = (by_key(&existing), by_key(&objects.bindings));
         for (item, declared) in bindings.iter_mut().zip(&objects.bindings) {
-            if there.iter().any(|it| is_same_binding(it, declared)) {
+            let mut similar = existing_by_key.get(&binding_key(declared)).into_iter().flatten();
+            if similar.any(|it| is_same_binding(it, declared)) {
                 item.status = PlannedStatus::Present;
             }
         }
-        plan.other_bindings = targets(&objects)
-            .flat_map(|target| there.iter().filter(move |it| it.target == target))
-            .filter(|it| !objects.bindings.iter().any(|declared| is_same_binding(it, declared)))
-            .map(TopologyObject::from)
-            .collect();
+        let mut others = HashMap::<_, Vec<_>>::new();
+        for binding in &existing {
+            let mut similar = declared_by_key.get(&binding_key(binding)).into_iter().flatten();
+            if !similar.any(|declared| is_same_binding(binding, declared)) {
+                others.entry(binding.target.to_string()).or_default().push(binding.into());
+            }
+        }
+        let others = targets(&objects).filter_map(|target| others.remove(&target.to_string()));
+        plan.other_bindings = others.flatten().collect();
         Ok(plan)
     }
+
+    /// Like [`validate`](Self::validate), with the comparison of [`plan_with`](Self::plan_with). A
+    /// missing binding fails too.
+    ///
+    /// # Errors
+    /// See [`validate`](Self::validate) and [`plan_with`](Self::plan_with).
+    pub async fn validate_with(&self, management: &Management, topology: &Topology) -> Result<()> {
+        self.validate_plan(topology, self.plan_with(management, topology).await?, true).await
+    }
+}
+
+fn by_key(bindings: &[BindingSpec]) -> HashMap<[&str; 3], Vec<&BindingSpec>> {
+    let mut by_key = HashMap::<_, Vec<_>>::new();
+    for binding in bindings {
+        by_key.entry(binding_key(binding)).or_default().push(binding);
+    }
+    by_key
 }
 
 /// The queues and exchanges that the topology declares.
@@ -94,7 +118,7 @@ fn targets(objects: &Objects) -> impl Iterator<Item = BindTarget> {
 }
 
 /// The existing bindings to every queue and exchange that the topology declares or binds.
-async fn bindings_there(management: &Management, objects: &Objects) -> Result<Vec<BindingSpec>> {
+async fn existing_bindings(management: &Management, objects: &Objects) -> Result<Vec<BindingSpec>> {
     let bound = objects.bindings.iter().map(|binding| binding.target.clone());
     let mut there = Vec::new();
     for target in targets(objects).chain(bound).collect::<BTreeSet<_>>() {

@@ -285,12 +285,21 @@ pub struct Topology {
     pub(crate) exchanges: Vec<Exchange>,
     pub(crate) queues: Vec<Queue>,
     pub(crate) bindings: Vec<BindingSpec>,
+    is_lenient: bool,
 }
 
 impl Topology {
     /// Creates an empty topology.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Makes [`check`](Self::check) accept settings that have no effect by themselves. Use this if
+    /// a policy supplies the rest, such as the dead-letter exchange or `overflow`, or to describe an
+    /// existing broker.
+    pub fn lenient(mut self) -> Self {
+        self.is_lenient = true;
+        self
     }
 
     /// Adds an exchange.

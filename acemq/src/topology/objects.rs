@@ -1,5 +1,10 @@
 //! Expanding a topology into broker objects.
 
+use std::{
+    collections::{HashMap, HashSet},
+    hash::Hash,
+};
+
 use super::{
     DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, Queue, RETRY_EXCHANGE, Topology,
     dead_letter_queue,
@@ -30,18 +35,15 @@ impl Objects {
     /// All that a topology has, with what belongs to its queues.
     pub(super) fn of(topology: &Topology) -> Result<Self> {
         let mut objects = Self::default();
-        for exchange in &topology.exchanges {
-            objects.exchange(exchange.0.clone());
-        }
+        objects.exchanges.extend(topology.exchanges.iter().map(|exchange| exchange.0.clone()));
         for queue in &topology.queues {
             let (before, after) = Self::beside(queue)?;
-            objects.add(before);
-            objects.queue(with_dead_letters(queue));
-            objects.add(after);
+            objects.append(before);
+            objects.queues.push(with_dead_letters(queue));
+            objects.append(after);
         }
-        for binding in &topology.bindings {
-            objects.binding(binding.clone());
-        }
+        objects.bindings.extend(topology.bindings.iter().cloned());
+        objects.remove_duplicates();
         Ok(objects)
     }
 
@@ -78,7 +80,7 @@ impl Objects {
     /// Where the failed messages of a queue go.
     pub(super) fn set_aside(queue: &str, queue_type: DeadLetterType) -> Self {
         let mut objects = Self::default();
-        objects.exchange(Exchange::direct(DEAD_LETTER_EXCHANGE).0);
+        objects.exchanges.push(Exchange::direct(DEAD_LETTER_EXCHANGE).0);
         for name in [dead_letter_queue(queue), parking_queue(queue)] {
             objects.bindings.push(binding(&name, DEAD_LETTER_EXCHANGE, &name));
             let queue = match queue_type {
@@ -94,13 +96,14 @@ impl Objects {
     /// Where the messages of a queue wait for their next attempt.
     pub(super) fn waiting(queue: &str, rungs: &[Rung]) -> Self {
         let mut objects = Self::default();
-        objects.exchange(Exchange::direct(RETRY_EXCHANGE).0);
+        objects.exchanges.push(Exchange::direct(RETRY_EXCHANGE).0);
         for rung in rungs {
             let waiting =
                 Queue::waiting(&rung.name, rung.wait, (RETRY_EXCHANGE, queue), rung.is_quorum);
             objects.queues.push(waiting.spec);
-            objects.binding(binding(queue, RETRY_EXCHANGE, queue));
+            objects.bindings.push(binding(queue, RETRY_EXCHANGE, queue));
         }
+        objects.remove_duplicates();
         objects
     }
 
@@ -146,37 +149,55 @@ impl Objects {
         Ok(())
     }
 
-    pub(super) fn add(&mut self, others: Self) {
-        others.exchanges.into_iter().for_each(|it| self.exchange(it));
-        others.queues.into_iter().for_each(|it| self.queue(it));
-        others.bindings.into_iter().for_each(|it| self.binding(it));
+    pub(super) fn append(&mut self, others: Self) {
+        self.exchanges.extend(others.exchanges);
+        self.queues.extend(others.queues);
+        self.bindings.extend(others.bindings);
     }
 
-    fn exchange(&mut self, exchange: ExchangeSpec) {
-        if !self.exchanges.contains(&exchange) {
-            self.exchanges.push(exchange);
+    fn remove_duplicates(&mut self) {
+        fn remove<T>(items: &mut Vec<T>, duplicates: Vec<bool>) {
+            let mut duplicates = duplicates.into_iter();
+            items.retain(|_| duplicates.next() == Some(false));
         }
-    }
-
-    fn queue(&mut self, queue: QueueSpec) {
-        if !self.queues.contains(&queue) {
-            self.queues.push(queue);
-        }
-    }
-
-    fn binding(&mut self, binding: BindingSpec) {
-        if !self.bindings.contains(&binding) {
-            self.bindings.push(binding);
-        }
+        let exchanges = duplicates(&self.exchanges, |exchange| &exchange.name);
+        let queues = duplicates(&self.queues, |queue| &queue.name);
+        let bindings = duplicates(&self.bindings, binding_key);
+        remove(&mut self.exchanges, exchanges);
+        remove(&mut self.queues, queues);
+        remove(&mut self.bindings, bindings);
     }
 }
 
 impl Topology {
-    /// Whether one of this topology's objects is a dead-letter, parking or delay queue that it
-    /// implies, rather than a queue that it lists.
-    pub(super) fn is_auxiliary(&self, queue: &str) -> bool {
-        self.queues.iter().all(|listed| listed.spec.name != queue)
+    /// The names of the listed queues. Its other queues are auxiliary: dead-letter, parking and
+    /// delay queues.
+    pub(super) fn listed_queues(&self) -> HashSet<&str> {
+        self.queues.iter().map(|queue| &*queue.spec.name).collect()
     }
+}
+
+/// For each item, whether it equals an earlier one. Arguments cannot be hashed, so this compares
+/// the items that share a `key`.
+pub(super) fn duplicates<'a, T: PartialEq, K: Eq + Hash>(
+    items: &'a [T],
+    key: impl Fn(&'a T) -> K,
+) -> Vec<bool> {
+    let mut seen = HashMap::<K, Vec<&T>>::with_capacity(items.len());
+    let is_duplicate = |item| {
+        let similar = seen.entry(key(item)).or_default();
+        let is_duplicate = similar.contains(&item);
+        if !is_duplicate {
+            similar.push(item);
+        }
+        is_duplicate
+    };
+    items.iter().map(is_duplicate).collect()
+}
+
+/// The parts of a binding that can be hashed.
+pub(super) fn binding_key(binding: &BindingSpec) -> [&str; 3] {
+    [binding.target.name(), &binding.exchange, &binding.routing_key]
 }
 
 /// The queue itself: what the broker gives up on goes where the library's own failures go.
