@@ -1,6 +1,7 @@
 //! What is measured by itself, since there is nothing to set it against.
 
 mod batch_memory;
+mod console_memory;
 mod consumer_memory;
 mod idle;
 mod program;
@@ -8,6 +9,7 @@ mod recovery;
 mod relay_memory;
 mod replay;
 mod scheduler_memory;
+mod topology;
 
 use std::{fmt::Display, fs, process::Stdio};
 
@@ -55,6 +57,7 @@ pub(crate) fn all() -> Vec<Row> {
         row("program/start", program::START, program::START_FIGURES, program::start).rounds(25),
         row("program/dlq-list", program::LIST, program::LIST_FIGURES, program::list)
             .messages(10_000),
+        row("topology/growth", topology::ABOUT, topology::FIGURES, topology::run).messages(10_000),
         row(
             "process/consumer",
             consumer_memory::ABOUT,
@@ -77,6 +80,9 @@ pub(crate) fn all() -> Vec<Row> {
         .rounds(1)
         .messages(100_000),
         row("replay/growth", replay::ABOUT, replay::FIGURES, replay::run).messages(200_000),
+        row("console/memory", console_memory::ABOUT, console_memory::FIGURES, console_memory::run)
+            .rounds(1)
+            .messages(3_000),
         row("relay/memory", relay_memory::ABOUT, relay_memory::FIGURES, relay_memory::run)
             .rounds(1)
             .messages(1_000_000),
