@@ -58,6 +58,10 @@ pub(crate) struct BrokerArguments {
     /// Timeout for each connection step
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
     connect_timeout: Duration,
+    /// The broker's max_message_size, such as 524288, 512KiB or 64MiB [default: 16MiB; 128MiB
+    /// before RabbitMQ 4] [env: ACEMQ_MAX_MESSAGE_SIZE]
+    #[arg(long, value_name = "SIZE", env = "ACEMQ_MAX_MESSAGE_SIZE", hide_env = true, value_parser = size)]
+    max_message_size: Option<usize>,
 }
 
 impl BrokerArguments {
@@ -90,6 +94,9 @@ impl BrokerArguments {
             .connect_timeout(self.connect_timeout);
         if let Some(credentials) = self.credentials()? {
             connect = connect.credentials(credentials);
+        }
+        if let Some(bytes) = self.max_message_size {
+            connect = connect.largest_body(bytes);
         }
         if self.external_login {
             connect = connect.external_login();
@@ -161,6 +168,17 @@ impl BrokerArguments {
         }
         Ok(Some(tls))
     }
+}
+
+fn size(text: &str) -> std::result::Result<usize, &'static str> {
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit =
+        [("", 1), ("KiB", 1 << 10), ("MiB", 1 << 20)].into_iter().find(|it| it.0 == unit.trim());
+    let bytes = unit.and_then(|(_, bytes)| number.parse::<usize>().ok()?.checked_mul(bytes));
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or("expected a size above 0, such as 524288, 512KiB or 64MiB")
 }
 
 /// A time that ran out while dialling means a broker that cannot be reached.

@@ -175,7 +175,8 @@ fn help(kind: ErrorKind) -> Option<&'static str> {
         ErrorKind::Refused => "grant this user the permission, or connect as another user",
         ErrorKind::Tls => "pass the server's CA certificate with --ca FILE",
         ErrorKind::TooLarge => {
-            "put the payload into a claim-check store, or raise the broker's max_message_size"
+            "put the payload into a claim-check store, or raise the broker's max_message_size and \
+             pass it as --max-message-size"
         }
         _ => return None,
     })

@@ -1,7 +1,9 @@
 //! What keeps a command from reading a queue that would lose messages by it.
 
+use std::collections::HashMap;
+
 use acemq::{
-    Client, Peek, PeekHazard, ReplayBuilder,
+    Client, Peek, PeekHazard, QueueInfo, ReplayBuilder,
     management::{Management, QueueDetails},
 };
 use tokio::sync::OnceCell;
@@ -9,8 +11,10 @@ use tokio::sync::OnceCell;
 use crate::{
     connect::BrokerArguments,
     context::Context,
+    exit::Exit,
     failure::{Failure, Result},
     management::ManagementArguments,
+    store::counted,
 };
 
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
@@ -26,6 +30,7 @@ pub(crate) struct Guard<'a> {
     context: &'a Context,
     /// Not asked for before it is needed.
     management: OnceCell<Result<Management>>,
+    totals: OnceCell<HashMap<String, QueueDetails>>,
 }
 
 impl<'a> Guard<'a> {
@@ -36,7 +41,35 @@ impl<'a> Guard<'a> {
         force: bool,
         context: &'a Context,
     ) -> Self {
-        Self { mq, broker, interface, force, context, management: OnceCell::new() }
+        let (management, totals) = (OnceCell::new(), OnceCell::new());
+        Self { mq, broker, interface, force, context, management, totals }
+    }
+
+    /// Fails if another reader may hold messages of the queue. The library checks for consumers
+    /// too, but only the management API reveals messages that are held without one.
+    pub(crate) async fn check_no_other_reader(&self, queue: &QueueInfo) -> Result {
+        let totals = self.totals(&queue.name).await;
+        // The count of a quorum queue lags, so it may still include an earlier command's messages.
+        let current = totals.filter(|it| it.kind == "classic" || queue.consumers > 0);
+        let holds = match current.and_then(|it| it.messages_unacknowledged) {
+            Some(held @ 1..) => format!("holds {} of", counted(held, "message")),
+            _ if queue.consumers > 0 => "is consuming".to_owned(),
+            _ => return Ok(()),
+        };
+        let text = format!("cannot read all messages: another reader {holds} \"{}\"", queue.name);
+        Err(Failure::new(Exit::Failed, text).help(
+            "try again when it has finished; `rabbitmqctl list_consumers` shows the consumers",
+        ))
+    }
+
+    /// A queue's message counts as of the first call, if the management API reports them.
+    pub(crate) async fn totals(&self, queue: &str) -> Option<&QueueDetails> {
+        let all = self.totals.get_or_init(async || {
+            let Ok(management) = self.management().await else { return HashMap::new() };
+            let queues = management.queue_totals().await.unwrap_or_default();
+            queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect()
+        });
+        all.await.get(queue)
     }
 
     /// Prepares a peek, or fails if reading has a cost that the user has not accepted.
@@ -45,13 +78,9 @@ impl<'a> Guard<'a> {
         Ok(if self.may_requeue(queue).await? { peek.allow_requeue() } else { peek })
     }
 
-    /// Like [`peek`](Self::peek), for a replay of chosen messages. Without `to`, it discards them.
-    pub(crate) async fn replay(&self, from: &str, to: Option<&str>) -> Result<ReplayBuilder> {
-        let replay = self.mq.replay(from).out_of(from);
-        let replay = match to {
-            Some(to) => replay.into_queue(to),
-            None => replay.discard(),
-        };
+    /// Like [`peek`](Self::peek), for a replay or discard of selected messages.
+    pub(crate) async fn replay(&self, from: &str, replay: ReplayBuilder) -> Result<ReplayBuilder> {
+        let replay = replay.out_of(from);
         Ok(if self.may_requeue(from).await? { replay.allow_requeue() } else { replay })
     }
 

@@ -119,7 +119,9 @@ impl Consume {
     async fn peek(&self, mq: &Client, context: &Context) -> Result {
         let limit = self.count.unwrap_or(LOOKED_AT);
         let mut messages = Vec::new();
-        let ready = match mq.inspect_queue(&self.queue).await? {
+        let queue = mq.inspect_queue(&self.queue).await?;
+        let is_shared = queue.as_ref().is_some_and(|queue| queue.consumers > 0);
+        let ready = match queue {
             Some(queue) if queue.messages == 0 => 0,
             _ => {
                 let guard = Guard::new(mq, &self.broker, &self.management, self.force, context);
@@ -133,9 +135,14 @@ impl Consume {
         for message in &messages {
             Show::new(self.body_only).print(message.into(), &context.output)?;
         }
-        if messages.is_empty() {
+        if is_shared {
+            context
+                .output
+                .warn("the queue has consumers; the messages that they hold are not shown");
+        } else if messages.is_empty() {
             context.output.note("the queue is empty");
-        } else if ready > limit {
+        }
+        if ready > limit {
             let shown = messages.len();
             context.output.warn(format!("showing {shown} of {ready}; increase --count for more"));
         }

@@ -102,6 +102,15 @@ async fn the_management_interface_tells_of_bindings() {
     let plan = &plan.objects()[0];
     assert_eq!(plan["objects"][2]["status"], "present", "{plan}");
     assert_eq!(plan["other_bindings"][0]["routing_key"], "audit.#", "{plan}");
+    mq.unbind("orders.new", "orders", "order.*").await.unwrap();
+    for (management, code, said) in
+        [(host.management_url(), 5, "missing"), (String::new(), 0, "bindings were not checked")]
+    {
+        let mut validate = acemq(["topology", "validate", &file]);
+        let ended =
+            validate.env("ACEMQ_URL", host.url()).env("ACEMQ_MANAGEMENT_URL", management).ended();
+        assert!(ended.code == Some(code) && ended.stderr.contains(said), "{ended:?}");
+    }
     mq.close().await.unwrap();
     // A broker takes what the documents show, and has it then as it was said.
     let (_, example) = DOCUMENT.split_once("```toml\n[[exchanges]]").unwrap();
@@ -144,6 +153,24 @@ async fn the_management_interface_tells_of_bindings() {
     let all = node.folder().join("definitions.json");
     node.ctl(&["export_definitions", all.to_str().unwrap()]).await;
     has_nothing_to_do("second", all.to_str().unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_is_accepted_when_a_policy_supplies_an_argument() {
+    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let mq = acemq::connect(host.url()).await.unwrap();
+    let queue = Queue::new("orders").dead_letter_exchange("amq.direct");
+    mq.declare_queue(&queue.dead_letters_at_least_once()).await.unwrap();
+    mq.close().await.unwrap();
+    let run = |arguments: &[&str]| {
+        let mut command = acemq(["topology"]);
+        command.env("ACEMQ_URL", host.url()).env("ACEMQ_MANAGEMENT_URL", host.management_url());
+        command.args(arguments).ended().done()
+    };
+    let (_folder, exported) = file("exported.json", &run(&["export"]).text());
+    for command in ["plan", "apply", "validate"] {
+        assert!(run(&[command, &exported]).stderr.contains("a policy may supply"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

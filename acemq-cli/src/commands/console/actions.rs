@@ -6,6 +6,7 @@
 use std::{
     net::SocketAddr,
     num::NonZeroU32,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     app::{Shared, random_id},
-    snapshot::Selection,
+    snapshot::{Letter, Selection},
     stores::Resolution,
 };
 use crate::failure::{Failure, Result};
@@ -52,11 +53,17 @@ pub(super) enum Task {
 /// Replays or discards dead letters of a snapshot.
 pub(super) struct Move {
     pub(super) queue: String,
-    /// `None` discards.
-    pub(super) to: Option<String>,
+    pub(super) target: Target,
     pub(super) snapshot: String,
     pub(super) selection: Selection,
     pub(super) body: Option<String>,
+}
+
+pub(super) enum Target {
+    /// Replays to the queues in which the messages failed, by default this one.
+    Origin(String),
+    /// Discards the messages once they are saved in this file.
+    File(PathBuf),
 }
 
 impl Task {
@@ -74,7 +81,7 @@ impl Task {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Read { .. } => "read",
-            Self::Move(Move { to: None, .. }) => "discard",
+            Self::Move(Move { target: Target::File(_), .. }) => "discard",
             Self::Move(Move { body: None, .. }) => "replay",
             Self::Move(_) => "edit-and-replay",
             Self::Retry { .. } => "retry-outbox",
@@ -121,6 +128,8 @@ pub(super) struct Preview {
     /// Also written to the audit log, so they never hold a message body.
     pub(super) details: Vec<(&'static str, String)>,
     pub(super) count: u64,
+    /// Some of the selected dead letters.
+    pub(super) samples: Vec<Letter>,
     /// The page to return to.
     pub(super) back: String,
 }

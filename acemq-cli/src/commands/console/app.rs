@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -21,6 +22,8 @@ pub(super) struct App {
     pub(super) access: Access,
     /// `None` in read-only mode, so that nothing can act without a log.
     pub(super) audit: Option<Audit>,
+    /// Where discarded messages are saved.
+    pub(super) discard_dir: Option<PathBuf>,
     pub(super) stores: Option<Stores>,
     pub(super) is_demo: bool,
     pub(super) mq: Client,

@@ -4,7 +4,7 @@ use std::{
     env,
     fs::{self, File},
     io::{self, Write as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -48,6 +48,13 @@ impl Audit {
 
     pub(super) fn path(&self) -> &str {
         &self.path
+    }
+
+    /// The directory of the log, or the default one if the log is a pipe or a terminal.
+    pub(super) fn folder(&self) -> Option<PathBuf> {
+        // Resolves /dev/stdout.
+        let path = fs::canonicalize(&self.path).ok().filter(|path| path.is_file());
+        path.or_else(default_path)?.parent().map(Path::to_owned)
     }
 
     /// Appends an entry and waits until it is on disk.

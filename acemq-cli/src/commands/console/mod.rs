@@ -65,6 +65,9 @@ pub(crate) struct Console {
     /// Append actions to this file [default: ~/.local/state/acemq/console-audit.jsonl]
     #[arg(long, value_name = "FILE", conflicts_with = "read_only")]
     audit_log: Option<PathBuf>,
+    /// Save discarded messages in this directory [default: that of the audit log]
+    #[arg(long, value_name = "DIR")]
+    discard_dir: Option<PathBuf>,
     /// Run a sample system on an in-memory broker and SQLite
     #[arg(long, conflicts_with_all = NOT_IN_DEMO)]
     demo: bool,
@@ -104,6 +107,9 @@ Examples:
 
 impl Console {
     pub(crate) async fn run(mut self, context: &Context) -> Result {
+        if self.read_only && self.discard_dir.is_some() {
+            return Err(Failure::usage("--discard-dir cannot be used with --read-only"));
+        }
         let listener = TcpListener::bind(self.listen).await.map_err(|error| {
             Failure::usage(format!("serve the console at {}: {error}", self.listen))
                 .help("choose a free port on a local address with --listen")
@@ -147,9 +153,11 @@ impl Console {
     ) -> Result {
         let address = listener.local_addr()?;
         let (actions, orders) = Actions::new();
+        let audit = (!self.read_only).then(|| Audit::open(self.audit_log.clone())).transpose()?;
         let app = Arc::new(App {
             access: Access::new(address, &self.allow_host)?,
-            audit: (!self.read_only).then(|| Audit::open(self.audit_log.clone())).transpose()?,
+            discard_dir: self.discard_dir.clone().or_else(|| audit.as_ref()?.folder()),
+            audit,
             stores: database.map(|it| Stores::new(it, &self.stores, context)).transpose()?,
             is_demo: self.demo,
             mq: mq.clone(),

@@ -3,11 +3,13 @@
 //! It is a temporary SQLite database, which SQLite deletes even if the process is killed. The queue
 //! stays the source of truth: an action takes only messages that it finds there by fingerprint.
 
-use std::{fmt::Display, time::SystemTime};
+use std::{borrow::Cow, fmt::Display, time::SystemTime};
 
 use acemq::QueuedMessage;
+use aws_lc_rs::digest::{SHA256, digest};
 use futures_util::TryStreamExt as _;
 use serde::Deserialize;
+use serde_json::Value;
 use sqlx::{
     QueryBuilder, Row as _, Sqlite, SqlitePool,
     sqlite::{SqliteConnectOptions, SqlitePoolOptions, SqliteRow},
@@ -15,10 +17,10 @@ use sqlx::{
 
 use super::{
     app::{Shared, random_id},
-    decode::{cut, decode, headers},
+    decode::{LARGEST, cut, decode, headers},
 };
 use crate::{
-    commands::dlq::mask_ids,
+    commands::dlq::{home_of, masked_reason},
     exit::Exit,
     failure::{Failure, Result},
     output::escape,
@@ -26,16 +28,19 @@ use crate::{
 
 pub(super) const PAGE: usize = 50;
 const NO_REASON: &str = "(no reason)";
-/// How many bytes of a body are searched.
+/// How many bytes of a body are searched, and stored of one that is too large to show.
 const SEARCHED: usize = 64 * 1024;
-/// How many bytes of a reason are listed and grouped by.
+/// How many bytes of a reason are listed.
 const LISTED: usize = 200;
+/// How many messages a preview shows.
+const SAMPLES: u32 = 5;
 
 // The large columns are last, so that listing does not read them.
 const SCHEMA: &str = "
     PRAGMA journal_mode = MEMORY;
     CREATE TABLE letters (position INTEGER PRIMARY KEY, fingerprint TEXT, cause TEXT, id TEXT,
-        kind TEXT, reason TEXT, attempt INTEGER, millis INTEGER, words TEXT, message TEXT);
+        kind TEXT, reason TEXT, attempt INTEGER, millis INTEGER, target TEXT, size INTEGER,
+        words TEXT, message TEXT);
     CREATE INDEX by_cause ON letters (cause);
     CREATE INDEX by_fingerprint ON letters (fingerprint);";
 
@@ -105,7 +110,7 @@ impl Snapshot {
         if messages.is_empty() {
             return Ok(());
         }
-        let stored = messages.iter().map(serde_json::to_string);
+        let stored = messages.iter().map(stored);
         let stored = stored.collect::<serde_json::Result<Vec<_>>>().map_err(failed)?;
         let mut query = QueryBuilder::<Sqlite>::new("INSERT INTO letters ");
         query.push_values(messages.iter().zip(stored), |mut row, (message, stored)| {
@@ -114,13 +119,14 @@ impl Snapshot {
                 message.timestamp().and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
             row.push_bind(message.position().cast_signed())
                 .push_bind(message.fingerprint())
-                // Escaped, so that it survives a round trip through a form.
-                .push_bind(escape::one_line(cut(&mask_ids(reason), LISTED)).into_owned())
+                .push_bind(cause(message))
                 .push_bind(cut(id_of(message), LISTED))
                 .push_bind(cut(message.envelope().message_type(), LISTED))
-                .push_bind(cut(reason, LISTED))
+                .push_bind(elide(reason).into_owned())
                 .push_bind(message.envelope().attempt())
                 .push_bind(age.and_then(|age| i64::try_from(age.as_millis()).ok()))
+                .push_bind(message.replay_target(home(message)))
+                .push_bind(i64::try_from(message.body().len()).ok())
                 .push_bind(words(message))
                 .push_bind(stored);
         });
@@ -161,6 +167,22 @@ impl Snapshot {
         Ok((letters, rows.len() > PAGE))
     }
 
+    /// A few selected messages, from as many groups as possible.
+    pub(super) async fn samples(&self, of: &Selection) -> Result<Vec<Letter>> {
+        let mut query = of.query("SELECT position, fingerprint, id, kind, reason, attempt, millis");
+        query.push(" ORDER BY row_number() OVER (PARTITION BY cause ORDER BY position), position");
+        query.push(format_args!(" LIMIT {SAMPLES}"));
+        let rows = query.build().fetch_all(&self.pool).await.map_err(failed)?;
+        rows.iter().map(Letter::read).collect::<sqlx::Result<_>>().map_err(failed)
+    }
+
+    /// The queues to which the selected messages would be replayed, with their counts.
+    pub(super) async fn targets(&self, of: &Selection) -> Result<Vec<(String, u64)>> {
+        let mut query = of.query("SELECT target, count(*)");
+        query.push(" GROUP BY 1 ORDER BY 1");
+        query.build_query_as().fetch_all(&self.pool).await.map_err(failed)
+    }
+
     pub(super) async fn count(&self, of: &Selection) -> Result<u64> {
         of.query("SELECT count(*)").build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
     }
@@ -175,17 +197,19 @@ impl Snapshot {
         self.complete(self.summary().unread).await
     }
 
-    /// The message with this fingerprint. Among identical ones, prefers the one at `position`.
+    /// The message with this fingerprint, and the full size of its body, which may be truncated.
+    /// Among identical ones, prefers the one at `position`.
     pub(super) async fn find(
         &self,
         fingerprint: &str,
         position: Option<i64>,
-    ) -> Result<Option<QueuedMessage>> {
-        const FIND: &str = "SELECT message FROM letters WHERE position = (SELECT position FROM \
+    ) -> Result<Option<(QueuedMessage, usize)>> {
+        const FIND: &str = "SELECT message, size FROM letters WHERE position = (SELECT position FROM \
                             letters WHERE fingerprint = ? ORDER BY position IS ? DESC, 1 LIMIT 1)";
-        let query = sqlx::query_scalar(FIND).bind(fingerprint).bind(position);
-        let stored: Option<String> = query.fetch_optional(&self.pool).await.map_err(failed)?;
-        stored.map(|stored| serde_json::from_str(&stored)).transpose().map_err(failed)
+        let query = sqlx::query_as(FIND).bind(fingerprint).bind(position);
+        let row: Option<(String, u32)> = query.fetch_optional(&self.pool).await.map_err(failed)?;
+        let Some((stored, size)) = row else { return Ok(None) };
+        Ok(Some((serde_json::from_str(&stored).map_err(failed)?, size as usize)))
     }
 }
 
@@ -227,6 +251,53 @@ impl Letter {
 /// The library invents an id for a message without one, and a different one at each read.
 pub(super) fn id_of(message: &QueuedMessage) -> &str {
     if message.has_id() { message.id() } else { "(no id)" }
+}
+
+fn home(message: &QueuedMessage) -> &str {
+    home_of(message.queue()).unwrap_or_default()
+}
+
+/// The name of a message's group. It is short enough for a URL, and differs whenever the masked
+/// reason or the queue of the failure differs.
+fn cause(message: &QueuedMessage) -> String {
+    let masked = masked_reason(message).filter(|reason| !reason.is_empty());
+    let masked = masked.as_deref().unwrap_or(NO_REASON);
+    let mut cause = elide(masked).into_owned();
+    if cause != masked {
+        let hash = digest(&SHA256, masked.as_bytes());
+        cause.push_str(" #");
+        cause.extend(hash.as_ref().iter().take(6).map(|byte| format!("{byte:02x}")));
+    }
+    let target = message.replay_target(home(message));
+    if target != home(message) {
+        cause.extend([" (in ", target, ")"]);
+    }
+    // Escaped, so that it survives a round trip through a form.
+    escape::one_line(&cause).into_owned()
+}
+
+/// Omits the middle of a long reason, because an error chain ends with its cause.
+fn elide(reason: &str) -> Cow<'_, str> {
+    if reason.len() <= LISTED {
+        return reason.into();
+    }
+    let end = &reason[reason.ceil_char_boundary(reason.len() - LISTED / 2)..];
+    format!("{} … {end}", cut(reason, LISTED / 2)).into()
+}
+
+/// The message in the export format, with only the start of a body that is too large to show.
+fn stored(message: &QueuedMessage) -> serde_json::Result<String> {
+    if message.body().len() <= LARGEST {
+        return serde_json::to_string(message);
+    }
+    let mut record = serde_json::to_value(message)?;
+    // `SEARCHED` is a multiple of four, so base64 stays valid.
+    for field in ["body_text", "body_base64"] {
+        if let Some(Value::String(body)) = record.get_mut(field) {
+            body.truncate(body.floor_char_boundary(SEARCHED));
+        }
+    }
+    serde_json::to_string(&record)
 }
 
 fn words(message: &QueuedMessage) -> String {

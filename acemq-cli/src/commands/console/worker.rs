@@ -1,12 +1,17 @@
 //! Runs confirmed actions, between their two entries in the audit log.
 
 use std::{
+    collections::HashMap,
+    fs,
     num::NonZeroU32,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use acemq::{OutboxStore as _, Peek, PeekHazard, ReplayOutcome, ReplayReason, consume::RateLimit};
+use acemq::{
+    OutboxStore as _, Peek, PeekHazard, ReplayBuilder, ReplayOutcome, ReplayReason,
+    consume::RateLimit,
+};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::{Map, Value, json};
 use tokio::{
@@ -18,12 +23,13 @@ use tokio::{
 
 use super::{
     Console,
-    actions::{Action, Move, Order, State, Task},
+    actions::{Action, Move, Order, State, Target, Task},
     app::{App, Indexed, Shared},
     snapshot::{Snapshot, id_of},
-    stores::ask,
+    stores::{Resolution, ask},
 };
 use crate::{
+    commands::dlq::archive,
     context::Context,
     exit::Exit,
     failure::{Failure, Result},
@@ -37,6 +43,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// A batch for the index is full at this many messages, or bytes of bodies.
 const BATCH: (usize, usize) = (200, 1024 * 1024);
+/// A rate-limited replay holds the messages that it skips, and the broker's consumer timeout can be
+/// as short as a minute. It therefore runs as several passes of this many seconds.
+const PASS_SECONDS: u64 = 30;
 /// How many ids an audit entry lists.
 const AUDITED_IDS: usize = 1_000;
 
@@ -126,10 +135,7 @@ impl Worker<'_> {
             _ if action.stop.is_cancelled() => Ok(State::Stopped),
             Task::Move(task) => self.replay(action, task, *per_second, &changed).await,
             Task::Retry { table, ids } => self.retry(action, table, ids, &changed).await,
-            Task::Resolve(resolution) => self.app.stores()?.resolve(resolution).await.map(|()| {
-                action.set_done(1);
-                State::Done
-            }),
+            Task::Resolve(resolution) => self.resolve(action, resolution).await,
             Task::Read { .. } => Ok(State::Done),
         };
         let state = ended.unwrap_or_else(failed);
@@ -168,9 +174,14 @@ impl Worker<'_> {
         }
         let limit = self.arguments.index_limit;
         let peek = guard.peek(queue).await?.limit(limit);
-        let ready = self.app.mq.inspect_queue(queue).await?.map_or(0, |queue| queue.messages);
-        action.set_total(ready.min(limit));
+        action.set_total(self.available(&guard, queue).await?.min(limit));
         index(peek, action).await
+    }
+
+    /// The number of ready messages. Fails if the queue has another reader.
+    async fn available(&self, guard: &Guard<'_>, queue: &str) -> Result<u64> {
+        let Some(queue) = self.app.mq.inspect_queue(queue).await? else { return Ok(0) };
+        guard.check_no_other_reader(&queue).await.map(|()| queue.messages)
     }
 
     /// Why reading would republish messages or put them at risk. Stricter than the guard, which
@@ -202,30 +213,86 @@ impl Worker<'_> {
             return Err(outdated());
         }
         self.app.check_connection()?;
-        let changed = changed.clone();
-        let mut replay = self.guard().replay(&task.queue, task.to.as_deref()).await?;
-        replay = replay.only(chosen).on_moved(move |message| changed.add(id_of(message)));
-        if let Some(rate) = per_second {
-            replay = replay.rate_limit(RateLimit::per_second(rate.get()));
-        }
-        if let Some(body) = &task.body {
-            replay = replay.replace_body(body.clone(), None);
-        }
-        let replay = replay.start()?;
-        let outcome = loop {
-            tokio::select! {
-                outcome = replay.outcome() => break outcome,
-                () = action.stop.cancelled() => break replay.close().await,
-                () = sleep(PROGRESS_INTERVAL) => action.set_done(replay.progress().moved),
+        let guard = self.guard();
+        self.available(&guard, &task.queue).await?;
+        let verdict = match &task.target {
+            Target::Origin(home) => {
+                self.replay_to(home, action, task, chosen, per_second, changed).await
+            }
+            Target::File(path) => {
+                let discard = self.app.mq.replay(&*task.queue).discard();
+                let discard = guard.replay(&task.queue, discard).await?.only(chosen);
+                // If this fails, so does creating the file.
+                _ = path.parent().map(fs::create_dir_all);
+                let file = archive::create(path).map_err(|failure| {
+                    failure.help("restart the console with a writable --discard-dir")
+                })?;
+                let changed = changed.clone();
+                let discard = discard.save_to(file).on_moved(move |it| changed.add(id_of(it)));
+                let outcome = follow(discard, action).await;
+                archive::remove_if_empty(path);
+                outcome.and_then(|outcome| verdict(&outcome, action))
             }
         };
-        action.set_done(outcome.moved);
-        let verdict = verdict(&outcome, action.preview.count);
         if !matches!(verdict, Ok(State::Done)) || snapshot.remove(&task.selection).await.is_err() {
             // Only the queue knows what is left. The monitor reads it again.
             self.app.snapshots.lock().remove(&task.queue);
         }
         verdict
+    }
+
+    async fn replay_to(
+        &self,
+        home: &str,
+        action: &Action,
+        task: &Move,
+        chosen: Vec<String>,
+        per_second: Option<NonZeroU32>,
+        changed: &Changed,
+    ) -> Result<State> {
+        let (mq, guard) = (&self.app.mq, self.guard());
+        let rate_limit = per_second.map(|rate| RateLimit::per_second(rate.get()));
+        // A quorum queue's skipped messages are republished instead of held.
+        let per_pass = match per_second {
+            Some(rate) if mq.peek(&*task.queue).hazard().await?.is_none() => {
+                u64::from(rate.get()) * PASS_SECONDS
+            }
+            _ => u64::MAX,
+        };
+        let mut left = chosen;
+        loop {
+            let moved = Arc::new(Shared::<HashMap<String, u64>>::default());
+            let (record, changed) = (Arc::clone(&moved), changed.clone());
+            let mut replay = guard.replay(&task.queue, mq.replay(home)).await?;
+            replay = replay.only(left.clone()).limit(per_pass).on_moved(move |message| {
+                changed.add(id_of(message));
+                *record.lock().entry(message.fingerprint()).or_default() += 1;
+            });
+            if let Some(rate_limit) = &rate_limit {
+                replay = replay.rate_limit(rate_limit.clone());
+            }
+            if let Some(body) = &task.body {
+                replay = replay.replace_body(body.clone(), None);
+            }
+            let outcome = follow(replay, action).await?;
+            let mut moved = moved.lock();
+            left.retain(|fingerprint| match moved.get_mut(fingerprint) {
+                Some(count @ 1..) => {
+                    *count -= 1;
+                    false
+                }
+                _ => true,
+            });
+            if left.is_empty() || outcome.reason != ReplayReason::Limit {
+                return verdict(&outcome, action);
+            }
+        }
+    }
+
+    async fn resolve(&self, action: &Action, resolution: &Resolution) -> Result<State> {
+        self.app.stores()?.resolve(resolution).await?;
+        action.set_done(1);
+        Ok(State::Done)
     }
 
     async fn retry(
@@ -279,8 +346,24 @@ async fn index(peek: Peek, action: &Action) -> Result<Snapshot> {
     Ok(snapshot)
 }
 
-fn verdict(outcome: &ReplayOutcome, chosen: u64) -> Result<State> {
-    match (outcome.error(), chosen.saturating_sub(outcome.moved)) {
+/// Runs a pass until it ends or is stopped, and adds its count to the action's progress.
+async fn follow(replay: ReplayBuilder, action: &Action) -> Result<ReplayOutcome> {
+    let (replay, (before, _)) = (replay.start()?, action.progress());
+    let outcome = loop {
+        tokio::select! {
+            outcome = replay.outcome() => break outcome,
+            () = action.stop.cancelled() => break replay.close().await,
+            () = sleep(PROGRESS_INTERVAL) => action.set_done(before + replay.progress().moved),
+        }
+    };
+    action.set_done(before + outcome.moved);
+    Ok(outcome)
+}
+
+/// The state of an action after its last pass.
+fn verdict(outcome: &ReplayOutcome, action: &Action) -> Result<State> {
+    let (done, total) = action.progress();
+    match (outcome.error(), total.saturating_sub(done)) {
         (Some(error), _) => Err(Failure::new(Exit::of(error.kind()), error.to_string())
             .help("the rest is still in the dead-letter queue")),
         (None, 0) => Ok(State::Done),
@@ -288,7 +371,7 @@ fn verdict(outcome: &ReplayOutcome, chosen: u64) -> Result<State> {
         (None, missing) => {
             let text = format!("skipped {}: no longer in the queue", counted(missing, "message"));
             Err(Failure::new(Exit::NotFound, text)
-                .help("another operator took or holds them; no other message was changed"))
+                .help("another operator took them; no other message was changed"))
         }
     }
 }

@@ -9,7 +9,7 @@ use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
-use super::mask_ids;
+use super::masked_reason;
 use crate::{
     exit::Exit,
     failure::{self, Failure},
@@ -74,7 +74,8 @@ impl Filter {
         };
         let reason = message.reason().unwrap_or_default();
         let has_reason = |text: &str| {
-            reason.contains(text) || text.contains('*') && mask_ids(reason).contains(text)
+            reason.contains(text)
+                || text.contains('*') && masked_reason(message).is_some_and(|it| it.contains(text))
         };
         (self.id.is_empty() || self.id.iter().any(|id| id == message.id()))
             && (self.position.is_empty() || self.position.contains(&message.position()))

@@ -23,7 +23,7 @@ const SUMMARISED: u64 = 10_000;
 /// List dead letters, or summarize them by reason and age
 ///
 /// Messages stay in the queue, in order. They are hidden from other readers during the listing, and
-/// may be marked as redelivered afterwards.
+/// may be marked as redelivered afterwards. Exits with 1 if a queue cannot be read completely.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
@@ -70,7 +70,7 @@ impl List {
     pub(super) async fn run(self, context: &Context) -> Result {
         if self.summary || self.queue.is_empty() {
             let all = self.queues.with(context, async |queues| self.summaries(queues).await);
-            summary::print(&all.await?, &context.output)
+            summary::print(all.await?, &context.output)
         } else {
             let rows = self.queues.with(context, async |queues| self.rows(queues).await);
             self.print(&rows.await?, &context.output)
@@ -93,7 +93,7 @@ impl List {
             true => queues.all().await?,
             false => self.chosen(queues).await?.into_iter().map(|queue| queue.name).collect(),
         };
-        queues.report_held(names.iter()).await;
+        queues.note_unknown_counts(names.iter()).await;
         let mut summaries = Vec::new();
         for name in names {
             let limit = self.limit.unwrap_or(SUMMARISED);
@@ -105,7 +105,7 @@ impl List {
     async fn rows(&self, queues: &Queues<'_>) -> Result<Vec<Row>> {
         let (mut rows, now) = (Vec::new(), SystemTime::now());
         let chosen = self.chosen(queues).await?;
-        queues.report_held(chosen.iter().map(|queue| &queue.name)).await;
+        queues.note_unknown_counts(chosen.iter().map(|queue| &queue.name)).await;
         for queue in chosen {
             let keep = |message| {
                 rows.push(Row::of(&message, now));

@@ -1,5 +1,6 @@
 //! `acemq dlq`: dead letters and parked messages.
 
+pub(super) mod archive;
 pub(super) mod edit;
 mod filter;
 mod list;
@@ -8,12 +9,13 @@ mod queues;
 mod reason;
 mod show;
 mod summary;
+mod tally;
 mod transfer;
 
 use clap::{Args, Subcommand};
 
 pub(super) use self::queues::{DEAD_LETTERS, PARKED, home_of};
-pub(crate) use self::reason::mask_ids;
+pub(crate) use self::reason::masked_reason;
 use crate::{context::Context, failure::Result};
 
 /// Inspect, replay, discard, export or import dead letters and parked messages

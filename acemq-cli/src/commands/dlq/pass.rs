@@ -1,30 +1,40 @@
 //! `acemq dlq replay` and `acemq dlq discard`: one pass that takes dead letters out of their queue.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
 
 use acemq::{
-    PeekHazard, QueueInfo, ReplayBuilder, ReplayOutcome, ReplayReason, consume::RateLimit,
+    PeekHazard, QueueInfo, QueuedMessage, ReplayBuilder, ReplayOutcome, ReplayReason,
+    consume::RateLimit,
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::{
+    archive,
     edit::{Edit, EditArguments},
     filter::{Filter, Named},
     queues::{QueueArguments, Queues, home_of},
+    tally::Tally,
 };
 use crate::{
     context::Context,
     exit::Exit,
     failure::{Failure, Result, ignore_broken_pipe},
     guard::refusal,
+    input,
     output::Output,
     store::counted,
 };
 
 /// How often the progress bar is told how far the pass is.
 const TICK: Duration = Duration::from_millis(100);
+/// The lowest consumer timeout that RabbitMQ supports.
+const MIN_CONSUMER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replay dead letters to the queue in which they failed
 ///
@@ -34,7 +44,7 @@ const TICK: Duration = Duration::from_millis(100);
 #[derive(Args, Debug)]
 #[command(after_help = REPLAY_EXAMPLES)]
 pub(super) struct Replay {
-    /// Replay to this queue instead
+    /// Replay every message to this queue instead
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     to: Option<String>,
     /// Keep the attempt count and failure reason
@@ -42,7 +52,7 @@ pub(super) struct Replay {
     keep_attempts: bool,
     /// Maximum messages per second (50 or 50/s) or per minute (10/m)
     #[arg(long, value_name = "RATE", value_parser = rate)]
-    rate: Option<RateLimit>,
+    rate: Option<Rate>,
     #[command(flatten)]
     edit: EditArguments,
     #[command(flatten)]
@@ -57,15 +67,19 @@ Examples:
   acemq dlq replay orders --id o-17 --body-file fixed.json
   acemq dlq replay graveyard --exact --died-in orders --to orders";
 
-/// Delete dead letters permanently
+/// Delete dead letters, optionally saving them to a file
 ///
-/// Without --yes, prints how many would be deleted and exits with 2.
+/// Without --yes, prints what would be deleted and exits with 2. Without --save, the deletion is
+/// permanent.
 #[derive(Args, Debug)]
 #[command(after_help = DISCARD_EXAMPLES)]
 pub(super) struct Discard {
     /// Confirm the deletion
     #[arg(long, short)]
     yes: bool,
+    /// Delete each message only once it is on disk in this new file, which `acemq dlq import` reads
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
     #[command(flatten)]
     pass: Pass,
 }
@@ -73,6 +87,7 @@ pub(super) struct Discard {
 const DISCARD_EXAMPLES: &str = "\
 Examples:
   acemq dlq discard orders --id o-17 --yes
+  acemq dlq discard orders --reason 'card declined' --save declined.jsonl --yes
   acemq dlq discard orders.parked --older-than 30days --dry-run";
 
 // What the two commands share.
@@ -96,22 +111,37 @@ struct Pass {
     queues: QueueArguments,
 }
 
-/// What a pass does.
 struct Plan<'a> {
     from: &'a str,
-    /// `None` discards.
-    to: Option<&'a str>,
+    target: Target<'a>,
     keep_attempts: bool,
     dry_run: bool,
-    rate: Option<RateLimit>,
+    rate: Option<Rate>,
     edit: Option<Edit>,
 }
 
-fn rate(text: &str) -> std::result::Result<RateLimit, &'static str> {
+/// Where the selected messages go.
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    /// To the queues in which they failed, by default this one.
+    Origin(&'a str),
+    Queue(&'a str),
+    Discard {
+        save: Option<&'a Path>,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Rate {
+    messages: u32,
+    per: Duration,
+}
+
+fn rate(text: &str) -> std::result::Result<Rate, &'static str> {
     let (count, unit) = text.split_once('/').unwrap_or((text, "s"));
     match (count.parse(), unit) {
-        (Ok(count @ 1..), "s") => Ok(RateLimit::per_second(count)),
-        (Ok(count @ 1..), "m" | "min") => Ok(RateLimit::new(count, Duration::from_secs(60))),
+        (Ok(messages @ 1..), "s") => Ok(Rate { messages, per: Duration::from_secs(1) }),
+        (Ok(messages @ 1..), "m" | "min") => Ok(Rate { messages, per: Duration::from_secs(60) }),
         _ => Err("expected a whole number above 0, such as 50, 50/s or 10/m"),
     }
 }
@@ -120,65 +150,108 @@ impl Replay {
     pub(super) async fn run(self, context: &Context) -> Result {
         let Self { to, keep_attempts, rate, edit, pass } = self;
         let from = &pass.queues.dead_letters_of(&pass.queue);
-        let to = to.as_deref().or_else(|| home_of(from)).ok_or_else(|| {
+        let target = to.as_deref().map(Target::Queue).or_else(|| home_of(from).map(Target::Origin));
+        let target = target.ok_or_else(|| {
             Failure::usage(format!("cannot derive a target queue from the name \"{from}\""))
                 .help("pass --to QUEUE; --died-in QUEUE selects the messages from that queue")
         })?;
         let edit = edit.read().await?;
-        let plan = Plan { from, to: Some(to), keep_attempts, dry_run: pass.dry_run, rate, edit };
+        let plan = Plan { from, target, keep_attempts, dry_run: pass.dry_run, rate, edit };
         pass.run(&plan, context).await.map(drop)
     }
 }
 
 impl Discard {
     pub(super) async fn run(self, context: &Context) -> Result {
-        let Self { yes, pass } = self;
+        let Self { yes, save, pass } = self;
+        if save.as_deref().is_some_and(input::is_standard_input) {
+            return Err(Failure::usage("--save needs a file, which can be synced to disk"));
+        }
         let from = &pass.queues.dead_letters_of(&pass.queue);
-        let dry_run = pass.dry_run || !yes;
-        let plan = Plan { from, to: None, keep_attempts: false, dry_run, rate: None, edit: None };
+        let (target, dry_run) = (Target::Discard { save: save.as_deref() }, pass.dry_run || !yes);
+        let plan = Plan { from, target, keep_attempts: false, dry_run, rate: None, edit: None };
         if pass.run(&plan, context).await? > 0 && !yes && !pass.dry_run {
-            return Err(Failure::usage(
-                "nothing was discarded: deletion is permanent and needs confirmation",
-            )
-            .help("run it again with --yes"));
+            return Err(match save {
+                Some(_) => Failure::usage("nothing was discarded: deletion needs confirmation")
+                    .help("run it again with --yes"),
+                None => Failure::usage(
+                    "nothing was discarded: deletion is permanent and needs confirmation",
+                )
+                .help("run it again with --yes, and with --save FILE to keep a copy"),
+            });
         }
         Ok(())
     }
 }
 
 impl Pass {
-    /// Runs it, prints how it went, and says how many messages it took.
+    /// Runs the pass, prints its outcome, and returns how many messages it selected.
     async fn run(&self, plan: &Plan<'_>, context: &Context) -> Result<u64> {
         let work = async |queues: &Queues<'_>| {
             let queue = queues.inspect(plan.from).await?;
             let ready = queue.messages;
-            self.check_positions(&queue)?;
+            queues.guard.check_no_other_reader(&queue).await?;
             let missing = watch::Sender::new(self.filter.named());
+            let tally = watch::Sender::new(Tally::default());
+            let replay = plan.builder(queues, tally.clone());
             let replay = if let Some(edit) = &plan.edit {
+                self.check_positions(&queue, queues).await?;
                 let (fingerprint, body) = edit.prepare(&queue, &self.filter, queues).await?;
-                let replay = queues.guard.replay(plan.from, plan.to).await?.only([fingerprint]);
+                let replay = queues.guard.replay(plan.from, replay).await?.only([fingerprint]);
                 replay.replace_body(body, edit.content_type.as_deref())
             } else {
-                // What arrives from now on is read as well, so an empty queue is no exception.
+                // An empty queue is checked too, because messages may arrive before the pass starts.
                 let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
-                let replay = self.builder(plan, queues, missing.clone());
+                self.check_positions(&queue, queues).await?;
+                self.warn_about_consumer_timeout(plan, ready, &context.output);
+                let replay = self.select(replay, missing.clone());
                 if may_requeue { replay.allow_requeue() } else { replay }
             };
-            let outcome = self.follow(self.configure(replay, plan), ready, context).await?;
-            ignore_broken_pipe(plan.print(&outcome, ready, &context.output))?;
+            let outcome = self.execute(replay, plan, ready, context).await?;
+            ignore_broken_pipe(plan.print(&outcome, ready, &tally.borrow(), &context.output))?;
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
         self.queues.with(context, work).await
     }
 
-    /// What another reader holds is not counted, so a position would name another message.
-    fn check_positions(&self, queue: &QueueInfo) -> Result {
-        if queue.consumers == 0 || !self.filter.has_positions() {
+    /// A quorum queue interleaves priorities differently at each read, so a position from a listing
+    /// would select another message.
+    async fn check_positions(&self, queue: &QueueInfo, queues: &Queues<'_>) -> Result {
+        if !self.filter.has_positions()
+            || queues.mq.peek(&*queue.name).hazard().await? != Some(PeekHazard::Quorum)
+        {
             return Ok(());
         }
-        let text = format!("\"{}\" has another reader, which shifts its positions", queue.name);
-        Err(Failure::new(Exit::Failed, text)
-            .help("use --id, or list it again when that reader is done"))
+        let mut priorities = BTreeSet::new();
+        let collect = |message: QueuedMessage| {
+            priorities.insert(message.properties().priority());
+            priorities.len() == 1
+        };
+        queues.scan(queue, u64::MAX, collect).await?;
+        if priorities.len() <= 1 {
+            return Ok(());
+        }
+        let text = format!(
+            "\"{}\" is a quorum queue with several priorities, so its positions change at each read",
+            queue.name
+        );
+        Err(Failure::usage(text).help("select the messages with --id or another filter"))
+    }
+
+    fn warn_about_consumer_timeout(&self, plan: &Plan<'_>, ready: u64, output: &Output) {
+        let Some(rate) = plan.rate.filter(|_| !plan.dry_run && !self.filter.is_empty()) else {
+            return;
+        };
+        let messages = ready.min(self.limit.unwrap_or(ready));
+        let seconds = messages.saturating_mul(rate.per.as_secs()) / u64::from(rate.messages);
+        if self.timeout.is_none() && seconds > MIN_CONSUMER_TIMEOUT.as_secs() {
+            output.warn(format!(
+                "this may take {}. A classic queue's skipped messages are held until the end, and \
+                 the replay fails at the broker's consumer timeout (30 minutes by default); split \
+                 a longer one with --timeout",
+                humantime::format_duration(Duration::from_secs(seconds))
+            ));
+        }
     }
 
     /// Without a filter no message is given back, unless the pass is cut short; nor is any read for
@@ -215,18 +288,8 @@ impl Pass {
         Ok(false)
     }
 
-    /// Each message that it takes is struck off `missing`.
-    fn builder(
-        &self,
-        plan: &Plan<'_>,
-        queues: &Queues<'_>,
-        missing: watch::Sender<Named>,
-    ) -> ReplayBuilder {
-        let replay = queues.mq.replay(plan.from).out_of(plan.from);
-        let mut replay = match plan.to {
-            Some(to) => replay.into_queue(to),
-            None => replay.discard(),
-        };
+    /// Applies the limit and the filter, which removes each match from `missing`.
+    fn select(&self, mut replay: ReplayBuilder, missing: watch::Sender<Named>) -> ReplayBuilder {
         if let Some(limit) = self.limit {
             replay = replay.limit(limit);
         }
@@ -243,17 +306,22 @@ impl Pass {
         replay
     }
 
-    fn configure(&self, mut replay: ReplayBuilder, plan: &Plan<'_>) -> ReplayBuilder {
+    async fn execute(
+        &self,
+        mut replay: ReplayBuilder,
+        plan: &Plan<'_>,
+        ready: u64,
+        context: &Context,
+    ) -> Result<ReplayOutcome> {
         if let Some(timeout) = self.timeout {
             replay = replay.deadline(timeout);
         }
-        if let Some(rate) = &plan.rate {
-            replay = replay.rate_limit(rate.clone());
-        }
-        if plan.keep_attempts {
-            replay = replay.keep_attempts();
-        }
-        if plan.dry_run { replay.dry_run() } else { replay }
+        let Some(path) = plan.saves_to() else { return self.follow(replay, ready, context).await };
+        let file = archive::create(path)
+            .map_err(|failure| failure.help("pass --save a new file in a writable directory"))?;
+        let outcome = self.follow(replay.save_to(file), ready, context).await;
+        archive::remove_if_empty(path);
+        outcome
     }
 
     /// Shows its progress until it has ended, by itself or at Ctrl-C.
@@ -284,7 +352,7 @@ impl Pass {
             (None, ReplayReason::Cancelled) => Failure::interrupted(),
             (None, ReplayReason::Deadline) => Failure::new(Exit::TimedOut, "timed out"),
             (None, ReplayReason::Drained) if plan.edit.is_some() => {
-                let text = format!("another reader took the message from \"{}\"", plan.from);
+                let text = format!("the message is no longer in \"{}\"", plan.from);
                 return Err(Failure::new(Exit::NotFound, text));
             }
             (None, ReplayReason::Drained) => return missing.require_none(plan.from),
@@ -299,14 +367,52 @@ impl Pass {
 }
 
 impl Plan<'_> {
-    /// Prints what was done to the messages that were `ready` at the beginning.
-    fn print(&self, outcome: &ReplayOutcome, ready: u64, output: &Output) -> Result {
-        let Self { from, to, dry_run, .. } = *self;
+    fn builder(&self, queues: &Queues<'_>, tally: watch::Sender<Tally>) -> ReplayBuilder {
+        let (mut replay, home) = match self.target {
+            Target::Origin(home) => (queues.mq.replay(home), Some(home.to_owned())),
+            Target::Queue(queue) => (queues.mq.replay(queue).into_queue(queue), None),
+            Target::Discard { .. } => (queues.mq.replay(self.from).discard(), None),
+        };
+        let dry_run = self.dry_run;
+        replay = replay.out_of(self.from).require_complete().on_moved(move |message| {
+            tally.send_modify(|tally| {
+                if let Some(home) = &home {
+                    tally.add_target(message.replay_target(home));
+                }
+                if dry_run {
+                    tally.add_sample(message);
+                }
+            });
+        });
+        if let Some(Rate { messages, per }) = self.rate {
+            replay = replay.rate_limit(RateLimit::new(messages, per));
+        }
+        if self.keep_attempts {
+            replay = replay.keep_attempts();
+        }
+        if dry_run { replay.dry_run() } else { replay }
+    }
+
+    fn saves_to(&self) -> Option<&Path> {
+        match self.target {
+            Target::Discard { save } => save.filter(|_| !self.dry_run),
+            _ => None,
+        }
+    }
+
+    /// Prints what was done to the messages that were `ready` at the start.
+    fn print(&self, outcome: &ReplayOutcome, ready: u64, tally: &Tally, output: &Output) -> Result {
+        let Self { from, target, dry_run, .. } = *self;
         let left = ready.saturating_sub(outcome.moved);
-        let verb = if to.is_some() { "replay" } else { "discard" };
+        let (verb, to) = match target {
+            Target::Origin(queue) | Target::Queue(queue) => ("replay", Some(queue)),
+            Target::Discard { .. } => ("discard", None),
+        };
         let done = format!("{verb}ed");
+        let has_other_targets = tally.targets.keys().any(|queue| Some(&**queue) != to);
+        let saved = self.saves_to().filter(|_| outcome.moved > 0).map(Path::display);
         if output.is_json() {
-            return output.object(&json!({
+            let mut object = json!({
                 "queue": from,
                 "to": to,
                 done: outcome.moved,
@@ -314,11 +420,32 @@ impl Plan<'_> {
                 "left": left,
                 "dry_run": dry_run,
                 "ended": outcome.reason.as_str(),
-            }));
+            });
+            if has_other_targets {
+                object["targets"] = json!(tally.targets);
+            }
+            if let Some(file) = saved {
+                object["saved"] = file.to_string().into();
+            }
+            return output.object(&object);
         }
         let done = if dry_run { format!("would {verb}") } else { done };
-        let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
+        let to = match target {
+            Target::Origin(_) if has_other_targets => {
+                let targets =
+                    tally.targets.iter().map(|(queue, count)| format!("{queue} ({count})"));
+                format!(" to {}", Vec::from_iter(targets).join(", "))
+            }
+            // A dry run without a filter reads no message.
+            Target::Origin(_) if tally.targets.is_empty() && outcome.moved > 0 => {
+                " to the queues in which they failed".to_owned()
+            }
+            Target::Origin(queue) | Target::Queue(queue) => format!(" to {queue}"),
+            Target::Discard { .. } => saved.map(|file| format!(" into {file}")).unwrap_or_default(),
+        };
         let messages = counted(outcome.moved, "message");
-        output.line(format!("{done} {messages} from {from}{to}, leaving {left}"))
+        output.line(format!("{done} {messages} from {from}{to}, leaving {left}"))?;
+        tally.print_samples(output);
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Which queues a name stands for, and reading them without harm.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::time::SystemTime;
 
 use acemq::{Client, QueueInfo, QueuedMessage};
 use clap::Args;
@@ -67,9 +67,8 @@ impl QueueArguments {
 /// How much of a queue a search has read.
 pub(super) struct Coverage {
     pub(super) read: u64,
+    /// Messages beyond its limit. An incomplete search fails instead.
     pub(super) unread: u64,
-    /// Whether it stopped at its limit. Otherwise the unread messages had left the queue.
-    is_cut: bool,
 }
 
 /// The dead-letter and parking queues of a broker.
@@ -109,32 +108,13 @@ impl Queues<'_> {
         self.mq.inspect_queue(queue).await?.ok_or_else(|| missing(queue))
     }
 
-    /// Tells the user about messages that a listing misses because another reader holds them. Call
-    /// it before reading, which holds messages too.
-    pub(super) async fn report_held(&self, names: impl Iterator<Item = &String>) {
-        let totals = match self.guard.management().await {
-            Ok(management) => management.queue_totals().await.unwrap_or_default(),
-            Err(_) => Vec::new(),
-        };
-        let held: BTreeMap<_, _> =
-            totals.iter().filter_map(|it| Some((&it.name, it.messages_unacknowledged?))).collect();
-        let (output, mut is_unknown) = (&self.context.output, false);
+    /// Notes if messages that a client holds without a consumer would go unnoticed.
+    pub(super) async fn note_unknown_counts(&self, names: impl Iterator<Item = &String>) {
         for name in names {
-            let messages = match held.get(name) {
-                Some(0) => continue,
-                Some(&held) => counted(held, "message"),
-                None if self.inspect(name).await.is_ok_and(|it| it.consumers > 0) => {
-                    "an unknown number of messages".to_owned()
-                }
-                None => {
-                    is_unknown = true;
-                    continue;
-                }
-            };
-            output.warn(format!("another reader holds {messages} of \"{name}\", not listed here"));
-        }
-        if is_unknown {
-            output.note("the unacknowledged count is unknown: no data from the management API");
+            if self.guard.totals(name).await.is_none_or(|it| it.messages_unacknowledged.is_none()) {
+                let note = "the unacknowledged count is unknown: no data from the management API";
+                return self.context.output.note(note);
+            }
         }
     }
 
@@ -155,40 +135,41 @@ impl Queues<'_> {
             }
             wanted > 0
         };
-        self.scan(queue, bound, select).await?;
-        Ok(Coverage { read, unread: queue.messages.saturating_sub(read), is_cut: wanted == 0 })
+        let total = self.scan(queue, bound, select).await?;
+        Ok(Coverage { read, unread: total.saturating_sub(read) })
     }
 
     pub(super) fn report_unread(&self, queue: &str, coverage: &Coverage) {
-        let messages = counted(coverage.unread, "more message");
-        self.context.output.warn(match coverage {
-            Coverage { unread: 0, .. } => return,
-            Coverage { is_cut: true, .. } => {
-                format!("\"{queue}\" has {messages}; increase --limit to read them")
-            }
-            _ => format!("\"{queue}\" had {messages}, which expired or went to another reader"),
-        });
+        if coverage.unread > 0 {
+            let messages = counted(coverage.unread, "more message");
+            let warning = format!("\"{queue}\" has {messages}; increase --limit to read them");
+            self.context.output.warn(warning);
+        }
     }
 
-    /// Hands at most `limit` messages to `see`, while it wants more, and leaves them in the queue.
+    /// Passes at most `limit` messages to `see`, until it returns `false`, and leaves them in the
+    /// queue. Returns how many were ready, and fails if it has missed any.
     pub(super) async fn scan(
         &self,
         queue: &QueueInfo,
         limit: u64,
         mut see: impl FnMut(QueuedMessage) -> bool,
-    ) -> Result {
+    ) -> Result<u64> {
+        self.guard.check_no_other_reader(queue).await?;
         if queue.messages == 0 {
-            return Ok(());
+            return Ok(0);
         }
-        let peek = self.guard.peek(&queue.name).await?;
-        let limit = limit.min(queue.messages);
-        let progress = self.context.output.progress(Some(limit), "reading");
+        let peek = self.guard.peek(&queue.name).await?.require_complete().limit(limit);
+        let progress = self.context.output.progress(Some(limit.min(queue.messages)), "reading");
         let counting = |message| {
             progress.add(1);
             see(message)
         };
-        peek.limit(limit).scan(counting).await?;
-        Ok(())
+        tokio::select! {
+            total = peek.scan(counting) => Ok(total?),
+            // The caller then closes the client, which settles the copies that are in flight.
+            () = self.context.interrupt.requested() => Err(Failure::interrupted()),
+        }
     }
 }
 

@@ -11,12 +11,12 @@ use serde::Serialize;
 
 use super::{
     filter::{Filter, age},
-    mask_ids,
-    queues::Queues,
+    masked_reason,
+    queues::{Queues, home_of},
 };
 use crate::{
     exit::Exit,
-    failure::Result,
+    failure::{Failure, Result, ignore_broken_pipe},
     output::{Output, Table, elapsed},
 };
 
@@ -33,6 +33,9 @@ pub(super) struct Summary {
     reasons: Vec<Group>,
     /// Why it was not read.
     not_read: Option<String>,
+    /// Why it could not be read completely, which fails the command.
+    #[serde(skip)]
+    incomplete: Option<Failure>,
 }
 
 /// The messages whose reasons differ only in ids.
@@ -40,6 +43,9 @@ pub(super) struct Summary {
 struct Group {
     /// Masked only if the reasons differ.
     reason: Option<String>,
+    /// The queue in which they failed, if the dead-letter queue is not named after it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    died_in: Option<String>,
     count: u64,
     oldest_seconds: Option<u64>,
     newest_seconds: Option<u64>,
@@ -61,6 +67,10 @@ impl Summary {
             {
                 summary.not_read = Some(failure.text().to_owned());
             }
+            Err(failure) if failure.exit() == Exit::Failed => {
+                summary.not_read = Some(failure.text().to_owned());
+                summary.incomplete = Some(failure);
+            }
             counted => counted?,
         }
         Ok(summary)
@@ -70,17 +80,22 @@ impl Summary {
         let queue = queues.inspect(&self.queue).await?;
         self.messages = Some(queue.messages);
         let (mut groups, now) = (BTreeMap::<_, Group>::new(), SystemTime::now());
-        let count = |message: QueuedMessage| {
-            let (reason, masked) = (message.reason(), message.reason().map(mask_ids));
-            let first = || Group { reason: reason.map(str::to_owned), ..Group::default() };
-            let group = groups.entry(masked.clone()).or_insert_with(first);
-            if group.reason.as_deref() != reason {
-                group.reason = masked;
-            }
-            let age = age(&message, now).map(|age| age.as_secs());
-            group.add(1, age, age);
-            true
-        };
+        let home = home_of(&queue.name).unwrap_or(&queue.name);
+        let count =
+            |message: QueuedMessage| {
+                let (reason, masked) = (message.reason(), masked_reason(&message));
+                let died_in = Some(message.replay_target(home)).filter(|queue| *queue != home);
+                let died_in = died_in.map(str::to_owned);
+                let group = groups.entry((masked.clone(), died_in.clone())).or_insert_with(|| {
+                    Group { reason: reason.map(str::to_owned), died_in, ..Group::default() }
+                });
+                if group.reason.as_deref() != reason {
+                    group.reason = masked;
+                }
+                let age = age(&message, now).map(|age| age.as_secs());
+                group.add(1, age, age);
+                true
+            };
         let coverage = queues.matches(&queue, filter, Some(limit), count).await?;
         queues.report_unread(&self.queue, &coverage);
         self.read = coverage.read;
@@ -101,7 +116,11 @@ impl Summary {
         };
         let (shown, rare) = self.reasons.split_at(self.reasons.len().min(REASONS_SHOWN));
         for group in shown {
-            row(group, group.reason.as_deref().unwrap_or("(no reason given)"));
+            let reason = group.reason.as_deref().unwrap_or("(no reason given)");
+            match &group.died_in {
+                Some(queue) => row(group, &format!("{reason} (in {queue})")),
+                None => row(group, reason),
+            }
         }
         if !rare.is_empty() {
             let mut rest = Group::default();
@@ -126,7 +145,14 @@ impl Group {
     }
 }
 
-pub(super) fn print(summaries: &[Summary], output: &Output) -> Result {
+/// Prints all summaries, then fails if one is incomplete.
+pub(super) fn print(mut summaries: Vec<Summary>, output: &Output) -> Result {
+    ignore_broken_pipe(print_all(&summaries, output))?;
+    let mut incomplete = summaries.iter_mut().filter_map(|summary| summary.incomplete.take());
+    incomplete.next().map_or(Ok(()), |failure| Err(failure.during("the summary is incomplete")))
+}
+
+fn print_all(summaries: &[Summary], output: &Output) -> Result {
     if output.is_json() {
         return summaries.iter().try_for_each(|summary| output.object(summary));
     }
@@ -134,7 +160,11 @@ pub(super) fn print(summaries: &[Summary], output: &Output) -> Result {
     for summary in summaries {
         summary.add_rows(&mut table);
     }
-    output.table(&table, "no dead letters found")?;
+    let if_empty = match summaries.iter().all(|summary| summary.not_read.is_none()) {
+        true => "no dead letters found",
+        false => "no dead letters in the queues that were read",
+    };
+    output.table(&table, if_empty)?;
     for why in summaries.iter().filter_map(|summary| summary.not_read.as_ref()) {
         output.warn(why);
     }

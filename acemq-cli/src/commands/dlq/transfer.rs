@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use acemq::QueuedMessage;
@@ -10,7 +11,8 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::{
-    sync::mpsc,
+    runtime::Handle,
+    sync::{Semaphore, mpsc},
     task::{block_in_place, spawn_blocking},
 };
 
@@ -27,10 +29,13 @@ use crate::{
 
 /// How many imported messages are in flight, and how many more are read ahead.
 const BATCH: usize = 64;
+/// The most KiB of bodies among those.
+const BUFFERED_KIB: u32 = 16 * 1024;
 
 /// Print dead letters with their bodies, properties and typed headers
 ///
 /// Prints one JSON object per line, which `acemq dlq import` reads. The messages stay in the queue.
+/// Exits with 1 if the queue cannot be read completely.
 #[derive(Args, Debug)]
 #[command(after_help = EXPORT_EXAMPLES)]
 pub(super) struct Export {
@@ -79,7 +84,7 @@ impl Export {
         let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
         let work = async |queues: &Queues<'_>| {
             let queue = queues.inspect(&name).await?;
-            queues.report_held([&name].into_iter()).await;
+            queues.note_unknown_counts([&name].into_iter()).await;
             let (mut exported, mut printed) = (0, Ok(()));
             let mut missing = self.filter.named();
             let print = |message: QueuedMessage| {
@@ -146,7 +151,14 @@ impl Import {
         context: &Context,
     ) -> Result {
         let (file, (sender, mut messages)) = (self.file.clone(), mpsc::channel(BATCH));
-        let reading = spawn_blocking(move || read(&file, |it| sender.blocking_send(it).is_ok()));
+        let buffer = Arc::new(Semaphore::new(BUFFERED_KIB as usize));
+        let reading = spawn_blocking(move || {
+            read(&file, |(message, place)| {
+                let kib = u32::try_from(message.body().len() / 1024).unwrap_or(u32::MAX);
+                let permit = Arc::clone(&buffer).acquire_many_owned(kib.min(BUFFERED_KIB));
+                sender.blocking_send((message, place, Handle::current().block_on(permit))).is_ok()
+            })
+        });
         let progress = context.output.progress(None, "imported");
         loop {
             let mut batch = Vec::new();
@@ -158,8 +170,8 @@ impl Import {
             if batch.is_empty() {
                 return reading.await.map_err(std::io::Error::from)?;
             }
-            batch.retain(|(message, _)| !tally.skip(message));
-            let confirms = batch.iter().map(async |(message, place)| {
+            batch.retain(|(message, ..)| !tally.skip(message));
+            let confirms = batch.iter().map(async |(message, place, _permit)| {
                 let confirmed = queues.mq.import(name, message).await;
                 confirmed.map_err(|error| Failure::from(error).during(place))
             });

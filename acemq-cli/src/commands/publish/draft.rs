@@ -1,5 +1,7 @@
 //! A message that was read, and is to be published.
 
+use std::time::Duration;
+
 use acemq::{Headers, SendMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -30,6 +32,8 @@ pub(super) struct Draft {
     pub(super) content_type: String,
     pub(super) body: Bytes,
     pub(super) fields: Fields,
+    /// The fields of the input that the published message does not have.
+    pub(super) dropped: Vec<&'static str>,
 }
 
 /// What a message says about itself, beside what the command line says.
@@ -44,6 +48,9 @@ pub(super) struct Fields {
     reply_to: Option<String>,
     headers: Headers,
     properties: Vec<Property>,
+    priority: Option<u8>,
+    expiration: Option<Duration>,
+    is_transient: bool,
 }
 
 impl From<&TraceArguments> for Fields {
@@ -76,17 +83,22 @@ impl Fields {
         if let Some(address) = &self.reply_to {
             message = message.reply_to(address);
         }
+        if let Some(priority) = self.priority {
+            message = message.priority(priority);
+        }
+        if let Some(expiration) = self.expiration {
+            message = message.expiration(expiration);
+        }
+        if self.is_transient {
+            message = message.transient();
+        }
+        let message = self.properties.iter().fold(message, |it, property| property.apply(it));
         message.headers(self.headers.clone())
-    }
-
-    /// Separate from `apply`, because `--property` overrides these.
-    pub(super) fn apply_properties<'a>(&self, message: SendMessage<'a>) -> SendMessage<'a> {
-        self.properties.iter().fold(message, |message, property| property.apply(message))
     }
 }
 
-/// A message as `consume --json` prints it. What else it prints is its past, and no part of a new
-/// message: attempt, origin, error and the rest.
+/// A message in the format of `consume --json`. Its history, such as the attempt and the error, is
+/// not part of a new message.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "the ignored fields tell known keys from misspelled ones")]
@@ -111,17 +123,38 @@ pub(super) struct Given {
     body_base64: Option<String>,
     queue: Option<String>,
     error: Option<IgnoredAny>,
-    attempt: Option<IgnoredAny>,
+    attempt: Option<u32>,
     first_seen: Option<IgnoredAny>,
     origin: Option<IgnoredAny>,
-    original_exchange: Option<IgnoredAny>,
-    original_routing_key: Option<IgnoredAny>,
+    original_exchange: Option<String>,
+    original_routing_key: Option<String>,
     redelivered: Option<IgnoredAny>,
     replayed: Option<IgnoredAny>,
     route: Option<IgnoredAny>,
 }
 
 impl Given {
+    /// `queue` and `redelivered` are not listed: they describe a delivery, not the message.
+    fn dropped(&self) -> Vec<&'static str> {
+        let differs = |one: &Option<String>, other| one.is_some() && one != other;
+        let properties = &self.properties;
+        let fields = [
+            ("attempt", self.attempt > Some(1)),
+            ("error", self.error.is_some()),
+            ("first_seen", self.first_seen.is_some()),
+            ("origin", self.origin.is_some()),
+            ("original_exchange", differs(&self.original_exchange, &self.exchange)),
+            ("original_routing_key", differs(&self.original_routing_key, &self.routing_key)),
+            ("properties.message_id", differs(&properties.message_id, &self.id)),
+            ("properties.reply_to", differs(&properties.reply_to, &self.reply_to)),
+            ("properties.user_id", properties.user_id.is_some()),
+            ("replayed", self.replayed.is_some()),
+            ("route", self.route.is_some()),
+            ("x-acemq-* headers", self.headers.keys().any(|name| name.starts_with("x-acemq-"))),
+        ];
+        fields.into_iter().filter_map(|(name, is_dropped)| is_dropped.then_some(name)).collect()
+    }
+
     fn is_dead_letter(&self) -> bool {
         let holds_failures = |name: &Option<String>| name.as_deref().and_then(home_of).is_some();
         let has_failed = self.error.is_some() || holds_failures(&self.queue);
@@ -137,8 +170,7 @@ impl Given {
     }
 }
 
-/// The properties that describe the message. Those about its delivery or its sender's login do not
-/// carry over.
+/// The AMQP properties. `user_id` is dropped, because the broker accepts only this client's own.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "the ignored fields tell known keys from misspelled ones")]
@@ -150,11 +182,12 @@ struct GivenProperties {
     timestamp: Option<u64>,
     r#type: Option<String>,
     content_type: Option<IgnoredAny>,
-    delivery_mode: Option<IgnoredAny>,
-    expiration: Option<IgnoredAny>,
-    message_id: Option<IgnoredAny>,
-    priority: Option<IgnoredAny>,
-    reply_to: Option<IgnoredAny>,
+    delivery_mode: Option<u8>,
+    /// In milliseconds.
+    expiration: Option<u64>,
+    message_id: Option<String>,
+    priority: Option<u8>,
+    reply_to: Option<String>,
     user_id: Option<IgnoredAny>,
 }
 
@@ -183,7 +216,7 @@ impl Draft {
     /// The arguments override what the message says.
     pub(super) fn new(given: Given, place: String, arguments: &TraceArguments) -> Result<Self> {
         let refused = |why: String| Failure::usage(format!("{place}: {why}")).help(FORMAT);
-        let is_dead_letter = given.is_dead_letter();
+        let (is_dead_letter, dropped) = (given.is_dead_letter(), given.dropped());
         let (content_type, body) = match (given.body, given.body_text, given.body_base64) {
             (Some(json), None, None) => (input::JSON, String::from(Box::<str>::from(json)).into()),
             (None, Some(text), None) => (input::TEXT, text.into()),
@@ -204,6 +237,9 @@ impl Draft {
             causation_id: arguments.causation_id.clone().or(given.causation_id),
             claim: arguments.claim.clone().or(given.claim),
             reply_to: arguments.reply_to.clone().or(given.reply_to),
+            priority: given.properties.priority,
+            expiration: given.properties.expiration.map(Duration::from_millis),
+            is_transient: given.properties.delivery_mode == Some(1),
             properties: given.properties.into(),
             headers: headers(&given.headers)
                 .map_err(|why| refused(format!("invalid headers: {why}")))?,
@@ -213,6 +249,6 @@ impl Draft {
             routing_key,
         });
         let content_type = given.content_type.unwrap_or_else(|| content_type.to_owned());
-        Ok(Self { place: Some(place), target, is_dead_letter, content_type, body, fields })
+        Ok(Self { place: Some(place), target, is_dead_letter, content_type, body, fields, dropped })
     }
 }

@@ -3,7 +3,11 @@
 mod draft;
 mod source;
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use acemq::{Client, ErrorKind, Publisher, RawBytes, Receipt};
 use bytes::Bytes;
@@ -133,7 +137,18 @@ impl Publish {
             let draft: Result<Draft> = drafts.recv().await?;
             Some((draft, drafts))
         });
+        let mut dropped = BTreeSet::new();
         let sends = drafts
+            .inspect(|draft| {
+                let fields = draft.iter().flat_map(|draft| &draft.dropped).copied();
+                let new = Vec::from_iter(fields.filter(|field| dropped.insert(*field)));
+                if !new.is_empty() {
+                    context.output.warn(format!(
+                        "--envelopes does not keep {}; `acemq dlq export` makes a full copy",
+                        new.join(", ")
+                    ));
+                }
+            })
             .take_until(context.interrupt.requested())
             .take_until(stopped.cancelled())
             .then(|draft| {
@@ -173,8 +188,7 @@ impl Publish {
         message: Result<(Publisher<Bytes, RawBytes>, Draft)>,
     ) -> Result<(Receipt, Target)> {
         let (publisher, draft) = message?;
-        let message = draft.fields.apply_properties(publisher.send(&draft.body));
-        let mut message = draft.fields.apply(self.envelope.apply(message));
+        let mut message = self.envelope.apply(draft.fields.apply(publisher.send(&draft.body)));
         if self.allow_unroutable {
             message = message.allow_unroutable();
         }

@@ -87,7 +87,15 @@ impl Source {
 
     fn draft(&self, body: Bytes, content_type: String, place: Option<String>) -> Draft {
         let fields = Fields::from(&self.arguments);
-        Draft { place, target: None, is_dead_letter: false, content_type, body, fields }
+        Draft {
+            place,
+            target: None,
+            is_dead_letter: false,
+            content_type,
+            body,
+            fields,
+            dropped: Vec::new(),
+        }
     }
 
     /// Sends each line that is not blank.

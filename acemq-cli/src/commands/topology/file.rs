@@ -213,7 +213,13 @@ impl Contents {
             Self::Topology(topology) => Ok(topology),
             Self::Definitions(definitions) => {
                 let topology = definitions.topology(vhost, |warning| output.warn(warning));
-                checked(topology.map_err(|why| invalid(file, &why))?, file)
+                let topology = topology.map_err(|why| invalid(file, &why))?;
+                // Definitions describe a broker, whose policies may supply the missing arguments.
+                let lenient = checked(topology.clone().lenient(), file)?;
+                if let Err(doubt) = topology.check() {
+                    output.warn(format!("{doubt}; continuing, since a policy may supply the rest"));
+                }
+                Ok(lenient)
             }
         }
     }
@@ -223,7 +229,7 @@ const EMPTY: &str = "it has no exchanges, queues or bindings to declare";
 
 /// An empty topology is refused, or a deployment check would pass on a truncated file.
 fn checked(topology: Topology, file: &Path) -> Result<Topology> {
-    if topology == Topology::new() {
+    if topology.clone().lenient() == Topology::new().lenient() {
         return Err(invalid(file, EMPTY));
     }
     topology.check().map_err(|error| Failure::from(error).during(input::name(file)))?;

@@ -6,7 +6,7 @@ mod yaml;
 
 use std::path::PathBuf;
 
-use acemq::{PlannedStatus, TopologyPlan, management::Management};
+use acemq::{PlannedStatus, TopologyObject, TopologyPlan, management::Management};
 use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 
@@ -37,7 +37,7 @@ enum Command {
     /// Create missing objects, unless there is a conflict
     #[command(after_help = APPLY_EXAMPLES)]
     Apply(Asked),
-    /// Check that all exchanges and queues match the file, without changing anything
+    /// Check that the broker matches the file, without changing anything
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate(Asked),
     /// Print the exchanges, queues and bindings of a virtual host as RabbitMQ definitions (JSON)
@@ -89,7 +89,8 @@ Examples:
   acemq topology validate topology.toml
   acemq topology validate topology.toml --quiet
 
-Exits with 1 if an object exists with different settings, and with 5 if one is missing.";
+Exits with 1 if an object exists with different settings, and with 5 if one is missing.
+Bindings are checked only with --management.";
 
 const EXPORT_EXAMPLES: &str = "\
 Examples:
@@ -153,7 +154,14 @@ impl Asked {
                     let made = plan.changes().count();
                     context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
-                Doing::Validate => client.validate(&topology).await.map_err(without_plan)?,
+                Doing::Validate => {
+                    let validated = match &management {
+                        Some(management) => client.validate_with(management, &topology).await,
+                        None => client.validate(&topology).await,
+                    };
+                    validated.map_err(without_plan)?;
+                    warn_about_unchecked_bindings(&plan, context);
+                }
             }
         }
         client.close().await?;
@@ -163,6 +171,14 @@ impl Asked {
     fn management(&self, context: &Context) -> Result<Option<Management>> {
         let url = management::named(self.management.as_ref(), context);
         Ok(url.map(|url| Management::at(url.expose()).build()).transpose()?)
+    }
+}
+
+/// A plan that passed validation lists a binding as missing only if it could not be checked.
+fn warn_about_unchecked_bindings(plan: &TopologyPlan, context: &Context) {
+    use TopologyObject::{Binding, ExchangeBinding};
+    if plan.changes().any(|it| matches!(it.object, Binding { .. } | ExchangeBinding { .. })) {
+        context.output.warn(format!("bindings were not checked; {HOW_TO_NAME}"));
     }
 }
 

@@ -10,9 +10,9 @@ use testkit::eventually;
 use super::{
     PATIENCE,
     running::Console,
-    scene::{Scene, letter},
+    scene::{Scene, headers, letter},
 };
-use crate::support::Finish as _;
+use crate::support::{Finish as _, Run as _, acemq};
 
 /// The form that replays or discards the message in a row of the list.
 async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> String {
@@ -126,9 +126,61 @@ async fn a_quorum_queue_is_read_only_on_request_and_a_partial_snapshot_says_so()
             continue;
         }
         let page = console.until(&scene.page, "1 more were not read").await;
+        console.until(&format!("{}?search=o-3", scene.page), "The snapshot is incomplete").await;
         console.confirm(&console.preview(&page.form("/replay")).await, "", "done").await;
     }
     assert_eq!(scene.ids(&scene.queue).await, ["o-1", "o-2"]);
     scene.holds(&scene.dlq, 1).await;
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn discarding_one_of_two_long_reasons_shows_samples_and_saves_the_messages() {
+    let Some(scene) = Scene::new("saved").await else { return };
+    let context = "call the inventory service: ".repeat(10);
+    let failure = |number: u64, cause| {
+        let properties = headers(&[("x-acemq-error", &format!("{context}{cause}: {context}"))]);
+        // Larger than the snapshot stores.
+        let body = format!("\"{}\"", "x".repeat(300_000));
+        (properties.with_message_id(format!("o-{number}").into()), body.into_bytes())
+    };
+    scene.fail([failure(1, "refused"), failure(2, "refused"), failure(3, "forbidden")]).await;
+    let before = scene.messages(&scene.dlq).await;
+    let console = scene.console(&[]).await;
+    let list = console.get(&scene.page).await;
+    let message = console.get(&list.attributes("href", "?position=")[0]).await.body;
+    assert!(message.contains("has only the first") && !message.contains("Edit and"), "{message}");
+    let [_, rare] = &list.attributes("href", "?reason=")[..] else { panic!("{}", list.body) };
+
+    let discard = console.preview(&console.get(rare).await.form("/discard")).await;
+    let preview = console.get(&discard).await.body;
+    assert!(preview.contains("Sample") && preview.contains("o-3") && !preview.contains("o-1<"));
+    let done = console.confirm(&discard, "", "done").await;
+    assert_eq!(scene.ids(&scene.dlq).await, ["o-1", "o-2"]);
+
+    let download = console.get(&done.attributes("href", "discarded.jsonl")[0]).await.body;
+    let file = console.audit()[1]["details"]["saved_in"].as_str().unwrap().to_owned();
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), download);
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&file).unwrap()) & 0o77, 0);
+    let mut import = acemq(["dlq", "import", &scene.queue, &file, "--no-management"]);
+    import.env("ACEMQ_URL", &scene.url).ended().done();
+    assert_eq!(scene.messages(&scene.dlq).await[2].fingerprint(), before[2].fingerprint());
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn queue_with_another_reader_gets_no_snapshot() {
+    let Some(scene) = Scene::new("shared").await else { return };
+    scene.fail([1, 2].map(letter)).await;
+    let hold = |_: acemq::Message<serde_json::Value>| {
+        std::future::pending::<Result<(), acemq::HandlerError>>()
+    };
+    let reader = scene.mq.consumer(&*scene.dlq).declare(false).prefetch(1).start(hold);
+    let reader = reader.await.unwrap();
+    let console = Console::start(&mut scene.command(&[])).await;
+    let page = console.until(&scene.page, "another reader").await.body;
+    assert!(!page.contains("Snapshot of"), "{page}");
+    drop(reader);
     scene.close().await;
 }

@@ -1,8 +1,8 @@
 //! A queue with dead letters on a shared RabbitMQ.
 
-use std::process::Command;
+use std::{process::Command, time::Instant};
 
-use acemq::{Client, Queue, QueuedMessage};
+use acemq::{Client, ErrorKind, Queue, QueuedMessage};
 use lapin::{
     BasicProperties, Connection, ConnectionProperties,
     types::{AMQPValue, FieldTable},
@@ -92,7 +92,15 @@ impl Scene {
     }
 
     pub(super) async fn messages(&self, queue: &str) -> Vec<QueuedMessage> {
-        self.mq.peek(queue).limit(u64::MAX).messages().await.expect("the messages")
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.mq.peek(queue).limit(u64::MAX).messages().await {
+                // A console is still reading the queue.
+                Err(error)
+                    if error.kind() == ErrorKind::Incomplete && Instant::now() < deadline => {}
+                messages => return messages.expect("the messages"),
+            }
+        }
     }
 
     pub(super) async fn ids(&self, queue: &str) -> Vec<String> {

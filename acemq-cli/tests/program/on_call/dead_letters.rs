@@ -186,9 +186,31 @@ async fn nothing_is_discarded_by_position_while_another_reader_holds_messages() 
         let reader = site.mq.consumer::<u32>(&*site.dlq).declare(false).prefetch(1);
         let reader = reader.start(hold).await.unwrap();
         site.holds(&site.dlq, 1).await;
-        site.fails(1, "dlq discard QUEUE --position 1 --yes", "another reader");
+        for command in [
+            "discard QUEUE --position 1 --yes",
+            "discard QUEUE --yes",
+            "export QUEUE",
+            "import QUEUE - --skip-existing",
+            "list QUEUE",
+            "list QUEUE --summary",
+            "replay QUEUE --reason x --dry-run",
+            "show QUEUE o-1",
+        ] {
+            site.fails(1, &format!("dlq {command}"), "another reader");
+        }
         drop(reader);
         site.holds(&site.dlq, 2).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn positions_are_refused_on_a_quorum_queue_with_several_priorities() {
+    on_every_site(async |site| {
+        site.with_dlq(|queue| queue).await;
+        site.mq.send_to_queue(&site.dlq, &3).priority(5).await.unwrap();
+        site.fails(2, "dlq discard QUEUE --position 1 --yes", "several priorities");
+        assert_eq!(site.ends(0, "dlq export QUEUE").objects().len(), 3);
     })
     .await;
 }

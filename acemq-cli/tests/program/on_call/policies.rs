@@ -157,8 +157,8 @@ async fn held_dead_letters_are_counted(site: &Site) {
         );
         finding(&site.json(0, "doctor orders --no-management"), "dead letters", "unknown");
         for line in ["dlq list", "dlq list orders", "dlq list orders --json"] {
-            site.fails(0, line, "another reader holds 2 messages");
+            site.fails(1, line, "another reader holds 2 messages");
         }
-        site.fails(0, "dlq list orders --no-management", "holds an unknown number");
+        site.fails(1, "dlq list orders --no-management", "another reader is consuming");
     }
 }

@@ -294,3 +294,69 @@ async fn a_dead_letter_piped_into_publish_needs_a_destination() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publish_envelopes_keeps_properties_and_names_dropped_fields() {
+    on_every_site(async |site| {
+        let send = site.mq.send_to_queue(&site.dlq, &1).priority(3).transient();
+        send.expiration(Duration::from_secs(600)).await.unwrap();
+        let mut shown = site.json(0, "dlq show QUEUE").remove(0);
+        shown["route"] = json!({ "steps": ["a"], "position": 0 });
+        let mut publish = site.command("publish --envelopes --queue QUEUE --type new");
+        let warning = publish.fed(shown.to_string()).done().stderr;
+        assert!(warning.contains("does not keep first_seen, origin, route"), "{warning}");
+        let copy = site.json(0, "dlq show QUEUE --exact").remove(0);
+        assert_eq!((&copy["properties"], &copy["type"]), (&shown["properties"], &json!("new")));
+
+        let mut publish = site.command("publish --queue QUEUE --max-message-size 1KiB");
+        let refused = publish.fed([b'x'; 1025]);
+        assert!(refused.code == Some(1) && refused.stderr.contains("1024"), "{refused:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discarding_one_group_is_previewed_saved_and_restored() {
+    on_every_site(async |site| {
+        let reason = |n| match n {
+            ..=3 => format!("注文471{n}の決済がタイムアウトしました"),
+            _ => format!("注文471{n}はカードが拒否されました"),
+        };
+        site.fail((1..=5).map(|n| (format!("o-{n}"), reason(n)))).await;
+        let summary = site.json(0, "dlq list QUEUE.dlq --summary").remove(0);
+        let groups = summary["reasons"].as_array().unwrap();
+        assert_eq!(column(groups, "count"), json!([3, 2]));
+
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("saved.jsonl");
+        let discard = format!("dlq discard QUEUE --reason {} --save {file:?}", groups[1]["reason"]);
+        site.fails(2, &discard, &format!("2 like o-4: {}", reason(4)));
+        assert!(!file.exists());
+        assert_eq!(site.json(0, &format!("{discard} --yes"))[0]["discarded"], 2);
+        site.fails(2, &format!("dlq discard QUEUE --yes --save {file:?}"), "exists");
+        assert_eq!(site.ready(&site.dlq).await, 3);
+        site.ends(0, &format!("dlq import QUEUE {file:?}"));
+        assert_eq!(site.json(0, "dlq list QUEUE.dlq --summary")[0]["reasons"], summary["reasons"]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replay_of_a_shared_dead_letter_queue_reports_each_target() {
+    on_every_site(async |site| {
+        let refunds = testkit::unique("refunds");
+        let queue = Queue::new(&*refunds).classic().dead_letter_exchange("");
+        site.mq.declare_queue(&queue.dead_letter_routing_key(&*site.dlq)).await.unwrap();
+        for queue in [&site.queue, &refunds] {
+            site.mq.send_to_queue(queue, &1).expiration(Duration::from_millis(1)).await.unwrap();
+        }
+        site.holds(&site.dlq, 2).await;
+        let groups = site.json(0, "dlq list QUEUE.dlq --summary").remove(0)["reasons"].take();
+        assert_eq!(column(groups.as_array().unwrap(), "died_in"), json!([null, refunds]));
+        let targets = site.json(0, "dlq replay QUEUE").remove(0)["targets"].take();
+        assert_eq!(targets, json!({ &site.queue: 1, &refunds: 1 }));
+        assert_eq!([site.ready(&site.queue).await, site.ready(&refunds).await], [1, 1]);
+        site.mq.delete_queue(&refunds).await.unwrap();
+    })
+    .await;
+}

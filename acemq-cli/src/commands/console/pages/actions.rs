@@ -1,16 +1,24 @@
 //! An action from its preview to its outcome, and the list of recent ones.
 
-use std::{net::SocketAddr, num::NonZeroU32, sync::Arc};
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    net::SocketAddr,
+    num::NonZeroU32,
+    sync::Arc,
+};
 
 use axum::{
     Extension,
-    body::Bytes,
+    body::{Body, Bytes},
     extract::{ConnectInfo, Path},
-    http::StatusCode,
-    response::Redirect,
+    http::{StatusCode, header},
+    response::{IntoResponse as _, Redirect, Response},
 };
+use futures_util::stream;
 use maud::{Markup, html};
 use serde::Deserialize;
+use tokio::task::spawn_blocking;
 
 use super::{
     Page, State, View, form,
@@ -18,12 +26,15 @@ use super::{
 };
 use crate::{
     commands::console::{
-        actions::{self, Action, Move, Order, Task},
+        actions::{self, Action, Move, Order, Target, Task},
         app::App,
         stores::Resolution,
     },
     failure::Failure,
 };
+
+/// How many bytes of a download are in memory.
+const CHUNK: u64 = 256 * 1024;
 
 pub(super) async fn list(app: State) -> View {
     let mut started = app.actions.started();
@@ -79,6 +90,12 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
             div.title { h1 { (preview.title) } span #state { (badge(&state)) } }
             dl { @for (name, value) in &preview.details { (field(name, Some(value))) } }
             @if let Task::Move(Move { body: Some(body), .. }) = &action.task { (block(body)) }
+            @if !preview.samples.is_empty() {
+                table #samples {
+                    thead { tr { th { "Sample" } th.wide { "Reason" } } }
+                    tbody { @for it in &preview.samples { tr { td.id { (it.id) } td { (it.reason) } } } }
+                }
+            }
             @if state.has_started() { (progress(&action)) }
             @match &state {
                 Previewed => (confirmation(&app, &action)),
@@ -96,7 +113,12 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
                 Done => {}
             }
             @if !matches!(state, Previewed | Running) {
-                div.buttons { a.button href=(preview.back) autofocus { "Back" } }
+                div.buttons {
+                    a.button href=(preview.back) autofocus { "Back" }
+                    @if saved_file(&action).is_some() {
+                        a.button href={ "/actions/" (id) "/discarded.jsonl" } { "Download discarded messages" }
+                    }
+                }
             }
         }
     };
@@ -110,7 +132,10 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
 
 fn confirmation(app: &App, action: &Action) -> Markup {
     let (effect, is_final) = match &action.task {
-        Task::Move(Move { to: None, .. }) => ("Discarded messages cannot be recovered.", true),
+        Task::Move(Move { target: Target::File(_), .. }) => (
+            "Each message is deleted once it is saved in the file. `acemq dlq import` restores them.",
+            true,
+        ),
         Task::Move(Move { body: Some(_), .. }) => ("The original body cannot be recovered.", false),
         Task::Move(_) | Task::Read { .. } => (
             "Attempts are reset. Each dead letter is removed once the broker confirms its copy.",
@@ -126,8 +151,8 @@ fn confirmation(app: &App, action: &Action) -> Markup {
             ("Nothing is run, and the compensation cannot be retried afterwards.", true)
         }
     };
-    let has_rate =
-        matches!(action.task, Task::Move(Move { to: Some(_), .. })) && action.preview.count > 1;
+    let has_rate = matches!(action.task, Task::Move(Move { target: Target::Origin(_), .. }))
+        && action.preview.count > 1;
     let fields = html! {
         p.notice.warning[is_final] { (effect) }
         @if has_rate {
@@ -139,6 +164,38 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         }
     };
     post(app, &format!("/actions/{}/confirm", action.id), fields)
+}
+
+/// The file of a discard that has ended and saved messages.
+fn saved_file(action: &Action) -> Option<&std::path::Path> {
+    let Task::Move(Move { target: Target::File(path), .. }) = &action.task else { return None };
+    let has_ended = !matches!(action.state(), actions::State::Running);
+    (has_ended && action.progress().0 > 0).then_some(path)
+}
+
+pub(super) async fn download(app: State, Path(id): Path<String>) -> Page<Response> {
+    let action = find(&app, &id)?;
+    let missing = |text: &str| View::problem(StatusCode::NOT_FOUND, text, "see the action's page");
+    let path = saved_file(&action).ok_or_else(|| missing("this action has saved no messages"))?;
+    let (length, file) = File::open(path)
+        .and_then(|file| Ok((file.metadata()?.len(), file)))
+        .map_err(|error| missing(&format!("cannot read {}: {error}", path.display())))?;
+    let chunks = stream::try_unfold(file, async |file| {
+        let read = spawn_blocking(move || {
+            let mut chunk = Vec::new();
+            let length = (&file).take(CHUNK).read_to_end(&mut chunk)?;
+            io::Result::Ok((length > 0).then_some((chunk, file)))
+        });
+        read.await?
+    });
+    let name = path.file_name().unwrap_or_default().display();
+    let headers = [
+        (header::CONTENT_TYPE, "application/jsonl".to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+        // Lets the browser detect a download that the connection timeout has cut short.
+        (header::CONTENT_LENGTH, length.to_string()),
+    ];
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 #[derive(Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use axum::{
@@ -21,8 +21,8 @@ use super::{
 use crate::{
     commands::{
         console::{
-            actions::{Move, Preview, Task},
-            app::{App, Indexed},
+            actions::{Move, Preview, Target, Task},
+            app::{App, Indexed, random_id},
             monitor::Series,
             snapshot::{Cursor, Letter, Selection, Snapshot, Summary},
         },
@@ -252,7 +252,12 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
                     (bulk("Discard", "danger"))
                 }
             }
-            @if letters.is_empty() {
+            @if letters.is_empty() && summary.unread > 0 {
+                (empty(
+                    "The snapshot is incomplete",
+                    &format!("Nothing in it matches, but it lacks {}.", amount(summary.unread, "message")),
+                ))
+            } @else if letters.is_empty() {
                 (empty("No matches", "Change the search, or read the queue again."))
             } @else {
                 table {
@@ -301,18 +306,24 @@ pub(super) async fn stop(app: State, Path(queue): Path<String>) -> Redirect {
 }
 
 pub(super) async fn replay(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
-    preview(&app, &queue, Some(home(&queue)?), &query(&uri)?, None).await
+    preview(&app, &queue, Target::Origin(home(&queue)?.to_owned()), &query(&uri)?, None).await
 }
 
 pub(super) async fn discard(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
-    preview(&app, &queue, None, &query(&uri)?, None).await
+    let folder = app.discard_dir.as_ref().ok_or_else(|| {
+        Failure::usage("there is no directory in which to save discarded messages")
+            .help("restart the console with --discard-dir")
+    })?;
+    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
+    let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
+    preview(&app, &queue, Target::File(file), &query(&uri)?, None).await
 }
 
-/// Previews replaying the selected messages to a queue, or else discarding them.
+/// Previews replaying or discarding the selected messages.
 pub(super) async fn preview(
     app: &App,
     queue: &str,
-    to: Option<&str>,
+    target: Target,
     parameters: &Parameters,
     body: Option<String>,
 ) -> Page<Redirect> {
@@ -325,23 +336,32 @@ pub(super) async fn preview(
         return Err(conflict("these messages were already replayed or discarded"));
     }
     let mut details = vec![("queue", queue.to_owned())];
-    details.extend(to.map(|to| ("target", to.to_owned())));
-    if count == 1 {
-        let (letters, _) = snapshot.page(&selection, Cursor::After(0)).await?;
-        details.extend(letters.into_iter().map(|letter| ("message", letter.id)));
+    details.push(match &target {
+        Target::File(path) => ("saved in", path.display().to_string()),
+        Target::Origin(_) => match &snapshot.targets(&selection).await?[..] {
+            [(queue, _)] => ("target", queue.clone()),
+            several => {
+                let each = several.iter().map(|(queue, count)| format!("{queue} ({count})"));
+                ("target", Vec::from_iter(each).join(", "))
+            }
+        },
+    });
+    let samples = snapshot.samples(&selection).await?;
+    if let [letter] = &samples[..] {
+        details.push(("message", letter.id.clone()));
     }
     let filter = parameters.filter();
     details.extend(filter.reason.clone().map(|reason| ("reason", reason)));
     details.extend(filter.search.clone().map(|search| ("search", search)));
     details
         .push(("snapshot taken", humantime::format_rfc3339_seconds(snapshot.taken_at).to_string()));
-    let title = match (to, &body) {
-        (None, _) => format!("Discard {}", amount(count, "message")),
+    let title = match (&target, &body) {
+        (Target::File(_), _) => format!("Discard {}", amount(count, "message")),
         (_, None) => format!("Replay {}", amount(count, "message")),
         _ => "Replay 1 edited message".to_owned(),
     };
     let back = link(&queue_path("dead-letters", queue), &filter);
-    let (queue, to, snapshot) = (queue.to_owned(), to.map(str::to_owned), snapshot.id.clone());
-    let task = Task::Move(Move { queue, to, snapshot, selection, body });
-    propose(app, task, Preview { title, details, count, back })
+    let (queue, snapshot) = (queue.to_owned(), snapshot.id.clone());
+    let task = Task::Move(Move { queue, target, snapshot, selection, body });
+    propose(app, task, Preview { title, details, count, samples, back })
 }

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     commands::{
         console::{
+            actions::Target,
             app::App,
             decode::{decode, headers},
             snapshot::id_of,
@@ -37,6 +38,8 @@ const DUMPED: usize = 256;
 /// A message of the current snapshot.
 struct Found {
     message: QueuedMessage,
+    /// The size of the body in the queue. The snapshot has only the start of a large one.
+    size: usize,
     list: String,
     path: String,
     /// Selects exactly this message, in this snapshot.
@@ -48,14 +51,20 @@ impl Found {
         let (position, list) =
             (query::<Parameters>(uri)?.position, queue_path("dead-letters", queue));
         if let Some(snapshot) = app.indexed(queue).snapshot
-            && let Some(message) = snapshot.find(fingerprint, position).await?
+            && let Some((message, size)) = snapshot.find(fingerprint, position).await?
         {
             let selected = Parameters {
                 position: Some(message.position().cast_signed()),
                 snapshot: Some(snapshot.id.clone()),
                 ..Parameters::default()
             };
-            return Ok(Self { message, path: format!("{list}/{fingerprint}"), list, selected });
+            return Ok(Self {
+                message,
+                size,
+                path: format!("{list}/{fingerprint}"),
+                list,
+                selected,
+            });
         }
         let missing = Failure::new(Exit::NotFound, "this message is not in the snapshot")
             .help("it was replayed or discarded, or the queue has to be read first");
@@ -71,8 +80,13 @@ impl Found {
         link(&format!("{}{suffix}", self.path), &[("position", self.selected.position)])
     }
 
+    fn is_truncated(&self) -> bool {
+        self.message.body().len() < self.size
+    }
+
     fn editable(&self) -> Page<String> {
-        decode(&self.message).editable().map(Into::into).ok_or_else(|| {
+        let body = decode(&self.message);
+        body.editable().filter(|_| !self.is_truncated()).map(Into::into).ok_or_else(|| {
             Failure::usage("only plain text of up to 256 KiB can be edited here")
                 .help("use `acemq dlq replay` with a replacement body")
                 .into()
@@ -90,7 +104,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             h1 { (id_of(message)) }
             div.buttons {
                 (act(&app, &link(&format!("{list}/replay"), selected), "primary", "Replay…"))
-                @if app.may_act() && body.editable().is_some() {
+                @if app.may_act() && found.editable().is_ok() {
                     a.button href=(found.link("/edit")) { "Edit and replay…" }
                 }
                 (act(&app, &link(&format!("{list}/discard"), selected), "danger", "Discard…"))
@@ -102,7 +116,10 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
                 section.card #body {
                     h2 { "Body" }
                     p.muted {
-                        (Body::new(message.content_type(), message.body()).summary())
+                        @if found.is_truncated() {
+                            (message.content_type().unwrap_or("No content type")) ", " (size(found.size))
+                            "; the snapshot has only the first " (size(message.body().len()))
+                        } @else { (Body::new(message.content_type(), message.body()).summary()) }
                         @if let Some(note) = &body.note { "; " (note) }
                     }
                     @if let Some(text) = body.formatted() { (block(&text)) } @else { (dump(&body.bytes)) }
@@ -241,7 +258,7 @@ pub(super) async fn preview(
     dead_letters::preview(
         &app,
         queue,
-        Some(dead_letters::home(queue)?),
+        Target::Origin(dead_letters::home(queue)?.to_owned()),
         &found.selected,
         Some(body),
     )

@@ -58,6 +58,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route("/actions", get(actions::list))
         .route("/actions/{id}", get(actions::show))
         .route("/actions/{id}/confirm", post(actions::confirm))
+        .route("/actions/{id}/discarded.jsonl", get(actions::download))
         .route("/actions/{id}/stop", post(actions::stop))
         .route(
             "/assets/console.css",

@@ -120,6 +120,6 @@ pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     propose(
         &app,
         Task::Retry { table, ids },
-        Preview { title, details, count, back: "/outbox".into() },
+        Preview { title, details, count, back: "/outbox".into(), ..Preview::default() },
     )
 }

@@ -218,7 +218,13 @@ pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirec
     let mut details = vec![("table", table.clone()), ("instance", name(&instance))];
     details.extend(step.clone().map(|step| ("step", step)));
     details.extend(note.clone().map(|note| ("note", note)));
-    let preview = Preview { title: title.into(), details, count: 1, back: href(&table, &instance) };
+    let preview = Preview {
+        title: title.into(),
+        details,
+        count: 1,
+        back: href(&table, &instance),
+        ..Preview::default()
+    };
     let resolution = Resolution { table, saga, id, step, note, seen: instance.updated_at };
     propose(&app, Task::Resolve(resolution), preview)
 }
