@@ -1,4 +1,4 @@
-//! The file of settings: what neither a flag nor the environment says.
+//! The config file.
 
 use std::{
     env, io,
@@ -27,12 +27,12 @@ pub(crate) struct Config {
     pub(crate) tls: TlsConfig,
     #[serde(default)]
     pub(crate) relay: RelayConfig,
-    /// What `--config` named: a suggested command needs it to reach the same servers.
+    /// The value of `--config`, which suggested commands need to reach the same servers.
     #[serde(skip)]
     pub(crate) flag: Option<String>,
 }
 
-/// The files of TLS.
+/// The `[tls]` section.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct TlsConfig {
@@ -43,8 +43,8 @@ pub(crate) struct TlsConfig {
 }
 
 impl Config {
-    /// Reads that file, or the one that `ACEMQ_CONFIG` names, or else the user's own where there is
-    /// one. None is looked for in the current folder, which may be anybody's.
+    /// Reads `file`, or else `ACEMQ_CONFIG`, or else the user's default file if it exists. The
+    /// current directory is never searched, because it may be untrusted.
     pub(crate) fn read(file: Option<&Path>) -> Result<Self> {
         let named = file.map(Path::to_owned).or_else(|| {
             env::var_os("ACEMQ_CONFIG").filter(|name| !name.is_empty()).map(Into::into)
@@ -75,7 +75,7 @@ impl Config {
     }
 }
 
-/// Where a user keeps settings.
+/// The user's default config file.
 fn own_file() -> Option<PathBuf> {
     let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let base = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;

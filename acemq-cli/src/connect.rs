@@ -1,4 +1,4 @@
-//! The broker's address, login and TLS, and the client that is made of them.
+//! Connecting to the broker: its URL, credentials and TLS options.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,9 +15,8 @@ use crate::{
 const URL: &str = "ACEMQ_URL";
 const PASSWORD: &str = "ACEMQ_PASSWORD";
 
-// Not a doc comment: clap would take it for the help of every command that has these.
-// Where the broker is and who we are to it. A flag goes before the environment, and that before the
-// file of settings.
+// Flags override the environment, which overrides the config file. This is not a doc comment,
+// because clap would use it as each command's help.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct BrokerArguments {
@@ -65,17 +64,16 @@ pub(crate) struct BrokerArguments {
 }
 
 impl BrokerArguments {
-    /// Whether a flag says where it is.
+    /// Whether a flag sets the URL.
     pub(crate) fn is_given(&self) -> bool {
         self.url.is_some() || self.url_file.is_some()
     }
 
-    /// Connects.
     pub(crate) async fn connect(&self, context: &Context) -> Result<Client> {
         self.settings(context)?.await.map_err(unreachable)
     }
 
-    /// A connection about to be made, for a command that sets more.
+    /// The connection builder, for commands that set more options.
     pub(crate) fn settings(&self, context: &Context) -> Result<Connect> {
         if self.url.as_ref().is_some_and(Secret::holds_password) {
             context.output.warn(format!(
@@ -107,7 +105,7 @@ impl BrokerArguments {
         })
     }
 
-    /// The login that is given apart from the address.
+    /// The credentials that override those in the URL.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
         let Some(user) = &self.user else { return Ok(None) };
         let password = match &self.password_file {
@@ -181,7 +179,7 @@ fn size(text: &str) -> std::result::Result<usize, &'static str> {
         .ok_or("expected a size above 0, such as 524288, 512KiB or 64MiB")
 }
 
-/// A time that ran out while dialling means a broker that cannot be reached.
+/// A timeout while connecting counts as an unreachable broker.
 fn unreachable(error: acemq::Error) -> Failure {
     let timed_out = error.kind() == ErrorKind::Timeout;
     let failure = Failure::from(error);

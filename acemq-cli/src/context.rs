@@ -1,8 +1,8 @@
-//! What every command is given beside its own arguments.
+//! The state that all commands share.
 
 use crate::{config::Config, interrupt::Interrupt, output::Output};
 
-/// The settings and the world of one run.
+/// The config file, output and signals of one run.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: Config,

@@ -21,16 +21,16 @@ use crate::{
 };
 
 const URL: &str = "ACEMQ_DATABASE_URL";
-/// What else the address may have been put into, by the habit of many frameworks.
+/// The variable that many frameworks use.
 const USUAL_URL: &str = "DATABASE_URL";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a pool may take to open before the reason is looked for.
+/// How long a pool may take to open before a probe finds out why.
 const PROBE_AFTER: Duration = Duration::from_millis(250);
-/// A command is one user.
+/// The pool size.
 const CONNECTIONS: u32 = 4;
 
-// Not a doc comment: clap would take it for the help of every command that has these.
-// Where the database is. A flag goes before the environment, and that before the file of settings.
+// Flags override the environment, which overrides the config file. This is not a doc comment,
+// because clap would use it as each command's help.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArguments {
@@ -43,7 +43,7 @@ pub(crate) struct DatabaseArguments {
     database_file: Option<PathBuf>,
 }
 
-// Which table it is.
+// Identifies a table.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct TableArguments {
@@ -76,7 +76,7 @@ macro_rules! on_database {
 }
 pub(crate) use on_database;
 
-/// A store on the table that the arguments name. Leaves the function where a name cannot be one.
+/// Points a store at the table in the arguments. Returns early for an invalid name.
 macro_rules! at_table {
     ($store:expr, $arguments:expr) => {{
         let mut store = $store;
@@ -92,7 +92,7 @@ macro_rules! at_table {
 pub(crate) use at_table;
 
 impl Database {
-    /// Connects to the database at that address.
+    /// Connects to the database at this URL.
     pub(crate) async fn at(address: &Secret) -> Result<Self> {
         let options: Options = address.expose().parse()?;
         Ok(match options {
@@ -102,7 +102,7 @@ impl Database {
         })
     }
 
-    /// The database at that address, to which nothing connects before it is used.
+    /// Creates a pool that connects on first use.
     pub(crate) fn unopened_at(address: &Secret) -> Result<Self> {
         let options: Options = address.expose().parse()?;
         Ok(match options {
@@ -114,17 +114,17 @@ impl Database {
 }
 
 impl DatabaseArguments {
-    /// Whether a flag says where it is.
+    /// Whether a flag sets the URL.
     pub(crate) fn is_given(&self) -> bool {
         self.database.is_some() || self.database_file.is_some()
     }
 
-    /// Connects, so that a database that is not there is told at once from one that is slow.
+    /// Connects immediately, to distinguish an unreachable database from a slow one.
     pub(crate) async fn open(&self, context: &Context) -> Result<Database> {
         Database::at(&self.address(context)?).await
     }
 
-    /// A pool that does not connect, for what only depends on the kind of database.
+    /// Creates a lazy pool, for commands that need only the kind of database.
     pub(crate) fn unopened(&self, context: &Context) -> Result<Database> {
         Database::unopened_at(&self.address(context)?)
     }
@@ -212,8 +212,8 @@ fn with_query(scheme: &str, rest: &str, change: impl FnMut(&str) -> Option<Strin
 async fn pool<DB: sqlx::Database>(
     options: <DB::Connection as Connection>::Options,
 ) -> Result<Pool<DB>> {
-    // A pool goes on dialling a server that is not there until its time is up, and keeps the reason
-    // to itself. A connection of one's own tells, but costs a handshake where all is well.
+    // A pool retries an unreachable server until its timeout, and hides the cause. A direct
+    // connection reports it, but costs a handshake, so it starts only after a delay.
     let probe = async {
         sleep(PROBE_AFTER).await;
         DB::Connection::connect_with(&options).await?.close().await.ok();
@@ -241,7 +241,7 @@ fn pool_options<DB: sqlx::Database>() -> PoolOptions<DB> {
     PoolOptions::new().max_connections(CONNECTIONS).acquire_timeout(CONNECT_TIMEOUT)
 }
 
-/// Whether a store failed because its server went away, or ended the connection.
+/// Whether a store failed because its server was unreachable or closed the connection.
 pub(crate) fn is_lost(error: &acemq::Error) -> bool {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         // A command has its pool to itself, which times out only when it cannot connect.

@@ -1,11 +1,11 @@
-//! Durations as people write them: 30s, 5m, 1h 30m.
+//! Parsing durations such as 30s, 5m and 1h 30m.
 
 use std::time::Duration;
 
 /// A hundred years. Clocks and databases cannot add every duration that can be written.
 const LONGEST: Duration = Duration::from_secs(36_525 * 86_400);
 
-/// Reads one, for a flag's `value_parser` or a file.
+/// Parses the value of a flag or config setting.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
         Ok(duration) if duration <= LONGEST => Ok(duration),

@@ -1,34 +1,33 @@
-//! What the program ends with: one list of exit codes for all commands.
+//! The exit codes of all commands.
 
 use std::process::ExitCode;
 
 use acemq::ErrorKind;
 
-/// How a run ended. Scripts depend on the numbers: they are listed in docs/reference/cli.md, and never change
-/// their meaning.
+/// Scripts depend on these numbers, so their meanings never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// What was asked for is done.
+    /// Success.
     Done = 0,
-    /// It failed, for a reason that has no number of its own.
+    /// Any failure without a more specific code.
     Failed = 1,
-    /// The command line, a file or a setting cannot be used as it is.
+    /// Invalid arguments, file or setting.
     Usage = 2,
     /// The broker or the database cannot be reached.
     Unreachable = 3,
-    /// The broker or the database refused the login or the access.
+    /// The broker or the database refused the credentials or the access.
     Refused = 4,
-    /// A queue, exchange, table or message that does not exist; a message that no queue is bound for.
+    /// A queue, exchange, table or message does not exist, or a message is unroutable.
     NotFound = 5,
-    /// The time ran out before it was done.
+    /// A timeout expired.
     TimedOut = 6,
-    /// Ctrl-C or SIGTERM came before it was done.
+    /// Ctrl-C or SIGTERM interrupted the command.
     Interrupted = 130,
 }
 
 impl Exit {
-    /// The end that an error of the library leads to.
+    /// The exit code for a library error.
     pub(crate) fn of(kind: ErrorKind) -> Self {
         match kind {
             ErrorKind::Config | ErrorKind::Encode => Self::Usage,

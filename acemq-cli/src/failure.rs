@@ -1,4 +1,4 @@
-//! Why a command failed, what it ends with, and what to do about it.
+//! A command's error, with its exit code and advice.
 
 use std::{error::Error as _, io};
 
@@ -18,8 +18,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Failure>;
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
-    /// What happened, in lower case and without a full stop; `None` for an end that nobody needs to
-    /// be told of.
+    /// In lower case, without a full stop. `None` exits silently.
     text: Option<String>,
     causes: Vec<String>,
     help: Option<String>,
@@ -30,7 +29,7 @@ impl Failure {
         Self { exit, text: Some(text.into()), causes: Vec::new(), help: None }
     }
 
-    /// Something about the command line or a file that the user can put right.
+    /// An error in the arguments or in a file.
     pub(crate) fn usage(text: impl Into<String>) -> Self {
         Self::new(Exit::Usage, text)
     }
@@ -39,19 +38,19 @@ impl Failure {
         Self::new(Exit::Interrupted, "interrupted before completion")
     }
 
-    /// Nobody reads our output any more, as after `acemq … | head -1`: no failure, and silent.
+    /// Standard output was closed, as by `acemq … | head -1`. Exits silently with 0.
     pub(crate) fn nobody_reads() -> Self {
         Self { exit: Exit::Done, text: None, causes: Vec::new(), help: None }
     }
 
-    /// What to do about it, unless something is said already.
+    /// Sets the advice, unless there is some already.
     #[must_use]
     pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
         self.help.get_or_insert_with(|| help.into());
         self
     }
 
-    /// What else to do about it.
+    /// Appends to the advice.
     #[must_use]
     pub(crate) fn also(mut self, help: &str) -> Self {
         self.help = Some(match self.help {
@@ -61,26 +60,24 @@ impl Failure {
         self
     }
 
-    /// The same under another exit code.
+    /// Changes the exit code.
     #[must_use]
     pub(crate) fn exit_as(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
-    /// With what was being done put before the text.
+    /// Prefixes the text with the operation that failed.
     #[must_use]
     pub(crate) fn during(mut self, what: impl AsRef<str>) -> Self {
         self.text = self.text.map(|text| format!("{}: {text}", what.as_ref()));
         self
     }
 
-    /// What happened, for a command that goes on in spite of it.
     pub(crate) fn text(&self) -> &str {
         self.text.as_deref().unwrap_or_default()
     }
 
-    /// What to do about it.
     pub(crate) fn advice(&self) -> Option<&str> {
         self.help.as_deref()
     }
@@ -113,8 +110,8 @@ impl Failure {
     }
 }
 
-/// For printing that only reports on the work: where nobody reads it, the work goes on, and decides
-/// the exit code.
+/// Ignores a closed pipe when printing a report, so that the work continues and decides the exit
+/// code.
 pub(crate) fn ignore_broken_pipe(printed: Result) -> Result {
     match printed {
         Err(Failure { exit: Exit::Done, .. }) => Ok(()),
@@ -128,7 +125,7 @@ impl From<acemq::Error> for Failure {
         let mut next = error.source();
         while let Some(cause) = next {
             let text = cause.to_string();
-            // Some errors say their cause in their own text.
+            // Some errors already quote their cause.
             if !failure
                 .causes
                 .last()
@@ -161,8 +158,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// What to do about an error of the library, where its own text does not know that it is this
-/// program which shows it.
+/// CLI-specific advice for a library error.
 fn help(kind: ErrorKind) -> Option<&'static str> {
     Some(match kind {
         ErrorKind::Authentication => {

@@ -1,4 +1,4 @@
-//! What keeps a command from reading a queue that would lose messages by it.
+//! Refusing reads that could lose or miss messages.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ use crate::{
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
 const LOWEST_SAFE_LIMIT: u32 = 10;
 
-/// Decides whether messages may be taken out of a queue and given back.
+/// Decides whether a queue's messages may be consumed and requeued.
 pub(crate) struct Guard<'a> {
     mq: &'a Client,
     broker: &'a BrokerArguments,
@@ -28,7 +28,7 @@ pub(crate) struct Guard<'a> {
     /// Whether the user accepts the loss.
     force: bool,
     context: &'a Context,
-    /// Not asked for before it is needed.
+    /// Connected on first use.
     management: OnceCell<Result<Management>>,
     totals: OnceCell<HashMap<String, QueueDetails>>,
 }
@@ -110,12 +110,12 @@ impl<'a> Guard<'a> {
         self.force && hazard != PeekHazard::Stream
     }
 
-    /// What reading may cost. The management interface adds to what the broker says and never
-    /// overrules it: it may be another broker's.
+    /// The risk of reading a queue. The management API never overrules AMQP, because it may belong
+    /// to another broker.
     pub(crate) async fn hazard(&self, queue: &str) -> Result<Option<PeekHazard>> {
         let hazard = self.mq.peek(queue).hazard().await?;
         let is_in_doubt = match hazard {
-            // AMQP tells of auto-delete only to a user who may configure the queue.
+            // AMQP reveals auto-delete only to a user who may configure the queue.
             None => self.interface.is_named(),
             Some(PeekHazard::Quorum) => !self.force,
             Some(hazard) => hazard == PeekHazard::UnknownType,
@@ -143,14 +143,14 @@ impl<'a> Guard<'a> {
     }
 }
 
-/// Whether a queue keeps its messages however often they are given back.
+/// Whether a queue keeps its messages however often they are requeued.
 fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
     let limits =
         [queue.arguments.get("x-delivery-limit"), queue.effective_policy.get("delivery-limit")];
     let limits: Vec<_> = limits.into_iter().flatten().map(|limit| limit.as_i64()).collect();
     match queue.kind.as_str() {
         "classic" => !queue.auto_delete,
-        // Until it has been counted its policy is not told either.
+        // The policy is reported only with the first statistics.
         "quorum" if queue.messages_ready.is_none() => false,
         "quorum" if version.starts_with("3.") => limits.is_empty(),
         "quorum" => {
@@ -163,7 +163,7 @@ fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
     }
 }
 
-/// The failure of a command that leaves a queue alone.
+/// The failure for a queue that is too risky to read.
 pub(crate) fn refusal(queue: &str, hazard: PeekHazard) -> Failure {
     Failure::usage(format!("\"{queue}\" was not read: {hazard}")).help(match hazard {
         PeekHazard::Stream => "read it with the library's stream consumer",

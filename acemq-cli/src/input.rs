@@ -58,7 +58,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String> {
 }
 
 /// A body and its content type. With an explicit `content_type` the bytes are unchanged. Otherwise
-/// text is converted to UTF-8, and must be valid in the format that the file's name says.
+/// text is converted to UTF-8, and must be valid in the format of the file's extension.
 pub(crate) fn read_body(file: &Path, content_type: Option<&str>) -> Result<(Bytes, String)> {
     let bytes = read(file)?;
     if let Some(content_type) = content_type {
@@ -97,7 +97,7 @@ pub(crate) async fn body(
     aside(move || read_body(&file, content_type.as_deref())).await
 }
 
-/// Says why consumers could not decode a JSON, TOML, XML or YAML body.
+/// Fails if consumers could not decode a JSON, TOML, XML or YAML body.
 pub(crate) fn check_syntax(body: &[u8], content_type: &str) -> std::result::Result<(), String> {
     fn fault(codec: &impl Decode<IgnoredAny>, body: &[u8], content_type: &str) -> Option<String> {
         let content_type = Some(content_type);
@@ -133,14 +133,14 @@ pub(crate) fn json_fault(error: &serde_json::Error, indent: usize) -> String {
     format!("{cause} at column {}", indent + error.column())
 }
 
-/// Reads on a thread of its own, so that Ctrl-C works while standard input is awaited.
+/// Reads on a blocking thread, so that Ctrl-C works while standard input is awaited.
 pub(crate) async fn aside<T: Send + 'static>(
     read: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(read).await.map_err(io::Error::from)?
 }
 
-/// Whether the files are there, before anything is done with the first of them.
+/// Checks that all files exist before any is processed.
 pub(crate) fn check(files: &[PathBuf]) -> Result {
     for file in files.iter().filter(|file| !is_standard_input(file)) {
         fs::metadata(file).map_err(|error| unreadable(file, &error))?;
@@ -151,7 +151,7 @@ pub(crate) fn check(files: &[PathBuf]) -> Result {
 pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Failure {
     let failure = Failure::usage(format!("read {}: {error}", name(file)));
     match error.kind() {
-        // These errors say what to do.
+        // These errors include their own advice.
         io::ErrorKind::InvalidData => failure,
         io::ErrorKind::FileTooLarge => failure.help("check that this is the right input"),
         _ => failure.help("check that the file exists and is readable"),
@@ -163,12 +163,12 @@ fn too_large(what: &str, limit: usize) -> io::Error {
     io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
 
-/// What errors call a file.
+/// A file's name in errors.
 pub(crate) fn name(file: &Path) -> String {
     if is_standard_input(file) { "standard input".to_owned() } else { file.display().to_string() }
 }
 
-/// What errors call a line of a file.
+/// A line's location in errors.
 pub(crate) fn place(file: &Path, line: u64) -> String {
     match is_standard_input(file) {
         true => format!("line {line}"),
@@ -180,8 +180,7 @@ pub(crate) fn is_standard_input(file: &Path) -> bool {
     file.as_os_str() == "-"
 }
 
-/// What to read where no file is named: standard input, unless it is a terminal at which nobody
-/// was told to type.
+/// Defaults to standard input, unless that is a terminal.
 pub(crate) fn files_or_standard_input(files: Vec<PathBuf>) -> Result<Vec<PathBuf>> {
     if !files.is_empty() {
         return Ok(files);

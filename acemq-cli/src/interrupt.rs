@@ -1,7 +1,7 @@
 //! Ctrl-C and SIGTERM.
 //!
-//! The first one stops a command: at once, by dropping it, or by its own choice gracefully. The
-//! second one ends the program whatever it does.
+//! The first signal drops the command, unless the command shuts down gracefully. The second always
+//! ends the process.
 
 use std::{
     io, process,
@@ -17,10 +17,10 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::exit::Exit;
 
-/// How long the program has to end in order once its command is to be dropped.
+/// How long the process may take to exit after its command is dropped.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Whether somebody wants the program to stop.
+/// Tracks termination signals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt {
     first: CancellationToken,
@@ -34,8 +34,7 @@ impl Interrupt {
     pub(crate) async fn listen(&self) -> io::Result<()> {
         let mut signals = Signals::new()?;
         let this = self.clone();
-        // In a task of its own: a command that writes to a full pipe blocks its thread, and can
-        // neither hear a signal nor be dropped.
+        // A separate task, because a command that writes to a full pipe blocks its thread.
         let listening = tokio::spawn(async move {
             signals.next().await;
             this.first.cancel();
@@ -49,19 +48,18 @@ impl Interrupt {
         Ok(AbortOnDropHandle::new(listening).await?)
     }
 
-    /// For a command that ends by itself when it is asked to: completes on the first signal, which
-    /// from now on drops nothing.
+    /// Completes on the first signal, which then no longer drops the command.
     pub(crate) async fn requested(&self) {
         self.keep();
         self.first.cancelled().await;
     }
 
-    /// For a command that hears signals by itself as well: from now on the first one drops nothing.
+    /// Keeps the first signal from dropping a command that handles signals itself.
     pub(crate) fn keep(&self) {
         self.handled.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a command that ends by itself was asked to.
+    /// Whether the first signal has arrived.
     pub(crate) fn is_requested(&self) -> bool {
         self.first.is_cancelled()
     }

@@ -8,8 +8,8 @@ use crate::output::escape;
 
 const FILTER: &str = "ACEMQ_LOG";
 
-/// Starts logging: what `ACEMQ_LOG` says, or else by how many `-v` were given. Unless asked, nothing
-/// is logged but what may mean lost work: a command says by itself why it failed.
+/// Starts logging with the filter in `ACEMQ_LOG`, or else by the number of `-v` flags. By default
+/// only errors are logged, since commands report their own failures.
 pub(crate) fn start(verbose: u8) {
     let level = match verbose {
         0 => "acemq=error",
@@ -25,13 +25,13 @@ pub(crate) fn start(verbose: u8) {
         .init();
 }
 
-/// Standard error, for events whose fields may hold what a message or a server said. Each event is
-/// one write.
+/// Escapes events, which may quote messages and servers, for standard error. Each event is one
+/// write.
 struct Escaped;
 
 impl io::Write for Escaped {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        // That nobody reads it is no failure.
+        // Ignores a closed pipe.
         io::stderr().write_all(escape::lines(&String::from_utf8_lossy(event)).as_bytes()).ok();
         Ok(event.len())
     }

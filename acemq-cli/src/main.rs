@@ -1,8 +1,7 @@
-//! The operator's program of acemq: publish and consume, look into queues and stores, and put right
-//! what went wrong.
+//! The acemq CLI: publishing, consuming, and inspecting and repairing queues and stores.
 //!
-//! `main` reads the command line and turns a command's end into an exit code. A command is a file
-//! under [`commands`]; what they share is beside it. How one is added is in the crate's README.
+//! `main` parses the arguments and turns a command's result into an exit code. Each command is a
+//! module in [`commands`]. CONTRIBUTING.md describes how to add one.
 
 mod commands;
 mod config;
@@ -83,7 +82,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             if !error.use_stderr() {
-                // The help, or the version. That nobody reads it is no failure.
+                // Prints the help or the version, ignoring a closed pipe.
                 error.print().ok();
                 return Exit::Done.into();
             }
@@ -112,12 +111,12 @@ fn main() -> ExitCode {
         Err(error) => return ended(&Err(error.into()), &context.output),
     };
     let result = runtime.block_on(run(cli.command, &context));
-    // A thread may be waiting for standard input, which nobody may ever write to.
+    // A thread may be blocked on standard input indefinitely.
     runtime.shutdown_background();
     ended(&result, &context.output)
 }
 
-/// Runs a command until it is done or somebody stops it.
+/// Runs a command until it ends or a signal drops it.
 async fn run(command: Command, context: &Context) -> Result {
     // Boxed, because the future of the largest command is large.
     let command = Box::pin(command.run(context));
@@ -146,7 +145,7 @@ fn ended(result: &Result, output: &Output) -> ExitCode {
     }
 }
 
-/// The whole command line, as it is parsed.
+/// The clap definition of all commands.
 fn command_line() -> clap::Command {
     Cli::command()
 }

@@ -1,4 +1,4 @@
-//! The broker's management interface, for commands that know more with it.
+//! Finding and connecting to the management API.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
 };
 
 const URL: &str = "ACEMQ_MANAGEMENT_URL";
-/// How long an interface that nobody named is waited for: a firewall may drop what is sent to it.
+/// The timeout for a guessed URL, since a firewall may drop the packets.
 const GUESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What to do where there is no interface.
+/// The advice if there is no management API.
 pub(crate) const HOW_TO_NAME: &str =
     "set ACEMQ_MANAGEMENT_URL=http://user:password@host:15672/vhost";
 
@@ -35,7 +35,7 @@ pub(crate) struct ManagementArguments {
     no_management: bool,
 }
 
-/// The address that the flag or else the environment names.
+/// The URL from the flag, or else from the environment.
 pub(crate) fn named(flag: Option<&Secret>, context: &Context) -> Option<Secret> {
     if flag.is_some_and(Secret::holds_password) {
         context.output.warn(format!(
@@ -46,12 +46,12 @@ pub(crate) fn named(flag: Option<&Secret>, context: &Context) -> Option<Secret> 
 }
 
 impl ManagementArguments {
-    /// Whether the user has said where it is, and so relies on it.
+    /// Whether the user has configured the URL, and so relies on it.
     pub(crate) fn is_named(&self) -> bool {
         !self.no_management && (self.management.is_some() || Secret::environment(URL).is_some())
     }
 
-    /// The interface of the client's broker, once it has let us in; or else why there is none.
+    /// Connects to the management API of the client's broker, and checks the credentials.
     pub(crate) async fn reach(
         &self,
         broker: &BrokerArguments,
@@ -64,7 +64,7 @@ impl ManagementArguments {
         let address = mq.consuming().address().unwrap_or_default();
         let (port, vhost) = port_and_vhost(&address).unwrap_or_default();
         let Some(url) = named(self.management.as_ref(), context) else {
-            // On another port it may be one of several brokers, and the interface another one's.
+            // On another port, the host may run several brokers, and the API may belong to another.
             return match port {
                 "5671" | "5672" => guess(broker, context).await,
                 _ => Err(Failure::usage("no management URL given")),
@@ -84,7 +84,7 @@ impl ManagementArguments {
     }
 }
 
-/// The interface at its usual port on the broker's host, with the broker's login.
+/// Tries the default port on the broker's host, with the broker's credentials.
 async fn guess(broker: &BrokerArguments, context: &Context) -> Result<Management> {
     let mut builder = Management::beside(broker.address(context)?.expose());
     if let Some(credentials) = broker.credentials()? {
@@ -107,7 +107,7 @@ pub(crate) fn vhost_of(mq: &Client) -> String {
     port_and_vhost(&address).map_or("/", |(_, vhost)| vhost).to_owned()
 }
 
-/// Of a broker's address as the library shows it: `amqp://user@host:port/vhost`.
+/// Parses a URL as the library displays it: `amqp://user@host:port/vhost`.
 fn port_and_vhost(address: &str) -> Option<(&str, &str)> {
     address.match_indices(':').find_map(|(at, _)| {
         let (port, vhost) = address[at + 1..].split_once('/')?;

@@ -1,4 +1,4 @@
-//! A message that a command is about to send: where to, what it says about itself, its body.
+//! The destination, envelope and headers of an outgoing message.
 
 use std::{str::FromStr, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     property::Property,
 };
 
-// Where messages go.
+// The destination.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Where to")]
 pub(crate) struct TargetArguments {
@@ -28,7 +28,7 @@ pub(crate) struct TargetArguments {
     routing_key: Option<String>,
 }
 
-/// An exchange and a key on it.
+/// An exchange and a routing key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Target {
     pub(crate) exchange: String,
@@ -36,7 +36,7 @@ pub(crate) struct Target {
 }
 
 impl TargetArguments {
-    /// Where to, if that is said.
+    /// The destination, if one was given.
     pub(crate) fn target(&self) -> Option<Target> {
         match (&self.queue, &self.exchange) {
             (Some(queue), _) => {
@@ -58,7 +58,7 @@ impl TargetArguments {
     }
 }
 
-// What a message says about itself.
+// Envelope fields and AMQP properties.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 pub(crate) struct EnvelopeArguments {
@@ -145,7 +145,7 @@ impl FromStr for Header {
 }
 
 impl EnvelopeArguments {
-    /// A message with what the arguments say.
+    /// Applies the arguments to a message.
     pub(crate) fn apply<'a>(&self, mut message: SendMessage<'a>) -> SendMessage<'a> {
         if let Some(id) = &self.id {
             message = message.id(id);
@@ -177,7 +177,7 @@ impl EnvelopeArguments {
         if self.transient { message.transient() } else { message }
     }
 
-    /// A request with what the arguments say, but for its type, which is the publisher's.
+    /// Applies the arguments to a request, except the type, which is set on its publisher.
     pub(crate) fn apply_to_request<'a>(
         &self,
         mut request: SendRequest<'a, Bytes>,
@@ -242,7 +242,7 @@ pub(crate) fn headers(
     object.iter().map(header).collect()
 }
 
-/// What JSON has no form for.
+/// Parses the AMQP types that JSON lacks.
 fn special(key: &str, value: &Value) -> std::result::Result<HeaderValue, String> {
     let read = match (key, value) {
         ("$bytes", Value::String(text)) => {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::failure::{Failure, Result};
 
-/// A property that has no flag of its own, as `NAME=VALUE`.
+/// A property without a dedicated flag, as `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Property {
     AppId(String),

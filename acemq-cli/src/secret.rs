@@ -1,4 +1,4 @@
-//! Texts that must not be seen: addresses with their passwords.
+//! URLs and passwords that must not be printed.
 
 use std::{convert::Infallible, fmt, path::Path, str::FromStr};
 
@@ -41,8 +41,7 @@ impl Secret {
         &self.0
     }
 
-    /// Whether it is an address that holds a password, which everybody on the machine can read where
-    /// it is an argument.
+    /// Whether this is a URL with a password, which other local users could read in an argument.
     pub(crate) fn holds_password(&self) -> bool {
         let authority = self.0.split_once("://").map_or("", |(_, rest)| rest);
         let authority = authority.split(['/', '?']).next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `acemq completions`: what a shell completes.
+//! `acemq completions`: shell completion scripts.
 
 use clap::Args;
 use clap_complete::Shell;

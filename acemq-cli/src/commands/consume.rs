@@ -1,4 +1,4 @@
-//! `acemq consume`: messages out of a queue.
+//! `acemq consume`: printing a queue's messages.
 
 use std::{
     borrow::Cow,
@@ -26,9 +26,9 @@ use crate::{
     output::{MessageView, Output},
 };
 
-/// How long nothing comes before the broker is asked whether the queue is empty.
+/// The idle time after which the queue is checked for being empty.
 const QUIET: Duration = Duration::from_millis(200);
-/// How many messages are looked at unless --count says otherwise.
+/// The default of --count with --peek.
 const LOOKED_AT: u64 = 100;
 
 /// Consume messages from a queue and print them
@@ -77,7 +77,7 @@ Examples:
   acemq consume orders --peek --count 10
   acemq consume orders --follow --count 3 --timeout 30s";
 
-/// How messages are printed: whole, or their bodies alone.
+/// Prints whole messages or only their bodies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Show {
     only_body: bool,
@@ -93,10 +93,10 @@ impl Show {
     }
 }
 
-/// A message on its way to be printed, and whom to tell that it was.
+/// A message to print, and the sender that reports it as printed.
 type Arrival = (Message<Bytes>, oneshot::Sender<()>);
 
-/// Why consuming was over.
+/// Why consuming ended.
 enum End {
     Counted,
     Empty,
@@ -154,19 +154,19 @@ impl Consume {
         let consumer = mq
             .consumer::<Bytes>(&*self.queue)
             .codec(AnyBody)
-            // With a count the broker may not hand over one message too many: what goes back has
-            // been delivered once, and a quorum queue counts that.
+            // With a count, prefetch no extra message: a quorum queue counts its requeue as a
+            // delivery.
             .prefetch(if self.count.is_some() { 1 } else { self.prefetch })
-            // Looking into a queue makes none.
+            // Reading a queue must not create it.
             .declare(false)
             // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
             .crash_limit(u32::MAX)
             .start(move |message| hand_over(message, sender.clone()))
             .await?;
         let mut printed = 0;
-        // A failure drops the consumer: the message that could not be printed goes back at once.
+        // A failure drops the consumer, which requeues the unprinted message.
         let end = self.print_all(mq, &consumer, &mut arrivals, &mut printed, context).await?;
-        // Closing waits for the message that is in hand, and so that one is still printed.
+        // Closing waits for the message in flight, so it must still be printed.
         let mut closing = pin!(consumer.close());
         loop {
             tokio::select! {
@@ -200,7 +200,7 @@ impl Consume {
         }
     }
 
-    /// Prints messages until it is over.
+    /// Prints messages until consuming ends.
     async fn print_all(
         &self,
         mq: &Client,
@@ -223,7 +223,7 @@ impl Consume {
                     None => return Err(Failure::new(Exit::Unreachable, "the consumer stopped")),
                 },
                 () = sleep(QUIET), if !self.follow => {
-                    // Asked twice: what the broker has handed over may still be on its way.
+                    // Checked twice, because a delivery may still be in transit.
                     let is_empty = self.is_empty(mq).await?;
                     if is_empty && was_empty {
                         return Ok(End::Empty);
@@ -237,7 +237,7 @@ impl Consume {
             *printed += 1;
             let is_last = self.count == Some(*printed);
             if is_last {
-                // Before the last is settled, which would make room for another.
+                // Pause before the last ack, which would free prefetch for another delivery.
                 consumer.pause().await?;
             }
             done.send(()).ok();
@@ -261,7 +261,7 @@ impl Consume {
     }
 }
 
-/// Completes at that time, or never.
+/// Sleeps until the deadline, or forever.
 async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
@@ -269,7 +269,7 @@ async fn until(deadline: Option<Instant>) {
     }
 }
 
-/// Has a message printed. One that is not stays unsettled until the consumer ends, and goes back.
+/// Waits until the message is printed. Otherwise it stays unsettled, and is requeued on close.
 async fn hand_over(
     message: Message<Bytes>,
     arrivals: mpsc::Sender<Arrival>,
@@ -282,7 +282,7 @@ async fn hand_over(
     Ok(())
 }
 
-/// Reads every body as the bytes it is.
+/// A codec that accepts any body as bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AnyBody;
 

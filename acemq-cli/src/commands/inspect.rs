@@ -1,4 +1,4 @@
-//! `acemq inspect`: what a body is, from its bytes alone.
+//! `acemq inspect`: identifying a body offline.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ Examples:
 
 const AVRO: &str = "application/vnd.acemq.avro";
 
-/// What something is, from the outside in.
+/// One layer of a body's framing.
 #[derive(Debug, PartialEq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 enum Layer {
@@ -95,8 +95,7 @@ impl Inspect {
     }
 }
 
-/// Says what a body is that reads as mere bytes for being framed, encrypted or compressed, and prints
-/// the text in it where that needs no key.
+/// Describes a framed, encrypted or compressed body, and prints its text if that needs no key.
 pub(super) fn explain_frames(body: &[u8], content_type: Option<&str>, output: &Output) -> Result {
     let (layers, rest) = layers(body, content_type);
     if let [Layer::Json { .. } | Layer::Text { .. } | Layer::Bytes { .. } | Layer::Empty] =
@@ -111,7 +110,7 @@ pub(super) fn explain_frames(body: &[u8], content_type: Option<&str>, output: &O
     Ok(())
 }
 
-/// What is around a body and what it is, and the bytes of the innermost.
+/// A body's layers, outermost first, and the innermost bytes.
 fn layers<'a>(body: &'a [u8], content_type: Option<&str>) -> (Vec<Layer>, &'a [u8]) {
     let (mut layers, mut rest) = (Vec::new(), body);
     while let Some(payload) = ClaimCheck::inline_payload_of(rest) {

@@ -26,7 +26,7 @@ use crate::{context::Context, failure::Result};
 
 macro_rules! commands {
     ($($variant:ident($module:ident)),* $(,)?) => {
-        /// What the program can do.
+        /// The subcommands.
         #[derive(Debug, clap::Subcommand)]
         pub(crate) enum Command {
             $($variant($module::$variant)),*

@@ -1,4 +1,4 @@
-//! `acemq request`: a question, and its answer.
+//! `acemq request`: sending a request and printing its reply.
 
 use std::{path::PathBuf, time::Duration};
 

@@ -169,7 +169,7 @@ impl Register {
     }
 }
 
-/// The text of a definition, or what is wrong with it: nothing is ever taken out of a registry.
+/// Validates a definition, because a registered schema cannot be removed.
 fn definition<'a>(format: &SchemaFormat, text: &'a str) -> std::result::Result<&'a str, String> {
     let fault = match format {
         _ if text.trim().is_empty() => Some("it is empty".to_owned()),

@@ -1,4 +1,4 @@
-//! The body of a message, for people and for programs.
+//! Formatting a message body as text and JSON.
 
 use std::fmt::Write as _;
 
@@ -7,15 +7,15 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::value::RawValue;
 
-/// How much of a body people are shown.
+/// The most bytes of a text body that are displayed.
 const SHOWN: usize = 4096;
-/// How many bytes of one that is no text.
+/// The same for a binary body.
 const SHOWN_BYTES: usize = 256;
 
-/// A body as what its content type says, where it is that.
+/// A body, classified by its content type.
 ///
-/// For programs it is one of three fields: `body` holds JSON as it came, `body_text` text, and
-/// `body_base64` anything else.
+/// In JSON it is one of three fields: `body` for unchanged JSON, `body_text` for text, or
+/// `body_base64`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Body<'a> {
     content_type: Option<&'a str>,
@@ -42,13 +42,13 @@ impl<'a> Body<'a> {
         self.bytes
     }
 
-    /// What it is: `application/json, 12 bytes`.
+    /// The type and size: `application/json, 12 bytes`.
     pub(crate) fn summary(&self) -> String {
         let content_type = self.content_type.unwrap_or("no content type");
         format!("{content_type}, {}", size(self.bytes.len()))
     }
 
-    /// Its text, cut short where it is long; not yet escaped.
+    /// The truncated text, not yet escaped.
     pub(crate) fn shown(&self) -> String {
         match BodyView::of(self.content_type, self.bytes) {
             BodyView::Json(text) | BodyView::Text(text) => match text.floor_char_boundary(SHOWN) {
@@ -83,7 +83,7 @@ impl Serialize for Body<'_> {
     }
 }
 
-/// Bytes in hexadecimal and as far as they are text, as hexdump shows them.
+/// A hex dump with an ASCII column.
 fn dump(bytes: &[u8], columns: Option<usize>) -> String {
     // A line has the digits of its offset, four columns a byte, and three between them.
     let (digits, per_line) = match columns {
@@ -108,7 +108,7 @@ fn dump(bytes: &[u8], columns: Option<usize>) -> String {
     dump
 }
 
-/// A number of bytes, as people say it.
+/// Formats a size with a binary unit.
 pub(crate) fn size(bytes: usize) -> String {
     match bytes {
         1 => "1 byte".to_owned(),

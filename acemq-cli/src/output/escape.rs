@@ -1,7 +1,7 @@
-//! What may not reach a terminal as it is.
+//! Escaping untrusted text for a terminal.
 //!
-//! A name, a header or a body may hold anything: sequences that move the cursor, retitle the window or
-//! answer in the user's name, and marks that reorder what is read. They are shown as what they are.
+//! Names, headers and bodies may contain escape sequences that move the cursor, retitle the window
+//! or inject input, and bidirectional marks that reorder text.
 
 use std::{borrow::Cow, fmt::Write as _};
 
@@ -30,8 +30,8 @@ pub(crate) fn lines(text: &str) -> Cow<'_, str> {
 
 /// A word of a suggested command, quoted for a POSIX shell; `…` where quoting is not enough.
 ///
-/// Suggestions stand between backticks. Pasted along with them, a backtick or a backslash in the
-/// word ends its quotes. What acts on a terminal is shown escaped, and so names something else.
+/// Suggestions are printed between backticks. If those are pasted too, a backtick or backslash in
+/// the word ends its quotes. A word with escaped control characters would name something else.
 pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     let is_left_out = word == "…" || word.contains(|c| acts(c) || matches!(c, '`' | '\\'));
     shlex::try_quote(word).ok().filter(|_| !is_left_out).unwrap_or(Cow::Borrowed("…"))

@@ -1,4 +1,4 @@
-//! A line of text with some of it marked.
+//! A line of styled text.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use anstyle::{AnsiColor, Style};
 
 use super::escape;
 
-/// A line for people. What is put into it is escaped; its colours are ours.
+/// Its text is escaped, so only our own styles reach the terminal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Line(Vec<(Style, String)>);
 
@@ -15,19 +15,19 @@ impl Line {
         Self::default()
     }
 
-    /// As it is.
+    /// Appends plain text.
     #[must_use]
     pub(crate) fn text(self, text: impl AsRef<str>) -> Self {
         self.styled(Style::new(), text)
     }
 
-    /// What the line is about.
+    /// Appends emphasized text.
     #[must_use]
     pub(crate) fn strong(self, text: impl AsRef<str>) -> Self {
         self.styled(Style::new().bold(), text)
     }
 
-    /// What matters less.
+    /// Appends dimmed text.
     #[must_use]
     pub(crate) fn faint(self, text: impl AsRef<str>) -> Self {
         self.styled(Style::new().dimmed(), text)

@@ -11,10 +11,10 @@ use serde_json::{Map, Value, json};
 use super::{Body, Line, Output, timestamp};
 use crate::failure::Result;
 
-/// How far the values of fields are from the left.
+/// The column in which field values start.
 const INDENT: usize = 14;
 
-/// A message as it is shown, whether it was consumed or looked at in its queue.
+/// A consumed or peeked message, for display.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MessageView<'a> {
     envelope: &'a Envelope,
@@ -25,7 +25,7 @@ pub(crate) struct MessageView<'a> {
     original_exchange: &'a str,
     original_routing_key: &'a str,
     redelivered: bool,
-    /// Why it is where it is, for dead letters.
+    /// The failure reason of a dead letter.
     reason: Option<&'a str>,
     body: Body<'a>,
     content_type: Option<&'a str>,
@@ -98,7 +98,7 @@ struct Fields<'a> {
 }
 
 impl MessageView<'_> {
-    /// Prints it: a line of JSON for programs, a block of lines for people.
+    /// Prints a line of JSON, or a block of text.
     pub(crate) fn print(&self, output: &Output) -> Result {
         if output.is_json() { output.object(&self.fields()) } else { self.print_block(output) }
     }
@@ -248,7 +248,7 @@ fn headers(headers: &Headers) -> Map<String, Value> {
     headers.iter().map(|(name, value)| (name.clone(), header_value(value))).collect()
 }
 
-/// A header's value as JSON. What JSON has no form for is an object with one key: `$bytes`,
+/// A header's value as JSON. Types that JSON lacks become an object with one key: `$bytes`,
 /// `$timestamp` (seconds since 1970) or `$decimal`.
 pub(crate) fn header_value(value: &HeaderValue) -> Value {
     match value {
@@ -274,7 +274,7 @@ pub(crate) fn header_value(value: &HeaderValue) -> Value {
     }
 }
 
-/// JSON has no form for the infinite and for what is no number.
+/// JSON has no infinity or NaN, so those become strings.
 fn float(value: f64) -> Value {
     serde_json::Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }

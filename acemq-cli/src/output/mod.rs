@@ -29,10 +29,10 @@ pub(crate) use self::{
     when::{elapsed, timestamp},
 };
 
-/// Not narrower than this: no table can be read there.
+/// The minimum width of a readable table.
 const NARROWEST: usize = 20;
 
-// What every command takes about its output.
+// The global output flags.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct OutputArguments {
@@ -55,7 +55,7 @@ enum Colours {
     Never,
 }
 
-/// Where and how a command prints.
+/// The format and capabilities of standard output and standard error.
 #[derive(Clone, Debug)]
 pub(crate) struct Output {
     json: bool,
@@ -80,7 +80,7 @@ impl Output {
                     && env::var_os("TERM").is_none_or(|term| term != "dumb")
             }
         };
-        // What COLUMNS says goes before what the terminal does, as with other programs.
+        // COLUMNS overrides the terminal's width, as in other programs.
         let columns = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
         let measured = || {
             let (width, _) = terminal_size::terminal_size_of(io::stdout())?;
@@ -97,17 +97,16 @@ impl Output {
         }
     }
 
-    /// For programs, whatever the rest of the command line says.
+    /// JSON output, for errors in the arguments themselves.
     pub(crate) fn for_programs() -> Self {
         Self::new(&OutputArguments { json: true, quiet: false, color: Colours::Never })
     }
 
-    /// Whether the output is for programs.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
 
-    /// Prints a line for people.
+    /// Prints a line of text.
     pub(crate) fn line(&self, line: impl Into<Line>) -> Result {
         self.write(line.into().render(self.colours).as_bytes(), true)
     }
@@ -117,12 +116,12 @@ impl Output {
         self.write(escape::lines(text).as_bytes(), !text.ends_with('\n'))
     }
 
-    /// Prints the beginning of a body for people; a dump of bytes fits the terminal.
+    /// Prints the start of a body. A hex dump fits the terminal.
     pub(crate) fn body(&self, body: &Body<'_>) -> Result {
         self.lines(&body.within(self.width).shown())
     }
 
-    /// Prints a table, or where it has no rows the line that says so.
+    /// Prints a table, or the note `if_empty` if it has no rows.
     pub(crate) fn table(&self, table: &Table, if_empty: &str) -> Result {
         if table.is_empty() {
             self.note(if_empty);
@@ -150,14 +149,14 @@ impl Output {
         self.write(bytes, line_break)
     }
 
-    /// Says something that is no data: on standard error, and not to programs.
+    /// Prints a note on standard error, except with --json or --quiet.
     pub(crate) fn note(&self, line: impl Into<Line>) {
         if !self.quiet && !self.json {
             self.complain(&line.into());
         }
     }
 
-    /// Warns of something that the user should put right.
+    /// Prints a warning on standard error, except with --quiet.
     pub(crate) fn warn(&self, text: impl AsRef<str>) {
         match (self.quiet, self.json) {
             (true, _) => {}
@@ -166,12 +165,12 @@ impl Output {
         }
     }
 
-    /// Shows how far the work is, of so much in all.
+    /// Starts a progress bar.
     pub(crate) fn progress(&self, total: Option<u64>, what: &'static str) -> Progress {
         Progress::new(self.error_terminal && !self.quiet && !self.json, total, what)
     }
 
-    /// Prints a line on standard error. That nobody reads it is no failure.
+    /// Prints a line on standard error, ignoring a closed pipe.
     pub(crate) fn complain(&self, line: &Line) {
         writeln!(io::stderr(), "{}", line.render(self.error_colours)).ok();
     }
@@ -186,7 +185,7 @@ impl Output {
         if line_break {
             stdout.write_all(b"\n")?;
         }
-        // Line by line, also into a pipe: what reads it may wait for each.
+        // Flush each line, because the reader of a pipe may be waiting for it.
         stdout.flush().map_err(Failure::from)
     }
 }

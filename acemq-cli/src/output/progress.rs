@@ -1,10 +1,10 @@
-//! Progress of long work, on standard error and only for people who look.
+//! Progress bars, shown only if standard error is a terminal.
 
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// How far a command is. Dropping it removes it from the terminal.
+/// Dropping it removes it from the terminal.
 #[derive(Debug)]
 pub(crate) struct Progress(ProgressBar);
 

@@ -12,12 +12,12 @@ const NARROWEST: usize = 14;
 
 /// Rows under headings.
 ///
-/// Where the output is no terminal a row is a line, however long. On a terminal cells are wrapped, and
-/// where that would leave too little of them, each row becomes a list of its cells.
+/// In a pipe, each row is one line. On a terminal, cells wrap, and a table that would be too narrow
+/// becomes a list.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     headings: Vec<&'static str>,
-    /// The columns of numbers, which stand at their right.
+    /// The right-aligned columns.
     numbers: Vec<usize>,
     rows: Vec<Vec<String>>,
     form: Form,

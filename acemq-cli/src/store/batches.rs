@@ -1,4 +1,4 @@
-//! A change to many rows, made in batches: it shows its progress, and how far it came when it stops.
+//! Changing many rows in batches, with progress and a final count.
 
 use std::pin::pin;
 
@@ -8,7 +8,7 @@ use tokio::{sync::watch, time::timeout};
 use super::{Store, counted};
 use crate::failure::{Failure, Result, ignore_broken_pipe};
 
-/// What is done to which rows.
+/// The verb and noun that describe a change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Change {
     /// `purged`: also the name of the count in JSON.

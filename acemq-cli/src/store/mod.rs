@@ -1,4 +1,4 @@
-//! What the commands on a store's table share: where it is, bounded waits, and advice.
+//! Shared by the commands on a store's table: its arguments, timeouts and advice.
 
 mod batches;
 mod migration;
@@ -21,13 +21,13 @@ use crate::{
     output::{Line, Output, elapsed, escape::quoted},
 };
 
-/// How long connections may take to say goodbye.
+/// The timeout for closing the pool.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Where the library's errors go on with the SQL of a whole table, which `schema` prints here.
+/// The phrases in library errors that precede a table's SQL, which the CLI leaves to `schema`.
 pub(crate) const BEFORE_THE_SQL: [&str; 2] =
     ["; create it in a migration with", "; choose another table"];
 
-// Where a store is.
+// Identifies a store.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct StoreArguments {
@@ -49,7 +49,7 @@ pub(crate) struct Store<'a> {
     timeout: Duration,
     /// The word after `acemq`.
     group: &'static str,
-    /// What a suggested command needs to work on the same table.
+    /// The flags that select this table in a suggested command.
     flags: String,
 }
 
@@ -99,23 +99,23 @@ impl Store<'_> {
         format!("`acemq {} {rest}{}`", self.group, self.flags)
     }
 
-    /// Tells people what to do next.
+    /// Prints advice on the next step.
     pub(crate) fn advise(&self, advice: impl AsRef<str>) {
         self.output().note(Line::new().good("help: ").text(advice));
     }
 
-    /// Waits for an answer of the database, for as long as `--timeout` allows.
+    /// Bounds a database call by `--timeout`.
     pub(crate) async fn ask<T>(&self, answer: impl Future<Output = acemq::Result<T>>) -> Result<T> {
         let answer = timeout(self.timeout, answer).await.map_err(|_elapsed| self.timed_out())?;
         answer.map_err(|error| self.explain(error))
     }
 
-    /// Completes at Ctrl-C, for work that then says where it stands.
+    /// Completes at Ctrl-C, for work that then reports its progress.
     pub(crate) async fn interrupted(&self) {
         self.context.interrupt.requested().await;
     }
 
-    /// Ends its connections in order, so that the server logs no aborted ones.
+    /// Closes the pool, so that the server logs no aborted connections.
     pub(crate) async fn close(self) {
         on_database!(self.database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
     }
@@ -151,7 +151,7 @@ impl Store<'_> {
     }
 }
 
-/// The end of a command that was not given `--yes`.
+/// The failure of a command that needs `--yes`.
 pub(crate) fn unconfirmed(would: &str) -> Failure {
     Failure::usage(format!("this would {would}, which cannot be undone; nothing was changed"))
         .help("run it again with --yes")

@@ -1,4 +1,4 @@
-//! Where a management interface is.
+//! Parsing management API URLs.
 
 use std::fmt;
 
@@ -10,13 +10,13 @@ use crate::{
     transport::{Endpoint, decode, virtual_host},
 };
 
-/// An interface, who we are there, and the virtual host that is meant. Shown without the password.
+/// The API's URL, credentials and virtual host. Displayed without the password.
 pub(super) struct Target {
     /// Scheme, host, port and path prefix.
     pub(super) base: Url,
     pub(super) vhost: String,
     pub(super) login: Credentials,
-    /// What a broker's address said about TLS.
+    /// The TLS options from a broker URL.
     pub(super) tls: Option<Tls>,
     shown: String,
 }
@@ -25,7 +25,7 @@ impl Target {
     /// Parses `http[s]://[user[:password]@]host[:port][/vhost][?path_prefix=/prefix]`.
     ///
     /// # Errors
-    /// `Config`, without the address as it was given, since that holds the password.
+    /// `Config`, without quoting the URL, which holds the password.
     pub(super) fn parse(url: &str) -> Result<Self> {
         let url = Url::parse(url).map_err(|error| invalid(&error.to_string()))?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -36,7 +36,8 @@ impl Target {
         let prefix = prefix.ok_or_else(|| {
             invalid("it has a fragment, or a query other than path_prefix; write ? # as %3f %23")
         })?;
-        // What ends with it is the rest of a password, which is not to be taken for anything else.
+        // The path would then hold the rest of a password, which must not be displayed as a virtual
+        // host.
         if url.path().contains('@') {
             return Err(invalid(
                 "it has an @ after the host; write / ? # @ in a password as %2f %3f %23 %40",
@@ -57,10 +58,10 @@ impl Target {
         Self::new(base(url, &prefix)?, vhost, Credentials::new(user, password), None)
     }
 
-    /// RabbitMQ's usual port on the host of a broker's address.
+    /// The default management port on the host of a broker URL.
     ///
     /// # Errors
-    /// `Config`, as for a broker's address.
+    /// `Config`, as for a broker URL.
     pub(super) fn beside(address: &str) -> Result<Self> {
         let Endpoint { host, vhost, login, is_encrypted, tls } = Endpoint::of(address)?;
         let (scheme, port) = if is_encrypted { ("https", 15671) } else { ("http", 15672) };
@@ -69,7 +70,7 @@ impl Target {
         Self::new(base.map_err(|error| invalid(&error.to_string()))?, vhost, login, tls)
     }
 
-    /// The same place under another login.
+    /// Replaces the credentials.
     pub(super) fn with_login(self, login: &Credentials) -> Result<Self> {
         let user = login.user().or_else(|| self.login.user()).unwrap_or_default();
         Self::new(self.base, self.vhost, Credentials::new(user, login.password()), self.tls)
@@ -77,7 +78,7 @@ impl Target {
 
     fn new(base: Url, vhost: String, login: Credentials, tls: Option<Tls>) -> Result<Self> {
         let user = login.user().unwrap_or_default();
-        // What separates the two in the header that carries them.
+        // The Authorization header separates the user and password with a colon.
         if user.contains(':') {
             return Err(invalid(
                 "the user contains a colon, which HTTP basic authentication forbids",

@@ -1,4 +1,4 @@
-//! What the interface answers.
+//! The management API's response types.
 
 use std::time::Duration;
 

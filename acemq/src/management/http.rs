@@ -1,4 +1,4 @@
-//! One request of the interface, and what its answer means.
+//! Sending management API requests and classifying their responses.
 
 use std::{
     error::Error as _,
@@ -25,7 +25,7 @@ use crate::{
     security::{Credentials, Tls},
 };
 
-/// The largest answer in bytes: some 100,000 bindings.
+/// The largest response in bytes: about 100,000 bindings.
 const LARGEST: usize = 32 * 1024 * 1024;
 
 #[derive(Clone)]
@@ -37,12 +37,12 @@ pub(super) struct Http {
     shown: Arc<str>,
 }
 
-/// What was answered that is no failure of the interface.
+/// A response that is not an error of the API.
 pub(super) enum Answer<T> {
     Found(T),
-    /// Nothing of that name.
+    /// The resource does not exist.
     Missing,
-    /// A page behind the last one.
+    /// The page is past the last one.
     OutOfRange,
 }
 
@@ -68,7 +68,7 @@ impl Http {
         let client = Client::builder()
             .tls_backend_preconfigured(client_config(target, tls)?)
             .redirect(redirect::Policy::none())
-            // A proxy would be handed the login.
+            // A proxy would receive the credentials.
             .no_proxy()
             .build()
             .map_err(|error| {
@@ -84,7 +84,7 @@ impl Http {
         })
     }
 
-    /// Reads what has to be there.
+    /// Reads a resource that must exist.
     pub(super) async fn get<T: DeserializeOwned>(
         &self,
         doing: &str,
@@ -94,7 +94,7 @@ impl Http {
         self.ask(doing, path, query).await?.found(doing, self)
     }
 
-    /// Reads what may be there.
+    /// Reads a resource that may be missing.
     pub(super) async fn find<T: DeserializeOwned>(
         &self,
         doing: &str,
@@ -107,7 +107,7 @@ impl Http {
         })
     }
 
-    /// Asks, within the bound of time.
+    /// Sends a request within the timeout.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         doing: &str,
@@ -131,7 +131,7 @@ impl Http {
         }
     }
 
-    /// The date on an answer, whatever else it says.
+    /// The `Date` header of the response, whatever its status.
     pub(super) async fn date(&self, doing: &str, path: &[&str]) -> Result<Option<SystemTime>> {
         let response = self.in_time(doing, self.send(doing, self.url(doing, path, &[])?)).await?;
         let date = response.headers().get(DATE).and_then(|date| date.to_str().ok());
@@ -146,7 +146,7 @@ impl Http {
     }
 
     fn url(&self, doing: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url> {
-        // To a URL they mean folders, however they are written.
+        // These are relative path segments, even if percent-encoded.
         if let Some(name) = path.iter().find(|part| matches!(**part, "." | "..")) {
             let why = format!("the name {name:?} cannot be used in a URL");
             return Err(self.error(ErrorKind::Unsupported, doing, &why));
@@ -184,7 +184,7 @@ impl Http {
         Ok((status, is_json, body))
     }
 
-    /// What a status means that is none of success.
+    /// The error for an unsuccessful status.
     fn refused(&self, doing: &str, status: StatusCode, complaint: &Complaint) -> Error {
         let reason = complaint.shown();
         match status.as_u16() {
@@ -220,7 +220,7 @@ impl Http {
         self.error(ErrorKind::Config, doing, &why)
     }
 
-    /// What went wrong before there was an answer.
+    /// The error for a request that got no response.
     fn failed(&self, doing: &str, error: reqwest::Error) -> Error {
         let error = error.without_url();
         let causes = || successors(error.source(), |&cause| cause.source());
@@ -252,7 +252,7 @@ impl fmt::Display for Http {
     }
 }
 
-/// What the interface says when it refuses.
+/// The body of an error response.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Complaint {
@@ -265,8 +265,8 @@ impl Complaint {
         serde_json::from_slice(body).unwrap_or_default()
     }
 
-    /// Whether the login is right, and what it asked for is not its to see. HTTP has 403 for this,
-    /// which RabbitMQ does not use.
+    /// Whether the credentials are valid but lack access. RabbitMQ uses 401 for this instead of
+    /// 403.
     fn is_of_access(&self) -> bool {
         let reason = self.reason.to_ascii_lowercase();
         reason.contains("virtual host") || (reason.starts_with("not ") && reason.ends_with(" user"))
@@ -283,13 +283,13 @@ fn is_json(response: &Response) -> bool {
     kind.is_some_and(|kind| kind.starts_with("application/json"))
 }
 
-/// Whether it is a failure of TLS, which is wrapped in one or several of input and output.
+/// Whether this is a TLS error, possibly wrapped in I/O errors.
 fn is_of_tls(cause: &(dyn std::error::Error + 'static)) -> bool {
     let inner = |it: &io::Error| it.get_ref().is_some_and(|inner| is_of_tls(inner));
     cause.is::<rustls::Error>() || cause.downcast_ref().is_some_and(inner)
 }
 
-/// With what a connection is encrypted; for `http` it is not used, and trusts nobody.
+/// The TLS configuration. For `http` it is unused, and trusts no CA.
 fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
     let refuse = |why: &str| {
         let text = format!("create a client for {target}: {why}");

@@ -46,10 +46,10 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many queues an answer has at most: the interface itself takes no more.
+/// The largest page size that the API accepts.
 const PAGE: usize = 500;
 
-/// What is read of a queue where many are: everything else would be collected by the broker in vain.
+/// The fields to request when listing queues, which saves the broker from collecting the others.
 const COLUMNS: &str = "name,type,durable,auto_delete,exclusive,state,arguments,policy,operator_policy,\
                        effective_policy_definition,messages_ready,messages_unacknowledged,consumers";
 
@@ -243,7 +243,7 @@ impl Management {
             let answer = self.http.ask::<Page>(doing, &["queues", &self.vhost], &query).await?;
             let page = match answer {
                 http::Answer::Found(page) => page,
-                // There was such a page when the last one was read.
+                // Queues were deleted since the previous page.
                 http::Answer::OutOfRange if number > 1 => break,
                 other => other.found(doing, &self.http)?,
             };
@@ -253,7 +253,7 @@ impl Management {
                 break;
             }
         }
-        // One that moved from a page to the next is read twice.
+        // A queue that moved to the next page is read twice.
         queues.dedup_by(|one, other| one.name == other.name);
         Ok(queues)
     }

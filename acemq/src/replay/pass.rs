@@ -154,7 +154,7 @@ struct Pass<'a> {
     selected: u64,
 }
 
-/// Where a copy was published.
+/// The destination of a copy.
 enum Target {
     Replay { position: u64 },
     SameQueue,

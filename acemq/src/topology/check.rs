@@ -111,7 +111,7 @@ impl Topology {
 }
 
 impl Objects {
-    /// With what belongs to the queues there may be two of one name again, in two forms.
+    /// Checks names, which may also conflict between listed and auxiliary objects.
     fn check(&self) -> Result<()> {
         let exchanges: Vec<&str> = self.exchanges.iter().map(|it| &*it.name).collect();
         let queues: Vec<&str> = self.queues.iter().map(|it| &*it.name).collect();
@@ -171,7 +171,7 @@ impl Queue {
         }
     }
 
-    /// What a broker refuses, or takes without doing it.
+    /// Rejects arguments that the broker refuses, or accepts and ignores.
     fn check_limits(&self, is_quorum: bool) -> Result<()> {
         let argument = |name| self.spec.arguments.get(name);
         let text = |name| argument(name).and_then(HeaderValue::as_str);

@@ -14,7 +14,7 @@ use crate::{
     transport::{BindTarget, BindingSpec, Link},
 };
 
-/// What every plan over AMQP has to say of itself.
+/// The note on every plan that is made over AMQP alone.
 const UNKNOWN: &str = "bindings, policies and some arguments are not visible over AMQP; use the \
                        management API to compare them";
 
@@ -167,7 +167,7 @@ impl Client {
     }
 }
 
-/// What declaring something would do.
+/// The status of an object. `same` redeclares it to compare its settings.
 async fn status(exists: Result<bool>, same: impl AsyncFn() -> Result<()>) -> Result<PlannedStatus> {
     let is_there = exists.is_ok();
     let answer = match exists {

@@ -135,7 +135,7 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     before.declare(link).await?;
     let mut spec = with_dead_letters(queue);
     if (spec.exclusive || spec.auto_delete) && spec.name.is_empty() {
-        // A name of the broker's own making cannot be declared again after a lost connection.
+        // A server-generated name cannot be redeclared after a reconnect.
         spec.name = format!("{}.{}", client.options().client_name, uuid::Uuid::new_v4());
     }
     if is_stream(&spec) {
@@ -149,8 +149,7 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     Ok(info)
 }
 
-/// A broker does not tell what a queue was declared with, so this is said where it is known: at the
-/// declaration.
+/// AMQP cannot read a queue's arguments, so this warning is possible only at the declaration.
 fn warn_about_delivery_limit(spec: &QueueSpec) {
     let argument = |name| spec.arguments.get(name);
     let is_quorum = argument("x-queue-type").and_then(|value| value.as_str()) == Some("quorum");
@@ -163,8 +162,7 @@ fn warn_about_delivery_limit(spec: &QueueSpec) {
     }
 }
 
-/// Declares what every consumer needs beside its queue: where failed messages go, and where they
-/// wait.
+/// Declares a consumer's dead-letter, parking and delay queues.
 pub(crate) async fn declare_for_consumer(
     link: &dyn Link,
     queue: &str,
@@ -181,7 +179,7 @@ pub(crate) async fn declare_untyped_dead_letters(client: &Client, queue: &str) -
     objects.declare(&*client.consuming_link().await?).await
 }
 
-/// Declares a topology of the library's own, whose queues may exist with any type.
+/// Declares an internal topology, whose queues may exist with any type.
 pub(crate) async fn declare_auxiliary_topology(client: &Client, topology: &Topology) -> Result<()> {
     Objects::of(topology)?.declare(&*client.consuming_link().await?).await
 }

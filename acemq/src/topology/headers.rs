@@ -162,7 +162,7 @@ impl Client {
     }
 }
 
-/// What is wrong with a binding's headers, if anything is.
+/// Describes the fault in a binding's header match, if any.
 pub(super) fn fault(binding: &BindingSpec) -> Option<String> {
     let arguments = &binding.arguments;
     let how = arguments.get(MATCH)?.as_str()?;
@@ -177,7 +177,7 @@ pub(super) fn fault(binding: &BindingSpec) -> Option<String> {
     ))
 }
 
-/// What a binding asks for, for people: `all format=pdf, pages=1`.
+/// Formats a header match: `all format=pdf, pages=1`.
 pub(super) fn shown(arguments: &Headers) -> Option<String> {
     let how = arguments.get(MATCH)?.as_str()?;
     let headers: Vec<String> = arguments

@@ -141,7 +141,8 @@ async fn existing_bindings(management: &Management, objects: &Objects) -> Result
     Ok(there)
 }
 
-/// Joins what AMQP told with what the interface shows: the differences of what is there, or `None`.
+/// Updates the status from AMQP with the management API's `differences`, which are `None` for a
+/// missing object.
 fn compare(
     item: &mut PlannedObject,
     differences: Option<Vec<String>>,
@@ -166,7 +167,7 @@ fn compare(
         Present if all.is_empty() => return Ok(()),
         Present => false,
         Drift { .. } if all.is_empty() => return Ok(()),
-        // Another connection's own: nobody else may even ask for it.
+        // Exclusive to another connection, so it cannot be declared.
         Unknown { .. } if all.is_empty() && is_anothers => return Ok(()),
         Unknown { .. } if all.is_empty() => {
             item.status = Present;
@@ -261,7 +262,7 @@ fn is_same_binding(there: &BindingSpec, here: &BindingSpec) -> bool {
         && here.arguments.iter().all(|(name, it)| is_same(there.arguments.get(name), Some(it)))
 }
 
-/// Whether two values are one to the broker: the interface tells no widths of numbers.
+/// Compares values, ignoring integer widths, which the management API does not report.
 fn is_same(there: Option<&HeaderValue>, here: Option<&HeaderValue>) -> bool {
     let (Some(there), Some(here)) = (there, here) else { return there.is_none() && here.is_none() };
     match (there, here) {
@@ -296,7 +297,7 @@ fn shown(value: Option<&HeaderValue>) -> String {
     }
 }
 
-/// The line about the policies of a queue; `None` where none sets anything.
+/// The note on a queue's policies; `None` if it has none.
 fn policies(queue: &QueueDetails) -> Option<String> {
     let named = [("policy", &queue.policy), ("operator policy", &queue.operator_policy)];
     let named: Vec<String> = named

@@ -62,7 +62,7 @@ use crate::{
     transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, QueueSpec},
 };
 
-/// The argument that names the exchange for what another one has no queue for.
+/// The argument that names an exchange's alternate exchange.
 const ALTERNATE: &str = "alternate-exchange";
 
 const QUEUE_TYPE: &str = "x-queue-type";
@@ -187,8 +187,8 @@ impl Queue {
         queue.argument(QUEUE_TYPE, "quorum")
     }
 
-    /// A queue in which each message stays for `wait`, and then goes to that exchange with that key:
-    /// out of a quorum queue at least once, out of a classic one at most once.
+    /// A delay queue, which dead-letters each message after `wait`: at least once if it is a quorum
+    /// queue, and at most once otherwise.
     pub(crate) fn waiting(
         name: &str,
         wait: Duration,

@@ -6,18 +6,18 @@ use crate::{
     transport::check_queue_name,
 };
 
-/// The exchange through which a waiting message returns to its queue.
+/// The exchange through which a delayed retry returns to its queue.
 pub(crate) const RETRY_EXCHANGE: &str = "acemq.retry";
 
 /// The exchange of dead-letter and parking queues.
 pub(crate) const DEAD_LETTER_EXCHANGE: &str = "acemq.dlx";
 
-/// Where a queue's failed messages are kept.
+/// The name of a queue's dead-letter queue.
 pub(crate) fn dead_letter_queue(queue: &str) -> String {
     format!("{queue}.dlq")
 }
 
-/// Where a queue's unreadable messages are kept.
+/// The name of the queue for a queue's undecodable messages.
 pub(crate) fn parking_queue(queue: &str) -> String {
     format!("{queue}.parked")
 }
@@ -34,8 +34,7 @@ pub(crate) fn classic_fallback(name: &str) -> Option<String> {
     (!holds_failures(name)).then(|| format!("{prefix}.{delay}"))
 }
 
-/// Refuses a queue whose name is too long, or leaves no room for those that are made of it: its
-/// failed messages would find nowhere to go.
+/// Fails if the queue's name, or that of its dead-letter, parking or delay queues, is too long.
 pub(crate) fn check_names_of(queue: &str, policy: &RetryPolicy) -> Result<()> {
     check_queue_name("use", queue)?;
     let waiting = policy.rungs(queue).into_iter().map(|rung| rung.name);

@@ -32,7 +32,7 @@ pub(super) struct Objects {
 }
 
 impl Objects {
-    /// All that a topology has, with what belongs to its queues.
+    /// A topology's objects, including the auxiliary ones of its queues.
     pub(super) fn of(topology: &Topology) -> Result<Self> {
         let mut objects = Self::default();
         objects.exchanges.extend(topology.exchanges.iter().map(|exchange| exchange.0.clone()));
@@ -47,7 +47,7 @@ impl Objects {
         Ok(objects)
     }
 
-    /// What a queue asks for beside itself: what has to be there before it, and what it is bound to.
+    /// A queue's auxiliary objects: those to declare before it, and those to declare after it.
     pub(super) fn beside(queue: &Queue) -> Result<(Self, Self)> {
         let (mut before, mut after) = (Self::default(), Self::default());
         let name = &*queue.spec.name;
@@ -77,7 +77,7 @@ impl Objects {
         Ok((before, after))
     }
 
-    /// Where the failed messages of a queue go.
+    /// A queue's dead-letter and parking queues, with their exchange and bindings.
     pub(super) fn set_aside(queue: &str, queue_type: DeadLetterType) -> Self {
         let mut objects = Self::default();
         objects.exchanges.push(Exchange::direct(DEAD_LETTER_EXCHANGE).0);
@@ -93,7 +93,7 @@ impl Objects {
         objects
     }
 
-    /// Where the messages of a queue wait for their next attempt.
+    /// A queue's delay queues, with the exchange and binding that lead back to it.
     pub(super) fn waiting(queue: &str, rungs: &[Rung]) -> Self {
         let mut objects = Self::default();
         objects.exchanges.push(Exchange::direct(RETRY_EXCHANGE).0);
@@ -200,7 +200,7 @@ pub(super) fn binding_key(binding: &BindingSpec) -> [&str; 3] {
     [binding.target.name(), &binding.exchange, &binding.routing_key]
 }
 
-/// The queue itself: what the broker gives up on goes where the library's own failures go.
+/// The queue's declaration. With `dead_letters`, the broker dead-letters to its `.dlq` too.
 pub(super) fn with_dead_letters(queue: &Queue) -> QueueSpec {
     let mut spec = queue.spec.clone();
     if queue.dead_letters {

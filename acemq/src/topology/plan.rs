@@ -1,4 +1,4 @@
-//! What a topology would change on a broker.
+//! The changes that declaring a topology would make.
 
 use std::fmt;
 
@@ -36,7 +36,7 @@ pub struct TopologyPlan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PlannedObject {
-    /// What declaring it would do.
+    /// The effect of declaring it.
     pub status: PlannedStatus,
     /// The exchange, queue or binding.
     pub object: TopologyObject,
@@ -59,7 +59,7 @@ pub enum TopologyObject {
     Queue {
         /// Its name.
         name: String,
-        /// `quorum`, `classic`, `stream`, `untyped`, or what else its `x-queue-type` says.
+        /// `quorum`, `classic`, `stream`, `untyped`, or any other value of `x-queue-type`.
         kind: String,
     },
     /// A binding of a queue.
@@ -88,7 +88,7 @@ pub enum TopologyObject {
     },
 }
 
-/// What declaring an object would do.
+/// The effect of declaring an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PlannedStatus {
@@ -100,7 +100,7 @@ pub enum PlannedStatus {
     /// if only the management API shows the difference.
     #[non_exhaustive]
     Drift {
-        /// What differs, with both values.
+        /// The differing settings, with both values.
         reason: String,
     },
     /// The broker refused the query.

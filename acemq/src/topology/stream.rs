@@ -100,12 +100,12 @@ impl Client {
     }
 }
 
-/// Whether what is declared is a stream.
+/// Whether the queue is a stream.
 pub(super) fn is_stream(spec: &QueueSpec) -> bool {
     spec.arguments.get(super::QUEUE_TYPE).and_then(HeaderValue::as_str) == Some("stream")
 }
 
-/// A broker does not tell what a stream was declared with, so this is said at the declaration.
+/// AMQP cannot read a stream's arguments, so this warning is possible only at the declaration.
 pub(super) fn warn_about_retention(spec: &QueueSpec) {
     let limits = [MAX_AGE, MAX_LENGTH_BYTES];
     if is_stream(spec) && limits.iter().all(|limit| !spec.arguments.contains_key(*limit)) {
@@ -117,7 +117,7 @@ pub(super) fn warn_about_retention(spec: &QueueSpec) {
     }
 }
 
-/// An age as RabbitMQ reads it: the largest unit that says it in whole numbers.
+/// Formats an age for RabbitMQ, in the largest unit that keeps it a whole number.
 fn age_text(age: Duration) -> String {
     let seconds = age.as_secs().saturating_add(u64::from(age.subsec_nanos() > 0)).max(1);
     [(86_400, 'D'), (3_600, 'h'), (60, 'm')]

@@ -28,7 +28,7 @@ const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// How many previews, and how many finished actions, stay in memory.
 const KEPT: usize = 32;
 
-/// What an action works on.
+/// The queue, table or saga instance that an action changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Queue(String),
@@ -121,7 +121,7 @@ impl State {
     }
 }
 
-/// What the operator is shown before confirming.
+/// The description of an action that the operator confirms.
 #[derive(Default)]
 pub(super) struct Preview {
     pub(super) title: String,

@@ -34,7 +34,7 @@ pub(super) struct App {
     pub(super) changed: watch::Sender<()>,
 }
 
-/// What reading a dead-letter queue has left. A failed refresh keeps the previous snapshot.
+/// The result of reading a dead-letter queue. A failed refresh keeps the previous snapshot.
 #[derive(Clone, Default)]
 pub(super) struct Indexed {
     pub(super) snapshot: Option<Arc<Snapshot>>,
@@ -50,7 +50,7 @@ impl App {
         self.snapshots.lock().get(queue).cloned().unwrap_or_default()
     }
 
-    /// The queue's snapshot, if it is still the one that a page was made from.
+    /// The queue's snapshot, if it still has this id.
     pub(super) fn snapshot(&self, queue: &str, id: &str) -> Option<Arc<Snapshot>> {
         self.indexed(queue).snapshot.filter(|snapshot| snapshot.id == id)
     }

@@ -128,7 +128,7 @@ impl Console {
             }
         };
         let served = self.serve(listener, &mq, database, context).await;
-        // Every action has settled its messages, or `served` says otherwise.
+        // Every action has settled its messages, unless `served` is an error.
         timeout(CLOSE_TIMEOUT, mq.close()).await.ok();
         served
     }

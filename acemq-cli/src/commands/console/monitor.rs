@@ -31,7 +31,7 @@ use crate::{
 pub(super) const SAMPLES: usize = 60;
 /// How many unresolved instances are counted per table.
 pub(super) const UNRESOLVED: usize = 100;
-/// Doctor's checks cost more than a sample, so they run at every so many.
+/// Doctor's checks cost more than a sample, so they run less often.
 const SAMPLES_PER_CHECK: u32 = 6;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How many queues are read automatically at once.
@@ -163,7 +163,7 @@ impl Monitor<'_> {
         Ok(())
     }
 
-    /// The broker logs an error for each question about a missing queue, so those in `absent` are
+    /// The broker logs an error whenever a missing queue is inspected, so those in `absent` are
     /// skipped.
     async fn named_depths(&self, absent: &mut BTreeSet<String>) -> Result<Vec<(String, u64)>> {
         let indexed = self.app.snapshots.lock().clone().into_iter();

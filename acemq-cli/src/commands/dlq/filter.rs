@@ -1,4 +1,4 @@
-//! Which dead letters a command is about.
+//! Selecting dead letters.
 
 use std::{
     fmt,
@@ -16,8 +16,8 @@ use crate::{
     output::header_value,
 };
 
-// A message has to meet all that is given. No text may be empty: a script's variable that is not set
-// would otherwise choose every message.
+// A message must match every filter. Empty values are refused, or an unset shell variable would
+// select every message.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Filters")]
 pub(super) struct Filter {
@@ -48,7 +48,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Whether it lets every message through.
+    /// Whether no filter is set.
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -88,7 +88,7 @@ impl Filter {
     }
 }
 
-/// The particular messages that a filter asks for: not finding one is a failure.
+/// The ids and positions that a filter names. Not finding one is a failure.
 pub(super) struct Named {
     ids: Vec<String>,
     positions: Vec<u64>,
@@ -120,8 +120,7 @@ impl fmt::Display for Named {
     }
 }
 
-/// How old a message is. A time more than a day ahead is no clock's error but nonsense, such as
-/// milliseconds taken for seconds.
+/// A message's age. A timestamp over a day ahead is invalid, such as milliseconds read as seconds.
 pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> {
     match now.duration_since(message.timestamp()?) {
         Ok(age) => Some(age),

@@ -17,7 +17,7 @@ use crate::{
     output::{Line, Output, Table},
 };
 
-/// How many matching messages of each queue a summary counts unless --limit says otherwise.
+/// The default of --limit for a summary.
 const SUMMARISED: u64 = 10_000;
 
 /// List dead letters, or summarize them by reason and age
@@ -66,7 +66,7 @@ struct Row {
 }
 
 impl List {
-    // Nothing is printed while messages are held: a pager may take as long as it likes.
+    // Printing starts after the read, because a pager may block indefinitely.
     pub(super) async fn run(self, context: &Context) -> Result {
         if self.summary || self.queue.is_empty() {
             let all = self.queues.with(context, async |queues| self.summaries(queues).await);
@@ -77,7 +77,7 @@ impl List {
         }
     }
 
-    /// The queues that are asked for, each once.
+    /// The named queues, without duplicates.
     async fn chosen(&self, queues: &Queues<'_>) -> Result<Vec<QueueInfo>> {
         let mut chosen = Vec::new();
         for name in &self.queue {

@@ -31,7 +31,7 @@ use crate::{
     store::counted,
 };
 
-/// How often the progress bar is told how far the pass is.
+/// The update interval of the progress bar.
 const TICK: Duration = Duration::from_millis(100);
 /// The lowest consumer timeout that RabbitMQ supports.
 const MIN_CONSUMER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,7 +90,7 @@ Examples:
   acemq dlq discard orders --reason 'card declined' --save declined.jsonl --yes
   acemq dlq discard orders.parked --older-than 30days --dry-run";
 
-// What the two commands share.
+// The arguments that `replay` and `discard` share.
 #[derive(Args, Debug)]
 struct Pass {
     /// Queue whose .dlq to read, or the .dlq or .parked itself
@@ -120,7 +120,7 @@ struct Plan<'a> {
     edit: Option<Edit>,
 }
 
-/// Where the selected messages go.
+/// The destination of the selected messages.
 #[derive(Clone, Copy)]
 enum Target<'a> {
     /// To the queues in which they failed, by default this one.
@@ -254,8 +254,8 @@ impl Pass {
         }
     }
 
-    /// Without a filter no message is given back, unless the pass is cut short; nor is any read for
-    /// a dry run. Returns whether requeueing is harmless or accepted.
+    /// Returns whether requeueing is harmless or accepted. Without a filter, a dry run reads
+    /// nothing and a real run requeues only if it is interrupted.
     async fn check_hazard(
         &self,
         plan: &Plan<'_>,
@@ -324,7 +324,7 @@ impl Pass {
         outcome
     }
 
-    /// Shows its progress until it has ended, by itself or at Ctrl-C.
+    /// Runs the replay with a progress bar until it ends or is interrupted.
     async fn follow(
         &self,
         replay: ReplayBuilder,
@@ -400,7 +400,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Prints what was done to the messages that were `ready` at the start.
+    /// Prints the outcome. `ready` is the queue's depth at the start.
     fn print(&self, outcome: &ReplayOutcome, ready: u64, tally: &Tally, output: &Output) -> Result {
         let Self { from, target, dry_run, .. } = *self;
         let left = ready.saturating_sub(outcome.moved);

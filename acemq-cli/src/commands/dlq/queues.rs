@@ -1,4 +1,4 @@
-//! Which queues a name stands for, and reading them without harm.
+//! Resolving queue names, and reading those queues safely.
 
 use std::time::SystemTime;
 
@@ -24,7 +24,7 @@ pub(crate) fn home_of(queue: &str) -> Option<&str> {
     queue.strip_suffix(DEAD_LETTERS).or_else(|| queue.strip_suffix(PARKED))
 }
 
-// What all commands on dead letters take.
+// The arguments of every `dlq` command.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Queue")]
 pub(super) struct QueueArguments {
@@ -41,13 +41,13 @@ pub(super) struct QueueArguments {
 }
 
 impl QueueArguments {
-    /// The queue of dead letters that a name stands for. A queue in use is never taken for one.
+    /// The dead-letter queue for a name. A work queue is used only with --exact.
     pub(super) fn dead_letters_of(&self, name: &str) -> String {
         let suffix = if self.exact || home_of(name).is_some() { "" } else { DEAD_LETTERS };
         format!("{name}{suffix}")
     }
 
-    /// Does some work on the broker, and closes the connection however that went.
+    /// Connects, runs `work`, and closes the connection even on failure.
     pub(super) async fn with<T>(
         &self,
         context: &Context,
@@ -80,7 +80,7 @@ pub(super) struct Queues<'a> {
 }
 
 impl Queues<'_> {
-    /// The names of all that there are.
+    /// The names of all dead-letter and parking queues.
     pub(super) async fn all(&self) -> Result<Vec<String>> {
         let management = self.guard.management().await.as_ref().map_err(|failure| {
             Failure::new(failure.exit(), failure.text())
@@ -93,7 +93,7 @@ impl Queues<'_> {
         Ok(names.filter(|name| home_of(name).is_some()).collect())
     }
 
-    /// Those that a name stands for: at least one.
+    /// The existing queues for a name. Fails if there is none.
     pub(super) async fn named(&self, name: &str) -> Result<Vec<QueueInfo>> {
         let first = self.arguments.dead_letters_of(name);
         let mut found = Vec::from_iter(self.mq.inspect_queue(&first).await?);
@@ -103,7 +103,7 @@ impl Queues<'_> {
         if found.is_empty() { Err(missing(&first)) } else { Ok(found) }
     }
 
-    /// The one of exactly that name.
+    /// Inspects the queue with exactly this name.
     pub(super) async fn inspect(&self, queue: &str) -> Result<QueueInfo> {
         self.mq.inspect_queue(queue).await?.ok_or_else(|| missing(queue))
     }

@@ -20,13 +20,13 @@ use crate::{
     output::{Output, Table, elapsed},
 };
 
-/// How many reasons of a queue people are shown.
+/// The most reasons per queue in the table.
 const REASONS_SHOWN: usize = 8;
 
 #[derive(Default, Serialize)]
 pub(super) struct Summary {
     queue: String,
-    /// `None` where even that was refused.
+    /// `None` if the queue could not be inspected.
     messages: Option<u64>,
     read: u64,
     /// The most frequent first.
@@ -52,8 +52,8 @@ struct Group {
 }
 
 impl Summary {
-    /// Counts at most `limit` matches. A queue that may not or should not be read says so, and keeps
-    /// no other from being read.
+    /// Counts at most `limit` matches. An unreadable queue is recorded as such, so that the others
+    /// are still read.
     pub(super) async fn of(
         queue: String,
         queues: &Queues<'_>,

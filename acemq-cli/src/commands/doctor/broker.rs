@@ -1,4 +1,4 @@
-//! The broker itself: its version, its alarms, and what we may do there.
+//! Checks of the broker's version, alarms and permissions.
 
 use acemq::{
     Client, ConnectionState, ErrorKind,
@@ -25,7 +25,7 @@ pub(crate) fn version(mq: &Client) -> Finding {
     Status::Ok.of("broker", text)
 }
 
-/// By the management interface, as far as it tells this user; the rest by publishing.
+/// Uses the management API as far as this user's tags allow, and a test publish otherwise.
 pub(super) async fn alarms_and_permissions(
     mq: &Client,
     management: Option<&Management>,
@@ -46,14 +46,14 @@ pub(super) async fn alarms_and_permissions(
     findings
 }
 
-/// The permissions of the broker's user, which the interface tells only where that is its user too.
+/// The AMQP user's permissions. Known only if the management API has the same user.
 async fn granted(mq: &Client, management: &Management) -> Option<Permissions> {
     let user = management.user().await.ok()?.name;
     mq.consuming().address().filter(|address| address.contains(&format!("://{user}@")))?;
     management.permissions().await.ok()?
 }
 
-/// `None` where nothing is known to be wrong, and a node has not told of its alarms.
+/// `None` if no problem is known but a node has not reported its alarms.
 fn of_nodes(nodes: &[Node]) -> Option<Vec<Finding>> {
     let mut findings = Vec::new();
     for node @ Node { name, .. } in nodes {
@@ -99,8 +99,8 @@ fn of_permissions(Permissions { configure, write, read, .. }: &Permissions) -> F
     Status::Ok.of("permissions", text)
 }
 
-/// Over AMQP a broker tells of an alarm only to those who publish: this sends a message that reaches
-/// no queue. The findings are on alarms, and on permissions.
+/// Checks alarms and permissions with an unroutable message. AMQP reports alarms only to
+/// publishers.
 async fn by_publishing(mq: &Client) -> (Finding, Finding) {
     let unknown = |why| Status::Unknown.of("permissions", why);
     let mut state = mq.publishing();

@@ -34,7 +34,7 @@ pub(super) async fn of_database(database: &Database) -> Option<Finding> {
     })
 }
 
-/// The server read its clock between question and answer, so a slow answer is no difference.
+/// Allows for the round trip, so that a slow response does not count as skew.
 async fn compare(server: &str, time: impl Future<Output = Option<SystemTime>>) -> Finding {
     let asked = SystemTime::now();
     let Some(theirs) = time.await else {

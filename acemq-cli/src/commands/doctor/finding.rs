@@ -1,4 +1,4 @@
-//! What a check has found, and how that is printed.
+//! The results of checks, and their output.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ use crate::{
 pub(crate) enum Status {
     /// Work is stuck, or a check failed.
     Problem,
-    /// It may be meant so, or pass by itself.
+    /// It may be deliberate or temporary.
     Warning,
     /// It could not be checked.
     Unknown,
@@ -34,7 +34,7 @@ pub(crate) struct Finding {
     pub(crate) advice: Option<String>,
     /// For a POSIX shell, in the order in which they are run.
     pub(crate) commands: Vec<String>,
-    /// What the program ends with, where the check itself failed.
+    /// The exit code, if the check itself failed.
     #[serde(skip)]
     pub(super) exit: Option<Exit>,
 }
@@ -66,7 +66,7 @@ impl Status {
 impl Finding {
     pub(crate) fn failed(check: &'static str, failure: impl Into<Failure>) -> Self {
         let failure = failure.into();
-        // Other commands send people here.
+        // Other commands' advice refers to `acemq doctor`.
         let advice = failure.advice().and_then(|advice| advice.split("; `acemq doctor`").next());
         Self { exit: Some(failure.exit()), ..Status::Problem.of(check, failure.text()) }
             .advise(advice.unwrap_or("check the URL and the server log"))
@@ -87,7 +87,7 @@ impl Finding {
         self
     }
 
-    /// Has its commands read that file of settings, which may name other servers than the usual ones.
+    /// Adds `--config` to the suggested commands, since the file may name other servers.
     pub(crate) fn use_config(&mut self, file: &str) {
         let start = format!("acemq --config {}", quoted(file));
         for command in &mut self.commands {
@@ -95,7 +95,7 @@ impl Finding {
         }
     }
 
-    /// Adds a command. Its arguments are quoted: anybody may have named a queue.
+    /// Adds a suggested command. Arguments are quoted, because queue names are untrusted.
     pub(super) fn command(mut self, start: &str, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|word| quoted(word));
         let words: Vec<_> = [Cow::from(start)].into_iter().chain(arguments).collect();
@@ -113,8 +113,8 @@ pub(super) fn some_of(names: &[&str]) -> String {
     }
 }
 
-/// A table of all findings, and below it what to do, the most urgent first. That part is not wrapped
-/// by us, so that a command can be copied whole.
+/// Prints the findings as a table, then the advice, most urgent first. Advice is not wrapped, so
+/// that commands can be copied.
 pub(super) fn print(findings: &[Finding], output: &Output) -> Result {
     if output.is_json() {
         return findings.iter().try_for_each(|finding| output.object(finding));

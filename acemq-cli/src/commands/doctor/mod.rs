@@ -1,4 +1,4 @@
-//! `acemq doctor`: what is wrong or stuck, on the broker and in the database.
+//! `acemq doctor`: diagnosing the broker and the database.
 
 mod broker;
 mod clock;
@@ -105,7 +105,7 @@ impl Doctor {
         let management =
             reached.map_err(|failure| findings.push(no_management(failure, &self.management))).ok();
         check_connected(&mq, management.as_ref(), &self.queue, &self.broker, findings).await;
-        // Nothing is in hand that a connection cut short could lose.
+        // No message is in flight, so a timeout loses nothing.
         timeout(CLOSE_TIMEOUT, mq.close()).await.ok();
         Ok(())
     }
@@ -146,7 +146,7 @@ pub(super) async fn check_connected(
     if let Some(management) = management {
         findings.push(clock::of_broker(management).await);
     }
-    // The address may hold a password. Left out, a command would run on another broker.
+    // The URL may hold a password, but without the flag a command would use another broker.
     let flags: &[&str] = if arguments.is_given() { &["--url", "…"] } else { &[] };
     let checked = queues::check(mq, management, names, flags).await;
     findings.extend(checked.unwrap_or_else(|failure| vec![Finding::failed("queues", failure)]));

@@ -1,4 +1,4 @@
-//! Queues that nobody consumes, and dead letters. Messages are counted, never read.
+//! Checks for queues without consumers and for dead letters. Messages are counted, never read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::{
     store::counted,
 };
 
-/// How many queues are asked for at once.
+/// How many queues are inspected concurrently.
 const AT_ONCE: usize = 16;
 
 /// A queue's counts; `None` is unknown.
@@ -163,11 +163,11 @@ async fn named(mq: &Client, names: &[String], findings: &mut Vec<Finding>) -> Re
     Ok(queues)
 }
 
-/// The interface's numbers are some seconds old, so the queues are asked themselves: what has just
-/// been put right is not reported again.
+/// Inspects the queues over AMQP, because the management API's counts lag and would repeat a
+/// problem that was just fixed.
 async fn all(mq: &Client, listed: &[QueueDetails]) -> Result<Vec<Queue>> {
     let count = async |queue: &QueueDetails| {
-        // Asking would count as a use, and keep it from expiring.
+        // Inspecting counts as a use, and would keep the queue from expiring.
         if value(queue, "expires").is_none() {
             match inspect(mq, &queue.name).await {
                 Err(error) if error.kind() == ErrorKind::Refused => {}
@@ -186,7 +186,7 @@ async fn all(mq: &Client, listed: &[QueueDetails]) -> Result<Vec<Queue>> {
     Ok(counted.into_iter().flatten().collect())
 }
 
-/// Streams keep their messages, and in the queues of retries and the scheduler they wait to expire.
+/// Streams and delay queues hold messages without a consumer by design.
 fn is_checked(queue: &QueueDetails) -> bool {
     !(queue.exclusive || queue.kind == "stream" || delay_target(queue).is_some())
 }

@@ -1,4 +1,4 @@
-//! The database: outbox records that do not go out, and sagas that do not end.
+//! Checks for stuck outbox records and unfinished sagas.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -37,7 +37,7 @@ const COUNTED: usize = 1_000;
 const UNFINISHED: [SagaStatus; 3] =
     [SagaStatus::Running, SagaStatus::Waiting, SagaStatus::Compensating];
 
-// Which tables are checked.
+// The tables to check.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct Stores {
@@ -57,9 +57,9 @@ pub(crate) struct Stores {
 /// A table to check.
 pub(crate) struct Table<'a> {
     pub(crate) name: &'a str,
-    /// Whether the user named it, so that it has to be there.
+    /// Whether the user named it, so that it must exist.
     is_named: bool,
-    /// What another command needs to work on it.
+    /// The flags that select it in a suggested command.
     flags: Vec<&'a str>,
 }
 

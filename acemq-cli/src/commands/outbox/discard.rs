@@ -1,4 +1,4 @@
-//! `acemq outbox discard`: giving records up.
+//! `acemq outbox discard`: deleting unpublished records.
 
 use acemq::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
@@ -55,7 +55,7 @@ impl Discard {
         let discarding = store.in_batches(DISCARDED, wanted, async |report| {
             let mut discarded = 0;
             for id in &ids {
-                // One that was retried since the list was read is meant to go out.
+                // A record that was retried since the listing must be kept.
                 let is_removed = if self.all_stuck {
                     outbox.discard_stuck(id).await?
                 } else {

@@ -1,4 +1,4 @@
-//! `acemq outbox`: what waits in an outbox, and what to do about records that do not go out.
+//! `acemq outbox`: inspecting and repairing an outbox table.
 
 mod add;
 mod discard;
@@ -135,7 +135,7 @@ async fn checked(
     Ok(ids)
 }
 
-/// Where a record goes, for people.
+/// A record's destination, for display.
 pub(super) fn destination(exchange: &str, routing_key: &str) -> String {
     match (exchange, routing_key) {
         ("", queue) => format!("queue {queue}"),

@@ -1,4 +1,4 @@
-//! `acemq outbox purge`: removing what went out long ago.
+//! `acemq outbox purge`: deleting old published records.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Purge {
             return Err(unconfirmed(&format!("delete {}", counted(old, PURGED.noun))));
         }
         let purging = store.in_batches(PURGED, old, async |report| match old {
-            // What has become old since the count was not agreed to.
+            // The user has not confirmed records that became old after the count.
             0 => Ok(0),
             _ => outbox.purge_published_with(self.older_than, report).await,
         });

@@ -1,4 +1,4 @@
-//! `acemq outbox status`: whether records go out.
+//! `acemq outbox status`: the backlog and the relay's progress.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{
     store::{Store, counted},
 };
 
-/// A relay that has published nothing for so long, while records wait, is worth a look.
+/// A backlog without a publish for this long suggests that no relay is running.
 const SILENCE: Duration = Duration::from_secs(60);
 
 /// Count unpublished records and show the time of the last publish

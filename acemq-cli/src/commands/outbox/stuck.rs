@@ -1,4 +1,4 @@
-//! `acemq outbox stuck`: the records that do not go out, and why.
+//! `acemq outbox stuck`: failing records and their errors.
 
 use std::num::NonZeroUsize;
 

@@ -1,4 +1,4 @@
-//! A message that was read, and is to be published.
+//! A message read from the input.
 
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ use crate::{
 pub(super) const FORMAT: &str = "each message must have the format of `acemq consume --json`; \
                                  `acemq dlq import` reads the output of `acemq dlq export`";
 
-/// A message, and where in the input it stood.
+/// A message and its place in the input.
 #[derive(Debug)]
 pub(super) struct Draft {
     /// `line 3`, where there is more than one message.
     pub(super) place: Option<String>,
-    /// Where it says to go itself.
+    /// The destination in the message's own fields.
     pub(super) target: Option<Target>,
     /// Whether `target` leads back to the dead-letter queue that the message was read from.
     pub(super) is_dead_letter: bool,
@@ -36,7 +36,7 @@ pub(super) struct Draft {
     pub(super) dropped: Vec<&'static str>,
 }
 
-/// What a message says about itself, beside what the command line says.
+/// A message's envelope fields and properties.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fields {
     id: Option<String>,
@@ -213,7 +213,7 @@ fn also_null<'de, D: Deserializer<'de>>(
 }
 
 impl Draft {
-    /// The arguments override what the message says.
+    /// The arguments override the message's fields.
     pub(super) fn new(given: Given, place: String, arguments: &TraceArguments) -> Result<Self> {
         let refused = |why: String| Failure::usage(format!("{place}: {why}")).help(FORMAT);
         let (is_dead_letter, dropped) = (given.is_dead_letter(), given.dropped());

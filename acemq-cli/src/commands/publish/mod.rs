@@ -26,9 +26,9 @@ use crate::{
     output::Line,
 };
 
-/// How many messages are under way at once.
+/// The most unconfirmed messages.
 const IN_FLIGHT: usize = 200;
-/// How many KiB of bodies are.
+/// The most KiB of unconfirmed bodies.
 const IN_FLIGHT_KIB: usize = 64 * 1024;
 /// How many messages are read ahead.
 const READ_AHEAD: usize = 8;
@@ -66,7 +66,7 @@ pub(crate) struct Publish {
     broker: BrokerArguments,
 }
 
-// What a message says about others. A request has its own.
+// References to other messages. `acemq request` sets these itself.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 struct TraceArguments {
@@ -92,7 +92,7 @@ Examples:
   acemq publish --queue photos --content-type image/png --file cat.png
   acemq consume orders --json | acemq publish --queue archive --envelopes";
 
-/// What became of the messages.
+/// The number published, and the first failure.
 #[derive(Default)]
 struct Outcome {
     published: u64,
@@ -107,13 +107,13 @@ impl Publish {
         }
         let source = Source::new(&self)?;
         let target = match self.envelopes {
-            // Each message may say it itself.
+            // Each message may name its destination.
             true => self.target.target(),
             false => Some(self.target.required()?),
         };
         let mq = self.broker.connect(context).await?;
         let (sender, drafts) = mpsc::channel(READ_AHEAD);
-        // A thread, because standard input is read by blocking.
+        // Reading standard input blocks.
         let reading = tokio::task::spawn_blocking(move || source.read(&sender));
         let outcome = self.publish_all(&mq, target, drafts, context).await;
         drop(reading);
@@ -250,10 +250,10 @@ impl Publish {
     }
 }
 
-/// The publishers that there is use for, one for each target and content type.
+/// One publisher per target and content type.
 struct Publishers<'a> {
     mq: &'a Client,
-    /// Where all messages go, whatever they say.
+    /// Overrides each message's destination.
     target: Option<Target>,
     known: HashMap<(Target, String), Publisher<Bytes, RawBytes>>,
 }

@@ -1,4 +1,4 @@
-//! Where the messages come from.
+//! Reading messages from arguments, files and standard input.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use crate::{
     input::{self, Objects},
 };
 
-/// What is read, and as what.
+/// The input and its format.
 pub(super) struct Source {
     input: Input,
     content_type: Option<String>,
@@ -25,11 +25,11 @@ pub(super) struct Source {
 
 enum Input {
     Body(Bytes),
-    /// A body each.
+    /// One body per file.
     Files(Vec<PathBuf>),
-    /// A body in each line of each.
+    /// One body per line.
     Lines(Vec<PathBuf>),
-    /// A message in each line of each.
+    /// One message per JSON object.
     Envelopes(Vec<PathBuf>),
 }
 
@@ -59,7 +59,7 @@ impl Source {
 
     /// Reads until the input ends or fails, or the receiver is gone. Blocks.
     pub(super) fn read(self, sender: &Sender<Result<Draft>>) {
-        // Nobody receives this error: it only ends the reading.
+        // This error only ends the reading, since the receiver is gone.
         let send = |draft| sender.blocking_send(Ok(draft)).map_err(|_| Failure::interrupted());
         let read = match &self.input {
             Input::Body(body) => {

@@ -1,4 +1,4 @@
-//! What a relay says of itself while it runs: a line for each change, on standard output.
+//! The relay's event log on standard output.
 
 use std::{
     sync::Arc,
@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use crate::output::{Line, Output, timestamp};
 
-/// The log of all relays of one run. That nobody reads it stops no relay.
+/// The log of all relays in this process. A closed pipe does not stop them.
 #[derive(Clone, Debug)]
 pub(super) struct Log(Arc<Output>);
 
-/// How a line is marked.
+/// The colour of a line.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Tone {
     Plain,
@@ -28,7 +28,7 @@ impl Log {
         Self(Arc::new(output.clone()))
     }
 
-    /// Says what happened, of an outbox or of the broker. `more` is for programs.
+    /// Logs an event of an outbox or the broker. `more` holds extra JSON fields.
     pub(super) fn say(&self, of: &str, event: &str, tone: Tone, text: &str, more: Value) {
         let time = timestamp(now());
         if self.0.is_json() {
@@ -60,7 +60,7 @@ impl Log {
                 let text = format!("failing, will retry: {reason}");
                 say("failing", Tone::Bad, &text, json!({ "reason": reason }));
             }
-            // What starts and stops them says more.
+            // The code that starts and stops a relay logs those states.
             _ => {}
         }
     }
@@ -75,7 +75,7 @@ impl Log {
     }
 }
 
-/// The time, in milliseconds: more would be noise.
+/// The current time, truncated to milliseconds.
 fn now() -> SystemTime {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     SystemTime::UNIX_EPOCH

@@ -1,4 +1,4 @@
-//! `acemq relay`: a relay of its own for outboxes that services in any language write to.
+//! `acemq relay`: a standalone relay for outboxes written in any language.
 
 mod log;
 mod outbox;
@@ -81,8 +81,8 @@ impl Relay {
             Ok::<_, Failure>(outboxes)
         };
         let connecting = connect(&self.broker, settings.drain_timeout, wait, context, &log);
-        // Side by side, since both are mostly handshakes. Where both fail it is always the database
-        // that is reported, not whichever was quicker.
+        // Connect concurrently, since both are mostly handshakes. If both fail, the database's
+        // error is always the one reported.
         let (outboxes, client) = tokio::try_join!(opening, async { Ok(connecting.await) })?;
         let client = client?;
         let done = match self.once {
@@ -171,7 +171,7 @@ async fn on_and_on(
         Some(address) => Some(serve(client, address, log).await?),
         None => None,
     };
-    // Both before the first record is claimed: from here on no signal cuts anything off.
+    // Set up before the first claim, so that any later signal causes a graceful shutdown.
     context.interrupt.keep();
     let running = client.run_until_signal();
     let mut beside = JoinSet::new();
@@ -187,7 +187,7 @@ async fn on_and_on(
     }
     let ended = running.await;
     beside.shutdown().await;
-    // Last, so that a relay that drains is seen to be live.
+    // Last, so that the liveness probe succeeds while the relays drain.
     if let Some(actuator) = actuator {
         actuator.close().await;
     }
@@ -217,7 +217,7 @@ async fn serve(client: &Client, address: SocketAddr, log: &Log) -> Result<Actuat
     Ok(actuator)
 }
 
-/// Says when the connection that publishes is lost, and when it is back.
+/// Logs the loss and recovery of the publishing connection.
 async fn follow_broker(client: Client, log: Log) {
     let mut connection = client.publishing();
     let mut state = connection.current();
@@ -238,7 +238,7 @@ async fn follow_broker(client: Client, log: Log) {
     }
 }
 
-/// Publishes what is waiting.
+/// Publishes the backlog, for --once.
 async fn once(
     client: &Client,
     outboxes: &[Outbox],
@@ -250,7 +250,7 @@ async fn once(
     let mut left = 0;
     for outbox in outboxes {
         let relay = outbox.relay(client, settings, log).build();
-        // A batch in which every record failed went out with none, and is not the last.
+        // A batch in which every record failed publishes nothing, but more may follow.
         loop {
             let failed = relay.failed();
             let went_out = relay.drain_once().await;

@@ -1,4 +1,4 @@
-//! An outbox whichever database it is in.
+//! An outbox on any supported database.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -27,13 +27,13 @@ use crate::{
     store::BEFORE_THE_SQL,
 };
 
-/// Between two purges, at the least and at the most.
+/// The minimum and maximum time between purges.
 const PURGES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
 /// How long the start waits for a connection that it can do without.
 const CONNECT_AHEAD: Duration = Duration::from_secs(1);
 
-/// Where an outbox is.
+/// An outbox's database and table.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) name: String,
@@ -42,7 +42,7 @@ pub(super) struct Source {
     pub(super) order: Option<Order>,
 }
 
-/// Gives each outbox a name of its own, for the log and for health.
+/// Assigns unique outbox names for the log and for health.
 #[derive(Debug, Default)]
 pub(super) struct Names(HashMap<String, u32>);
 
@@ -58,7 +58,7 @@ impl Names {
     }
 }
 
-/// An outbox that was looked at.
+/// An opened outbox.
 #[derive(Debug)]
 pub(super) struct Outbox {
     name: String,
@@ -85,7 +85,7 @@ macro_rules! on_store {
 }
 
 impl Outbox {
-    /// Connects and looks at the table. With `wait`, a database that cannot be reached is no failure.
+    /// Connects and checks the table. With `wait`, an unreachable database is not a failure.
     pub(super) async fn open(
         source: Source,
         settings: &RelaySettings,
@@ -147,7 +147,7 @@ impl Outbox {
         &self.name
     }
 
-    /// A relay from it, not started.
+    /// Configures a relay without starting it.
     pub(super) fn relay(
         &self,
         client: &Client,
@@ -170,7 +170,7 @@ impl Outbox {
         }
         let (name, log) = (self.name.clone(), log.clone());
         relay.on_error(move |error| {
-            // A pass that failed is a state, which is said once.
+            // A failed batch changes the relay's state, which is logged separately.
             if error.message_id().is_some() && error.exchange().is_some() {
                 log.record_failed(&name, error);
             }
@@ -190,17 +190,17 @@ impl Outbox {
         on_store!(&self.store, it => Ok((it.inspect(Some(order)).await?, it.counts().await?)))
     }
 
-    /// How many records have not gone out.
+    /// The number of unpublished records.
     pub(super) async fn pending(&self) -> Result<u64> {
         Ok(on_store!(&self.store, it => it.pending_count().await)?)
     }
 
-    /// Removes what went out so long ago.
+    /// Deletes records published longer ago than `age`.
     pub(super) async fn purge(&self, age: Duration, log: &Log) -> Result {
         Ok(purge(&self.store, &self.name, age, log).await?)
     }
 
-    /// Purges again and again.
+    /// Purges periodically.
     pub(super) fn purging(
         &self,
         age: Duration,
@@ -218,7 +218,7 @@ impl Outbox {
         }
     }
 
-    /// Ends its connections in order.
+    /// Closes the pool.
     pub(super) async fn close(self) {
         on_database!(self.database, pool => pool.close().await);
     }
@@ -266,7 +266,7 @@ async fn purge(store: &Store, name: &str, age: Duration, log: &Log) -> acemq::Re
     Ok(())
 }
 
-/// Says each change of a relay's state, until it is aborted.
+/// Logs each change of a relay's state until the task is aborted.
 pub(super) async fn follow(name: String, mut states: watch::Receiver<RelayState>, log: Log) {
     loop {
         let state = states.borrow_and_update().clone();

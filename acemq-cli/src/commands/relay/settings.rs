@@ -1,4 +1,4 @@
-//! What a relay is told by flags, by the environment and by the file of settings, in this order.
+//! The relay's settings. Flags override the environment, which overrides the config file.
 
 use std::{net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{
     secret::Secret,
 };
 
-// How it works. What is not set has the library's defaults.
+// Unset values use the library's defaults.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Relay")]
 pub(crate) struct RelaySettings {
@@ -74,7 +74,7 @@ impl From<Order> for RelayOrder {
     }
 }
 
-/// The part `[relay]` of the file of settings.
+/// The `[relay]` section of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct RelayConfig {
@@ -102,11 +102,11 @@ pub(crate) struct RelayConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct OutboxConfig {
-    /// How it is called in the log and in health; by default as its table.
+    /// The name in the log and in health. Defaults to the table's.
     pub(crate) name: Option<String>,
     pub(crate) database: Option<Secret>,
     pub(crate) database_file: Option<PathBuf>,
-    /// The environment variable with the address.
+    /// The environment variable that holds the URL.
     pub(crate) database_env: Option<String>,
     pub(crate) table: Option<TableName>,
     pub(crate) order: Option<Order>,
@@ -141,7 +141,7 @@ impl std::fmt::Display for TableName {
 }
 
 impl RelaySettings {
-    /// With what the file says where neither a flag nor the environment does.
+    /// Fills unset values from the config file.
     pub(crate) fn or(self, config: &Config) -> Self {
         let file = &config.relay;
         Self {
@@ -159,7 +159,7 @@ impl RelaySettings {
 }
 
 impl OutboxConfig {
-    /// Where its database is, if it says so.
+    /// The database URL, if one is configured.
     pub(crate) fn address(&self) -> Result<Option<Secret>> {
         match (&self.database, &self.database_file, &self.database_env) {
             (None, None, None) => Ok(None),

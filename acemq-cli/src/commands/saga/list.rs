@@ -1,4 +1,4 @@
-//! `acemq saga list`: the instances that need a person, and those that go on.
+//! `acemq saga list`: unresolved and running instances.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -51,7 +51,7 @@ impl List {
         store: &Store<'_>,
     ) -> Result {
         let limit = self.limit.get();
-        // One more tells whether there are more.
+        // The extra row shows whether the list is truncated.
         let filter = SagaFilter::new().limit(limit.saturating_add(1));
         let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
         let mut found = Vec::new();

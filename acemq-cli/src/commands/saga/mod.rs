@@ -74,7 +74,7 @@ impl Action {
     }
 }
 
-// Which instance it is.
+// Identifies an instance.
 #[derive(Args, Debug)]
 struct InstanceArguments {
     /// Instance as SAGA/ID, which is also the correlation id of its messages

@@ -104,7 +104,7 @@ impl Resolve {
         output.line(format!("{done}; {} is {}", name(&now), now.status))
     }
 
-    /// The step that is meant.
+    /// The step to resolve.
     fn step<'a>(&self, instance: &'a SagaInstance) -> Result<&'a SagaStep> {
         if let Some(fault) = &instance.fault {
             return Err(Failure::new(Exit::Failed, fault));

@@ -15,7 +15,7 @@ use crate::{
     store::{Store, counted},
 };
 
-/// An instance that has been due for so long has no worker, or too few.
+/// An instance that has been due for this long has no worker, or too few.
 const OVERDUE: Duration = Duration::from_secs(60);
 
 /// Show an instance's input, step outputs and failures
@@ -90,7 +90,7 @@ fn when(at: SystemTime) -> String {
     }
 }
 
-/// What did not go smoothly with a step.
+/// A step's retries and failures.
 fn history(step: &SagaStep) -> String {
     let parts = [
         trouble("action", &step.attempts),

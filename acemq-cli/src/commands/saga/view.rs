@@ -1,4 +1,4 @@
-//! What is said about an instance, to people and to programs.
+//! Formatting an instance as text and JSON.
 
 use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus, StepAttempts};
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde_json::{Value, json, value::RawValue};
 
 use crate::output::{size, timestamp};
 
-/// How many bytes of an input, an output or a reason people are shown.
+/// The most bytes of an input, output or reason in text output.
 const SHOWN: usize = 1_000;
 
 /// `SAGA/ID`.
@@ -14,7 +14,7 @@ pub(crate) fn name(instance: &SagaInstance) -> String {
     format!("{}/{}", instance.saga, instance.id)
 }
 
-/// A text, cut short where it is long.
+/// Truncates a long text.
 pub(super) fn shortened(text: &str) -> String {
     match text.floor_char_boundary(SHOWN) {
         cut if cut < text.len() => format!("{}… ({}; see --json)", &text[..cut], size(text.len())),
@@ -42,7 +42,7 @@ pub(crate) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
     }
 }
 
-/// An instance in JSON. What it was given and what its steps made are passed on as they were written.
+/// An instance in JSON. Its input and its steps' outputs are passed through unchanged.
 #[derive(Serialize)]
 pub(super) struct InstanceView<'a> {
     saga: &'a str,

@@ -1,4 +1,4 @@
-//! A topology as a file says it, in TOML, YAML or RabbitMQ's definitions format.
+//! Topology files in TOML, YAML or RabbitMQ's definitions format.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     output::Output,
 };
 
-/// A file of a topology.
+/// A TOML or YAML topology file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct TopologyFile {
@@ -112,18 +112,18 @@ enum OverflowName {
     RejectPublishDlx,
 }
 
-/// The waits between the attempts, which are part of the topology where they are in the broker.
+/// A retry policy, whose delay queues are part of the topology.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct RetriesEntry {
     attempts: u32,
-    /// All waits the same.
+    /// A fixed delay.
     #[serde(default, deserialize_with = "duration")]
     delay: Option<Duration>,
-    /// Or growing, from this …
+    /// The first delay of exponential backoff.
     #[serde(default, deserialize_with = "duration")]
     initial: Option<Duration>,
-    /// … up to this.
+    /// The longest delay of exponential backoff.
     #[serde(default, deserialize_with = "duration")]
     max: Option<Duration>,
     multiplier: Option<f64>,
@@ -143,7 +143,7 @@ struct BindingEntry {
     r#match: Option<Match>,
     #[serde(default)]
     headers: Arguments,
-    /// Headers that have to be there, whatever they hold.
+    /// Headers that must be present, with any value.
     #[serde(default)]
     present: Vec<String>,
 }
@@ -173,13 +173,13 @@ impl<'de> Deserialize<'de> for Arguments {
     }
 }
 
-/// What a file holds. Definitions may cover several virtual hosts, so they need the connection.
+/// A parsed file. Definitions may cover several virtual hosts, so they need the connection.
 pub(super) enum Contents {
     Topology(Topology),
     Definitions(Definitions),
 }
 
-/// Reads a file, whose name says its format.
+/// Reads a file in the format of its extension.
 pub(super) fn read(file: &Path) -> Result<Contents> {
     let extension = file.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
     let parse: fn(&str) -> std::result::Result<_, String> = match &*extension.to_ascii_lowercase() {

@@ -1,4 +1,4 @@
-//! `acemq topology`: a topology in a file against a broker.
+//! `acemq topology`: comparing a topology file with a broker.
 
 mod definitions;
 mod file;

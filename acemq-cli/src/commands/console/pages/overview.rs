@@ -1,4 +1,4 @@
-//! The first page: what is wrong, and how much is waiting.
+//! The overview page: findings and backlogs.
 
 use std::cmp::Reverse;
 

@@ -70,7 +70,7 @@ pub(super) fn no_database() -> Markup {
     empty("No database", "Set ACEMQ_DATABASE_URL and start the console again.")
 }
 
-/// A POST form. What it acts on is in `action`, where any character survives.
+/// A POST form. Its subject is in the `action` URL, where any character survives.
 pub(super) fn post(app: &App, action: &str, content: Markup) -> Markup {
     html! {
         form method="post" action=(action) {
@@ -90,7 +90,7 @@ pub(super) fn field(name: &str, value: Option<impl maud::Render>) -> Markup {
     html! { @if let Some(value) = value { div { dt { (name) } dd { (value) } } } }
 }
 
-/// Preformatted text, which says so if it is cut.
+/// Preformatted text, with a note if it is truncated.
 pub(super) fn block(text: &str) -> Markup {
     html! {
         pre tabindex="0" { code { (cut(text, LARGEST)) } }

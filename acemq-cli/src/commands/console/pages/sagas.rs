@@ -62,7 +62,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
     if app.stores.is_some() {
         let stores = app.stores()?;
         for table in stores.saga_tables() {
-            // One more tells whether there are more.
+            // The extra row shows whether the list is truncated.
             let found = stores.instances(&table, wanted, LISTED + 1).await;
             sections.push((table, found));
         }
