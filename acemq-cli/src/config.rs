@@ -1,5 +1,7 @@
 //! The config file.
 
+pub(crate) mod relay;
+
 use std::{
     env, io,
     path::{Path, PathBuf},
@@ -8,8 +10,8 @@ use std::{
 use acemq::text_file;
 use serde::Deserialize;
 
+use self::relay::RelayConfig;
 use crate::{
-    commands::RelayConfig,
     failure::{Failure, Result},
     input,
     secret::Secret,
@@ -70,7 +72,7 @@ impl Config {
         })?;
         input::parse_toml(&text).map_err(|why| {
             Failure::usage(format!("read config file {path}, {why}"))
-                .help("the settings are listed in docs/reference/cli.md")
+                .help("the settings are url, url-file, database, database-file, [tls] and [relay]")
         })
     }
 }

@@ -16,13 +16,13 @@ use tokio::time::sleep;
 use crate::{
     context::Context,
     exit::Exit,
-    failure::{Failure, Result},
+    failure::{Failure, Result, is_disconnect},
     secret::Secret,
 };
 
 const URL: &str = "ACEMQ_DATABASE_URL";
 /// The variable that many frameworks use.
-const USUAL_URL: &str = "DATABASE_URL";
+const FALLBACK_URL: &str = "DATABASE_URL";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a pool may take to open before a probe finds out why.
 const PROBE_AFTER: Duration = Duration::from_millis(250);
@@ -142,7 +142,7 @@ impl DatabaseArguments {
         if let Some(file) = &self.database_file {
             return Secret::read_url(file);
         }
-        if let Some(url) = Secret::environment(URL).or_else(|| Secret::environment(USUAL_URL)) {
+        if let Some(url) = Secret::environment(URL).or_else(|| Secret::environment(FALLBACK_URL)) {
             return Ok(url);
         }
         let config = &context.config;
@@ -241,25 +241,6 @@ fn pool_options<DB: sqlx::Database>() -> PoolOptions<DB> {
     PoolOptions::new().max_connections(CONNECTIONS).acquire_timeout(CONNECT_TIMEOUT)
 }
 
-/// Whether a store failed because its server was unreachable or closed the connection.
-pub(crate) fn is_lost(error: &acemq::Error) -> bool {
-    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        // A command has its pool to itself, which times out only when it cannot connect.
-        Some(sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::PoolTimedOut) => true,
-        Some(sqlx::Error::Database(refusal)) => is_going_away(&**refusal),
-        _ => false,
-    }
-}
-
-fn is_going_away(refusal: &dyn DatabaseError) -> bool {
-    match refusal.try_downcast_ref::<MySqlDatabaseError>() {
-        // ER_SERVER_SHUTDOWN, ER_CONNECTION_KILLED
-        Some(refusal) => matches!(refusal.number(), 1053 | 1927),
-        // connection_failure, admin_shutdown, crash_shutdown, cannot_connect_now
-        None => matches!(refusal.code().as_deref(), Some("08006" | "57P01" | "57P02" | "57P03")),
-    }
-}
-
 fn is_locked_out(refusal: &dyn DatabaseError) -> bool {
     // ER_HOST_NOT_PRIVILEGED, an expired password (twice), a locked account (MySQL, MariaDB), and a
     // disabled login plugin, which MySQL 8.4 also reports for some unknown users
@@ -283,7 +264,7 @@ fn unopened(error: sqlx::Error) -> Failure {
             Exit::Refused,
             "check that the user exists, is not locked or expired, and may use this host",
         ),
-        sqlx::Error::Database(refusal) if !is_going_away(&**refusal) => {
+        sqlx::Error::Database(refusal) if !is_disconnect(&**refusal) => {
             match refusal.code().as_deref() {
                 // The classes and codes of SQLSTATE; MariaDB gives its own number in the text.
                 Some(code) if code.starts_with("28") => {

@@ -3,13 +3,9 @@
 use std::{error::Error as _, io};
 
 use acemq::ErrorKind;
-use serde_json::json;
+use sqlx::{error::DatabaseError, mysql::MySqlDatabaseError};
 
-use crate::{
-    database,
-    exit::Exit,
-    output::{Line, Output},
-};
+use crate::exit::Exit;
 
 /// The result of a command.
 pub(crate) type Result<T = ()> = std::result::Result<T, Failure>;
@@ -39,7 +35,7 @@ impl Failure {
     }
 
     /// Standard output was closed, as by `acemq … | head -1`. Exits silently with 0.
-    pub(crate) fn nobody_reads() -> Self {
+    pub(crate) fn broken_pipe() -> Self {
         Self { exit: Exit::Done, text: None, causes: Vec::new(), help: None }
     }
 
@@ -82,31 +78,16 @@ impl Failure {
         self.help.as_deref()
     }
 
-    pub(crate) fn exit(&self) -> Exit {
-        self.exit
+    pub(crate) fn causes(&self) -> &[String] {
+        &self.causes
     }
 
-    /// Prints it on standard error.
-    pub(crate) fn print(&self, output: &Output) {
-        let Some(text) = &self.text else { return };
-        if output.is_json() {
-            let error = json!({ "error": {
-                "exit_code": self.exit.code(),
-                "kind": self.exit.name(),
-                "message": text,
-                "causes": self.causes,
-                "help": self.help,
-            }});
-            output.complain_json(&error);
-            return;
-        }
-        output.complain(&Line::new().bad("error: ").text(text));
-        for cause in &self.causes {
-            output.complain(&Line::new().faint("  because ").text(cause));
-        }
-        if let Some(help) = &self.help {
-            output.complain(&Line::new().good("  help: ").text(help));
-        }
+    pub(crate) fn is_silent(&self) -> bool {
+        self.text.is_none()
+    }
+
+    pub(crate) fn exit(&self) -> Exit {
+        self.exit
     }
 }
 
@@ -136,7 +117,7 @@ impl From<acemq::Error> for Failure {
             }
             next = cause.source();
         }
-        if database::is_lost(&error) {
+        if is_lost(&error) {
             return failure.exit_as(Exit::Unreachable).help(
                 "check that the database is running, and run it again; a change that was sent may \
                  have taken effect",
@@ -152,9 +133,28 @@ impl From<acemq::Error> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::nobody_reads(),
+            io::ErrorKind::BrokenPipe => Self::broken_pipe(),
             _ => Self::new(Exit::Failed, error.to_string()),
         }
+    }
+}
+
+/// Whether a store failed because its server was unreachable or closed the connection.
+pub(crate) fn is_lost(error: &acemq::Error) -> bool {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // A command has its pool to itself, which times out only when it cannot connect.
+        Some(sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::PoolTimedOut) => true,
+        Some(sqlx::Error::Database(refusal)) => is_disconnect(&**refusal),
+        _ => false,
+    }
+}
+
+pub(crate) fn is_disconnect(refusal: &dyn DatabaseError) -> bool {
+    match refusal.try_downcast_ref::<MySqlDatabaseError>() {
+        // ER_SERVER_SHUTDOWN, ER_CONNECTION_KILLED
+        Some(refusal) => matches!(refusal.number(), 1053 | 1927),
+        // connection_failure, admin_shutdown, crash_shutdown, cannot_connect_now
+        None => matches!(refusal.code().as_deref(), Some("08006" | "57P01" | "57P02" | "57P03")),
     }
 }
 

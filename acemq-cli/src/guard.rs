@@ -14,7 +14,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     management::ManagementArguments,
-    store::counted,
+    output::counted,
 };
 
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
@@ -24,7 +24,7 @@ const LOWEST_SAFE_LIMIT: u32 = 10;
 pub(crate) struct Guard<'a> {
     mq: &'a Client,
     broker: &'a BrokerArguments,
-    interface: &'a ManagementArguments,
+    management_arguments: &'a ManagementArguments,
     /// Whether the user accepts the loss.
     force: bool,
     context: &'a Context,
@@ -37,12 +37,12 @@ impl<'a> Guard<'a> {
     pub(crate) fn new(
         mq: &'a Client,
         broker: &'a BrokerArguments,
-        interface: &'a ManagementArguments,
+        management_arguments: &'a ManagementArguments,
         force: bool,
         context: &'a Context,
     ) -> Self {
         let (management, totals) = (OnceCell::new(), OnceCell::new());
-        Self { mq, broker, interface, force, context, management, totals }
+        Self { mq, broker, management_arguments, force, context, management, totals }
     }
 
     /// Fails if another reader may hold messages of the queue. The library checks for consumers
@@ -116,7 +116,7 @@ impl<'a> Guard<'a> {
         let hazard = self.mq.peek(queue).hazard().await?;
         let is_in_doubt = match hazard {
             // AMQP reveals auto-delete only to a user who may configure the queue.
-            None => self.interface.is_named(),
+            None => self.management_arguments.is_named(),
             Some(PeekHazard::Quorum) => !self.force,
             Some(hazard) => hazard == PeekHazard::UnknownType,
         };
@@ -134,7 +134,7 @@ impl<'a> Guard<'a> {
 
     pub(crate) async fn management(&self) -> &Result<Management> {
         self.management
-            .get_or_init(|| self.interface.reach(self.broker, self.mq, self.context))
+            .get_or_init(|| self.management_arguments.reach(self.broker, self.mq, self.context))
             .await
     }
 

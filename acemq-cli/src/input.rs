@@ -94,7 +94,7 @@ pub(crate) async fn body(
         return Ok((body.into(), content_type));
     }
     let file = files_or_standard_input(Vec::from_iter(file))?.remove(0);
-    aside(move || read_body(&file, content_type.as_deref())).await
+    blocking(move || read_body(&file, content_type.as_deref())).await
 }
 
 /// Fails if consumers could not decode a JSON, TOML, XML or YAML body.
@@ -134,7 +134,7 @@ pub(crate) fn json_fault(error: &serde_json::Error, indent: usize) -> String {
 }
 
 /// Reads on a blocking thread, so that Ctrl-C works while standard input is awaited.
-pub(crate) async fn aside<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(read).await.map_err(io::Error::from)?

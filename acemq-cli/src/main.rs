@@ -88,7 +88,7 @@ fn main() -> ExitCode {
             }
             if env::args_os().any(|argument| argument == "--json") {
                 let failure = Failure::usage(error.to_string().trim_end());
-                return ended(&Err(failure.help("see --help")), &Output::for_programs());
+                return ended(&Err(failure.help("see --help")), &Output::json_only());
             }
             // It quotes arguments, and on a terminal it would pass their control characters on.
             if env::args_os().any(|argument| argument.to_string_lossy().contains(escape::acts)) {
@@ -139,7 +139,7 @@ fn ended(result: &Result, output: &Output) -> ExitCode {
     match result {
         Ok(()) => Exit::Done.into(),
         Err(failure) => {
-            failure.print(output);
+            output.failure(failure);
             failure.exit().into()
         }
     }

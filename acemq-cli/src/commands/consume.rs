@@ -29,7 +29,7 @@ use crate::{
 /// The idle time after which the queue is checked for being empty.
 const QUIET: Duration = Duration::from_millis(200);
 /// The default of --count with --peek.
-const LOOKED_AT: u64 = 100;
+const PEEK_LIMIT: u64 = 100;
 
 /// Consume messages from a queue and print them
 ///
@@ -117,7 +117,7 @@ impl Consume {
     }
 
     async fn peek(&self, mq: &Client, context: &Context) -> Result {
-        let limit = self.count.unwrap_or(LOOKED_AT);
+        let limit = self.count.unwrap_or(PEEK_LIMIT);
         let mut messages = Vec::new();
         let queue = mq.inspect_queue(&self.queue).await?;
         let is_shared = queue.as_ref().is_some_and(|queue| queue.consumers > 0);
@@ -161,7 +161,7 @@ impl Consume {
             .declare(false)
             // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
             .crash_limit(u32::MAX)
-            .start(move |message| hand_over(message, sender.clone()))
+            .start(move |message| send_to_printer(message, sender.clone()))
             .await?;
         let mut printed = 0;
         // A failure drops the consumer, which requeues the unprinted message.
@@ -270,7 +270,7 @@ async fn until(deadline: Option<Instant>) {
 }
 
 /// Waits until the message is printed. Otherwise it stays unsettled, and is requeued on close.
-async fn hand_over(
+async fn send_to_printer(
     message: Message<Bytes>,
     arrivals: mpsc::Sender<Arrival>,
 ) -> std::result::Result<(), HandlerError> {

@@ -8,8 +8,8 @@ use crate::{
     context::Context,
     database::{at_table, on_database},
     failure::Result,
-    output::Table,
-    store::{Change, Migration, Store, StoreArguments, counted},
+    output::{Table, counted},
+    store::{Change, Migration, Store, StoreArguments},
 };
 
 const PURGED: Change = Change { done: "purged", noun: "key" };
@@ -64,9 +64,9 @@ enum Action {
 impl Action {
     async fn run(self, keys: &SqlIdempotency<impl SqlDatabase>, store: &Store<'_>) -> Result {
         match self {
-            Self::Status => print(store.ask(keys.counts()).await?, store),
+            Self::Status => print(store.bounded_call(keys.counts()).await?, store),
             Self::Purge => {
-                let counts = store.ask(keys.counts()).await?;
+                let counts = store.bounded_call(keys.counts()).await?;
                 let old = counts.expired + counts.abandoned;
                 let purging = store
                     .in_batches(PURGED, old, async |report| keys.purge_expired_with(report).await);

@@ -21,7 +21,6 @@ mod saga;
 mod schemas;
 mod topology;
 
-pub(crate) use self::relay::RelayConfig;
 use crate::{context::Context, failure::Result};
 
 macro_rules! commands {

@@ -99,9 +99,9 @@ impl Action {
         store: &Store<'_>,
     ) -> Result {
         match self {
-            Self::List { subject: None } => list(store.ask(registry.all()).await?, store),
+            Self::List { subject: None } => list(store.bounded_call(registry.all()).await?, store),
             Self::List { subject: Some(subject) } => {
-                let versions = store.ask(registry.versions(&subject)).await?;
+                let versions = store.bounded_call(registry.versions(&subject)).await?;
                 if versions.is_empty() {
                     return Err(unknown(&subject, store));
                 }
@@ -109,8 +109,8 @@ impl Action {
             }
             Self::Show { which } => {
                 let found = match which.parse().ok().and_then(SchemaId::new) {
-                    Some(id) => store.ask(registry.by_id(id)).await?,
-                    None => store.ask(registry.latest(&which)).await?,
+                    Some(id) => store.bounded_call(registry.by_id(id)).await?,
+                    None => store.bounded_call(registry.latest(&which)).await?,
                 };
                 show(&found.ok_or_else(|| unknown(&which, store))?, store)
             }
@@ -127,13 +127,13 @@ impl Register {
     async fn run(self, registry: &impl SchemaRegistry, store: &Store<'_>) -> Result {
         let format = self.format()?;
         let file = self.file.clone();
-        let text = input::aside(move || input::read_text(&file)).await?;
+        let text = input::blocking(move || input::read_text(&file)).await?;
         let definition = definition(&format, &text).map_err(|fault| {
             Failure::usage(format!("register {}: {fault}", self.file.display()))
         })?;
-        let before = store.ask(registry.versions(&self.subject)).await?;
-        let id = store.ask(registry.register(&self.subject, &format, definition)).await?;
-        let schema = store.ask(registry.by_id(id)).await?;
+        let before = store.bounded_call(registry.versions(&self.subject)).await?;
+        let id = store.bounded_call(registry.register(&self.subject, &format, definition)).await?;
+        let schema = store.bounded_call(registry.by_id(id)).await?;
         let schema = schema.ok_or_else(|| unknown(&id.to_string(), store))?;
         let output = store.output();
         if schema.subject != self.subject {

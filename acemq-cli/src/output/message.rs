@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{Body, Line, Output, timestamp};
+use super::{Body, Line, Output, counted, timestamp};
 use crate::failure::Result;
 
 /// The column in which field values start.
@@ -160,7 +160,7 @@ impl MessageView<'_> {
         let replayed = envelope.replayed();
         let replays = (replayed.count > 0).then(|| {
             let from = replayed.from.as_deref().unwrap_or("an unknown queue");
-            format!("{}, last from {from}", crate::store::counted(replayed.count, "time"))
+            format!("{}, last from {from}", counted(replayed.count, "time"))
         });
         let exchange =
             if self.original_exchange.is_empty() { "(default)" } else { self.original_exchange };

@@ -30,7 +30,7 @@ pub(crate) use self::{
 };
 
 /// The minimum width of a readable table.
-const NARROWEST: usize = 20;
+const MIN_WIDTH: usize = 20;
 
 // The global output flags.
 #[derive(Args, Debug)]
@@ -93,12 +93,12 @@ impl Output {
             colours: coloured(terminal),
             error_terminal,
             error_colours: coloured(error_terminal),
-            width: columns.or_else(measured).map(|width: usize| width.max(NARROWEST)),
+            width: columns.or_else(measured).map(|width: usize| width.max(MIN_WIDTH)),
         }
     }
 
     /// JSON output, for errors in the arguments themselves.
-    pub(crate) fn for_programs() -> Self {
+    pub(crate) fn json_only() -> Self {
         Self::new(&OutputArguments { json: true, quiet: false, color: Colours::Never })
     }
 
@@ -152,7 +152,7 @@ impl Output {
     /// Prints a note on standard error, except with --json or --quiet.
     pub(crate) fn note(&self, line: impl Into<Line>) {
         if !self.quiet && !self.json {
-            self.complain(&line.into());
+            self.eprint(&line.into());
         }
     }
 
@@ -160,8 +160,31 @@ impl Output {
     pub(crate) fn warn(&self, text: impl AsRef<str>) {
         match (self.quiet, self.json) {
             (true, _) => {}
-            (_, true) => self.complain_json(&serde_json::json!({ "warning": text.as_ref() })),
-            _ => self.complain(&Line::new().doubtful("warning: ").text(text)),
+            (_, true) => self.eprint_json(&serde_json::json!({ "warning": text.as_ref() })),
+            _ => self.eprint(&Line::new().doubtful("warning: ").text(text)),
+        }
+    }
+
+    /// Prints a failure on standard error.
+    pub(crate) fn failure(&self, failure: &Failure) {
+        if failure.is_silent() {
+            return;
+        }
+        if self.json {
+            return self.eprint_json(&serde_json::json!({ "error": {
+                "exit_code": failure.exit().code(),
+                "kind": failure.exit().name(),
+                "message": failure.text(),
+                "causes": failure.causes(),
+                "help": failure.advice(),
+            }}));
+        }
+        self.eprint(&Line::new().bad("error: ").text(failure.text()));
+        for cause in failure.causes() {
+            self.eprint(&Line::new().faint("  because ").text(cause));
+        }
+        if let Some(help) = failure.advice() {
+            self.eprint(&Line::new().good("  help: ").text(help));
         }
     }
 
@@ -171,11 +194,11 @@ impl Output {
     }
 
     /// Prints a line on standard error, ignoring a closed pipe.
-    pub(crate) fn complain(&self, line: &Line) {
+    pub(crate) fn eprint(&self, line: &Line) {
         writeln!(io::stderr(), "{}", line.render(self.error_colours)).ok();
     }
 
-    pub(crate) fn complain_json(&self, value: &serde_json::Value) {
+    pub(crate) fn eprint_json(&self, value: &serde_json::Value) {
         writeln!(io::stderr(), "{}", escape::json(&value.to_string())).ok();
     }
 
@@ -188,4 +211,9 @@ impl Output {
         // Flush each line, because the reader of a pipe may be waiting for it.
         stdout.flush().map_err(Failure::from)
     }
+}
+
+/// `1 record`, `2 records`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

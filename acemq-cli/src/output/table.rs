@@ -8,7 +8,7 @@ use super::escape;
 /// Between two columns.
 const GAP: usize = 2;
 /// A table is not squeezed into columns narrower than this on average: it becomes a list.
-const NARROWEST: usize = 14;
+const MIN_WIDTH: usize = 14;
 
 /// Rows under headings.
 ///
@@ -80,8 +80,8 @@ impl Table {
         let columns = self.headings.len();
         let natural: usize = (0..columns).map(|column| self.width_of(column) + GAP).sum();
         let least = match self.form {
-            Form::Plain => columns * NARROWEST,
-            Form::Keyed => self.width_of(0) + GAP + (columns - 1) * NARROWEST,
+            Form::Plain => columns * MIN_WIDTH,
+            Form::Keyed => self.width_of(0) + GAP + (columns - 1) * MIN_WIDTH,
             Form::Fields => return self.as_list(width.unwrap_or(usize::MAX)),
         };
         match width {

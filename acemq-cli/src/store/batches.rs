@@ -5,8 +5,11 @@ use std::pin::pin;
 use serde_json::json;
 use tokio::{sync::watch, time::timeout};
 
-use super::{Store, counted};
-use crate::failure::{Failure, Result, ignore_broken_pipe};
+use super::Store;
+use crate::{
+    failure::{Failure, Result, ignore_broken_pipe},
+    output::counted,
+};
 
 /// The verb and noun that describe a change.
 #[derive(Clone, Copy, Debug)]

@@ -67,7 +67,7 @@ impl Migration {
     ) -> Result {
         let output = store.output();
         if self.apply {
-            store.ask(create).await?;
+            store.bounded_call(create).await?;
         }
         if output.is_json() {
             output.object(&json!({ "statements": statements, "applied": self.apply }))

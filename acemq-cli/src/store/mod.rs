@@ -105,7 +105,10 @@ impl Store<'_> {
     }
 
     /// Bounds a database call by `--timeout`.
-    pub(crate) async fn ask<T>(&self, answer: impl Future<Output = acemq::Result<T>>) -> Result<T> {
+    pub(crate) async fn bounded_call<T>(
+        &self,
+        answer: impl Future<Output = acemq::Result<T>>,
+    ) -> Result<T> {
         let answer = timeout(self.timeout, answer).await.map_err(|_elapsed| self.timed_out())?;
         answer.map_err(|error| self.explain(error))
     }
@@ -155,11 +158,6 @@ impl Store<'_> {
 pub(crate) fn unconfirmed(would: &str) -> Failure {
     Failure::usage(format!("this would {would}, which cannot be undone; nothing was changed"))
         .help("run it again with --yes")
-}
-
-/// `1 record`, `2 records`.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// How long ago a time of the database was, by this machine's clock.

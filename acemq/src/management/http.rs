@@ -49,12 +49,12 @@ pub(super) enum Answer<T> {
 impl<T> Answer<T> {
     /// # Errors
     /// `NotFound`.
-    pub(super) fn found(self, doing: &str, http: &Http) -> Result<T> {
+    pub(super) fn found(self, operation: &str, http: &Http) -> Result<T> {
         match self {
             Self::Found(it) => Ok(it),
             Self::Missing | Self::OutOfRange => Err(http.error(
                 ErrorKind::NotFound,
-                doing,
+                operation,
                 "no such virtual host, or it has not started yet",
             )),
         }
@@ -87,69 +87,76 @@ impl Http {
     /// Reads a resource that must exist.
     pub(super) async fn get<T: DeserializeOwned>(
         &self,
-        doing: &str,
+        operation: &str,
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<T> {
-        self.ask(doing, path, query).await?.found(doing, self)
+        self.request(operation, path, query).await?.found(operation, self)
     }
 
     /// Reads a resource that may be missing.
     pub(super) async fn find<T: DeserializeOwned>(
         &self,
-        doing: &str,
+        operation: &str,
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<Option<T>> {
-        Ok(match self.ask(doing, path, query).await? {
+        Ok(match self.request(operation, path, query).await? {
             Answer::Found(it) => Some(it),
             Answer::Missing | Answer::OutOfRange => None,
         })
     }
 
     /// Sends a request within the timeout.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(super) async fn request<T: DeserializeOwned>(
         &self,
-        doing: &str,
+        operation: &str,
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<Answer<T>> {
-        let url = self.url(doing, path, query)?;
-        let (status, is_json, body) = self.in_time(doing, self.read(doing, url)).await?;
+        let url = self.url(operation, path, query)?;
+        let (status, is_json, body) =
+            self.with_timeout(operation, self.read(operation, url)).await?;
         match status.as_u16() {
             200..=299 => match serde_json::from_slice(&body) {
                 Ok(it) => Ok(Answer::Found(it)),
                 Err(error) if is_json && !error.is_syntax() => {
                     let why = format!("unexpected response format: {error}");
-                    Err(self.error(ErrorKind::Decode, doing, &why).with_quoted_source(error))
+                    Err(self.error(ErrorKind::Decode, operation, &why).with_quoted_source(error))
                 }
-                Err(_) => Err(self.foreign(doing, status)),
+                Err(_) => Err(self.foreign(operation, status)),
             },
             404 if is_json => Ok(Answer::Missing),
-            400 if Complaint::of(&body).error == "page_out_of_range" => Ok(Answer::OutOfRange),
-            _ => Err(self.refused(doing, status, &Complaint::of(&body))),
+            400 if ErrorBody::of(&body).error == "page_out_of_range" => Ok(Answer::OutOfRange),
+            _ => Err(self.refused(operation, status, &ErrorBody::of(&body))),
         }
     }
 
     /// The `Date` header of the response, whatever its status.
-    pub(super) async fn date(&self, doing: &str, path: &[&str]) -> Result<Option<SystemTime>> {
-        let response = self.in_time(doing, self.send(doing, self.url(doing, path, &[])?)).await?;
+    pub(super) async fn date(&self, operation: &str, path: &[&str]) -> Result<Option<SystemTime>> {
+        let response = self
+            .with_timeout(operation, self.send(operation, self.url(operation, path, &[])?))
+            .await?;
         let date = response.headers().get(DATE).and_then(|date| date.to_str().ok());
         Ok(date.and_then(|date| OffsetDateTime::parse(date, &Rfc2822).ok()).map(SystemTime::from))
     }
 
-    async fn in_time<T>(&self, doing: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_timeout<T>(
+        &self,
+        operation: &str,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         tokio::time::timeout(self.timeout, work).await.unwrap_or_else(|_| {
             let why = format!("no response within {:?}", self.timeout);
-            Err(self.error(ErrorKind::Timeout, doing, &why))
+            Err(self.error(ErrorKind::Timeout, operation, &why))
         })
     }
 
-    fn url(&self, doing: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url> {
+    fn url(&self, operation: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url> {
         // These are relative path segments, even if percent-encoded.
         if let Some(name) = path.iter().find(|part| matches!(**part, "." | "..")) {
             let why = format!("the name {name:?} cannot be used in a URL");
-            return Err(self.error(ErrorKind::Unsupported, doing, &why));
+            return Err(self.error(ErrorKind::Unsupported, operation, &why));
         }
         let mut url = self.base.clone();
         let mut text = format!("{}/api", url.path().trim_end_matches('/'));
@@ -164,20 +171,22 @@ impl Http {
         Ok(url)
     }
 
-    async fn send(&self, doing: &str, url: Url) -> Result<Response> {
+    async fn send(&self, operation: &str, url: Url) -> Result<Response> {
         let user = self.login.user().unwrap_or_default();
         let request = self.client.get(url).basic_auth(user, Some(self.login.password()));
-        request.send().await.map_err(|error| self.failed(doing, error))
+        request.send().await.map_err(|error| self.failed(operation, error))
     }
 
-    async fn read(&self, doing: &str, url: Url) -> Result<(StatusCode, bool, Vec<u8>)> {
-        let mut response = self.send(doing, url).await?;
+    async fn read(&self, operation: &str, url: Url) -> Result<(StatusCode, bool, Vec<u8>)> {
+        let mut response = self.send(operation, url).await?;
         let (status, is_json) = (response.status(), is_json(&response));
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.failed(doing, error))? {
+        while let Some(chunk) =
+            response.chunk().await.map_err(|error| self.failed(operation, error))?
+        {
             if body.len() + chunk.len() > LARGEST {
                 let why = format!("the response is larger than {LARGEST} bytes");
-                return Err(self.error(ErrorKind::TooLarge, doing, &why));
+                return Err(self.error(ErrorKind::TooLarge, operation, &why));
             }
             body.extend_from_slice(&chunk);
         }
@@ -185,12 +194,12 @@ impl Http {
     }
 
     /// The error for an unsuccessful status.
-    fn refused(&self, doing: &str, status: StatusCode, complaint: &Complaint) -> Error {
-        let reason = complaint.shown();
+    fn refused(&self, operation: &str, status: StatusCode, body: &ErrorBody) -> Error {
+        let reason = body.shown();
         match status.as_u16() {
-            401 if complaint.is_of_access() => self.error(
+            401 if body.is_of_access() => self.error(
                 ErrorKind::Refused,
-                doing,
+                operation,
                 &format!(
                     "{reason}; give the user the tag (`rabbitmqctl set_user_tags`) or access to \
                      the virtual host"
@@ -198,30 +207,32 @@ impl Http {
             ),
             401 => self.error(
                 ErrorKind::Authentication,
-                doing,
+                operation,
                 &format!("authentication failed ({reason}); check the user and password"),
             ),
-            403 => self.error(ErrorKind::Refused, doing, &format!("access was refused: {reason}")),
+            403 => {
+                self.error(ErrorKind::Refused, operation, &format!("access was refused: {reason}"))
+            }
             500..=599 => self.error(
                 ErrorKind::Connect,
-                doing,
+                operation,
                 &format!("the node is not ready: {status}, {reason}"),
             ),
-            _ if complaint.error.is_empty() => self.foreign(doing, status),
-            _ => self.error(ErrorKind::Unsupported, doing, &format!("{status}: {reason}")),
+            _ if body.error.is_empty() => self.foreign(operation, status),
+            _ => self.error(ErrorKind::Unsupported, operation, &format!("{status}: {reason}")),
         }
     }
 
-    fn foreign(&self, doing: &str, status: StatusCode) -> Error {
+    fn foreign(&self, operation: &str, status: StatusCode) -> Error {
         let why = format!(
             "the response ({status}) is not from RabbitMQ's management API; check the URL and \
              port, usually 15672, and add ?path_prefix=/PREFIX if the broker has one"
         );
-        self.error(ErrorKind::Config, doing, &why)
+        self.error(ErrorKind::Config, operation, &why)
     }
 
     /// The error for a request that got no response.
-    fn failed(&self, doing: &str, error: reqwest::Error) -> Error {
+    fn failed(&self, operation: &str, error: reqwest::Error) -> Error {
         let error = error.without_url();
         let causes = || successors(error.source(), |&cause| cause.source());
         let last = causes().last().map_or_else(|| error.to_string(), ToString::to_string);
@@ -237,11 +248,11 @@ impl Http {
         } else {
             (ErrorKind::Lost, "")
         };
-        self.error(kind, doing, &format!("{last}{advice}")).with_quoted_source(error)
+        self.error(kind, operation, &format!("{last}{advice}")).with_quoted_source(error)
     }
 
-    pub(super) fn error(&self, kind: ErrorKind, doing: &str, why: &str) -> Error {
-        Error::new(kind, format!("{doing} at {self}: {why}"))
+    pub(super) fn error(&self, kind: ErrorKind, operation: &str, why: &str) -> Error {
+        Error::new(kind, format!("{operation} at {self}: {why}"))
     }
 }
 
@@ -255,12 +266,12 @@ impl fmt::Display for Http {
 /// The body of an error response.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Complaint {
+struct ErrorBody {
     error: String,
     reason: String,
 }
 
-impl Complaint {
+impl ErrorBody {
     fn of(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_default()
     }

@@ -19,9 +19,9 @@
 //! ```
 
 mod address;
-mod answers;
 mod http;
 mod json;
+mod responses;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +32,7 @@ use std::{
 
 use serde::Deserialize;
 
-pub use self::answers::{
+pub use self::responses::{
     Binding, Cluster, Consumer, ExchangeBinding, ExchangeDetails, Node, Permissions, QueueDetails,
     User,
 };
@@ -239,13 +239,14 @@ impl Management {
             let query =
                 [("page", &*page), ("page_size", &*size), ("sort", "name"), ("columns", COLUMNS)];
             let query = [&query[..], options].concat();
-            let doing = "read the queues";
-            let answer = self.http.ask::<Page>(doing, &["queues", &self.vhost], &query).await?;
+            let operation = "read the queues";
+            let answer =
+                self.http.request::<Page>(operation, &["queues", &self.vhost], &query).await?;
             let page = match answer {
                 http::Answer::Found(page) => page,
                 // Queues were deleted since the previous page.
                 http::Answer::OutOfRange if number > 1 => break,
-                other => other.found(doing, &self.http)?,
+                other => other.found(operation, &self.http)?,
             };
             let is_last = page.items.is_empty() || number >= page.page_count;
             queues.extend(page.items);
@@ -263,8 +264,8 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn queue(&self, name: &str) -> Result<Option<QueueDetails>> {
-        let doing = format!("read queue \"{name}\"");
-        self.http.find(&doing, &["queues", &self.vhost, name], &[]).await
+        let operation = format!("read queue \"{name}\"");
+        self.http.find(&operation, &["queues", &self.vhost, name], &[]).await
     }
 
     /// Lists the exchanges of the virtual host, including the default and `amq.*` ones.
@@ -281,8 +282,8 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn exchange(&self, name: &str) -> Result<Option<ExchangeDetails>> {
-        let doing = format!("read exchange \"{name}\"");
-        self.http.find(&doing, &["exchanges", &self.vhost, name], &[]).await
+        let operation = format!("read exchange \"{name}\"");
+        self.http.find(&operation, &["exchanges", &self.vhost, name], &[]).await
     }
 
     /// Returns a queue's bindings, except the implicit one to the default exchange. Empty if the
@@ -291,9 +292,9 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn bindings_of(&self, queue: &str) -> Result<Vec<Binding>> {
-        let doing = format!("read the bindings of queue \"{queue}\"");
+        let operation = format!("read the bindings of queue \"{queue}\"");
         let path = ["queues", &self.vhost, queue, "bindings"];
-        let bindings: Option<Vec<Binding>> = self.http.find(&doing, &path, &[]).await?;
+        let bindings: Option<Vec<Binding>> = self.http.find(&operation, &path, &[]).await?;
         let mut bindings = bindings.unwrap_or_default();
         bindings.retain(|binding| !binding.exchange.is_empty());
         Ok(bindings)
@@ -305,9 +306,9 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn exchange_bindings_of(&self, destination: &str) -> Result<Vec<ExchangeBinding>> {
-        let doing = format!("read the bindings of exchange \"{destination}\"");
+        let operation = format!("read the bindings of exchange \"{destination}\"");
         let path = ["exchanges", &self.vhost, destination, "bindings", "destination"];
-        Ok(self.http.find(&doing, &path, &[]).await?.unwrap_or_default())
+        Ok(self.http.find(&operation, &path, &[]).await?.unwrap_or_default())
     }
 
     /// Returns all consumers in the virtual host in one request. Empty for a user without access.

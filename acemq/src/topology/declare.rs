@@ -129,7 +129,7 @@ impl Client {
 }
 
 async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Result<QueueInfo> {
-    let (before, after) = Objects::beside(queue)?;
+    let (before, after) = Objects::auxiliary(queue)?;
     before.check_lengths()?;
     after.check_lengths()?;
     before.declare(link).await?;
@@ -168,14 +168,14 @@ pub(crate) async fn declare_for_consumer(
     queue: &str,
     policy: &RetryPolicy,
 ) -> Result<()> {
-    let mut objects = Objects::set_aside(queue, DeadLetterType::Classic);
-    objects.append(Objects::waiting(queue, &policy.rungs(queue)));
+    let mut objects = Objects::dead_letter_queues(queue, DeadLetterType::Classic);
+    objects.append(Objects::delay_queues(queue, &policy.rungs(queue)));
     objects.declare(link).await
 }
 
 /// Declares a queue's `.dlq` and `.parked` as the AceMQ libraries for other languages do.
 pub(crate) async fn declare_untyped_dead_letters(client: &Client, queue: &str) -> Result<()> {
-    let objects = Objects::set_aside(queue, DeadLetterType::Untyped);
+    let objects = Objects::dead_letter_queues(queue, DeadLetterType::Untyped);
     objects.declare(&*client.consuming_link().await?).await
 }
 

@@ -37,7 +37,7 @@ impl Objects {
         let mut objects = Self::default();
         objects.exchanges.extend(topology.exchanges.iter().map(|exchange| exchange.0.clone()));
         for queue in &topology.queues {
-            let (before, after) = Self::beside(queue)?;
+            let (before, after) = Self::auxiliary(queue)?;
             objects.append(before);
             objects.queues.push(with_dead_letters(queue));
             objects.append(after);
@@ -48,7 +48,7 @@ impl Objects {
     }
 
     /// A queue's auxiliary objects: those to declare before it, and those to declare after it.
-    pub(super) fn beside(queue: &Queue) -> Result<(Self, Self)> {
+    pub(super) fn auxiliary(queue: &Queue) -> Result<(Self, Self)> {
         let (mut before, mut after) = (Self::default(), Self::default());
         let name = &*queue.spec.name;
         let refuse = |why: &str| {
@@ -65,20 +65,20 @@ impl Objects {
                     "it has both `dead_letters()` and a dead-letter exchange of its own; choose one",
                 );
             }
-            before = Self::set_aside(name, queue.dead_letter_type);
+            before = Self::dead_letter_queues(name, queue.dead_letter_type);
         }
         if let Some(policy) = &queue.retries {
             if is_nameless {
                 return refuse("`retries()` requires a named queue");
             }
             policy.check()?;
-            after = Self::waiting(name, &policy.rungs(name));
+            after = Self::delay_queues(name, &policy.rungs(name));
         }
         Ok((before, after))
     }
 
     /// A queue's dead-letter and parking queues, with their exchange and bindings.
-    pub(super) fn set_aside(queue: &str, queue_type: DeadLetterType) -> Self {
+    pub(super) fn dead_letter_queues(queue: &str, queue_type: DeadLetterType) -> Self {
         let mut objects = Self::default();
         objects.exchanges.push(Exchange::direct(DEAD_LETTER_EXCHANGE).0);
         for name in [dead_letter_queue(queue), parking_queue(queue)] {
@@ -94,7 +94,7 @@ impl Objects {
     }
 
     /// A queue's delay queues, with the exchange and binding that lead back to it.
-    pub(super) fn waiting(queue: &str, rungs: &[Rung]) -> Self {
+    pub(super) fn delay_queues(queue: &str, rungs: &[Rung]) -> Self {
         let mut objects = Self::default();
         objects.exchanges.push(Exchange::direct(RETRY_EXCHANGE).0);
         for rung in rungs {

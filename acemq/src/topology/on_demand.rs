@@ -19,7 +19,7 @@ impl OnDemandDelayQueues {
             return true;
         }
         let declare = async {
-            let objects = Objects::waiting(queue, std::slice::from_ref(rung));
+            let objects = Objects::delay_queues(queue, std::slice::from_ref(rung));
             objects.check_lengths()?;
             objects.declare(&*client.consuming_link().await?).await
         };

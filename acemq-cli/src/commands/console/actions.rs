@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    app::{Shared, random_id},
+    shared::{Shared, random_id},
     snapshot::{Letter, Selection},
     stores::Resolution,
 };

@@ -1,16 +1,17 @@
 //! The state that the pages, the monitor and the worker share.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use acemq::{Client, ConnectionState};
 use tokio::sync::watch;
 
 use super::{
-    access::Access, actions::Actions, audit::Audit, monitor::Readings, snapshot::Snapshot,
+    access::Access,
+    actions::Actions,
+    audit::Audit,
+    readings::Readings,
+    shared::{Shared, copy},
+    snapshot::Snapshot,
     stores::Stores,
 };
 use crate::{
@@ -76,27 +77,4 @@ impl App {
             _ => Ok(()),
         }
     }
-}
-
-/// The text, advice and exit code of a shared failure.
-pub(super) fn copy(failure: &Failure) -> Failure {
-    failure.advice().into_iter().fold(Failure::new(failure.exit(), failure.text()), Failure::help)
-}
-
-/// A mutex that ignores poisoning: a panic in one request must not disable the console.
-#[derive(Default)]
-pub(super) struct Shared<T>(Mutex<T>);
-
-impl<T> Shared<T> {
-    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// 128 bits from the system's secure generator, in hexadecimal.
-pub(super) fn random_id() -> Result<String> {
-    let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes)
-        .map_err(|_| Failure::new(Exit::Failed, "generate a token: no source of randomness"))?;
-    Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
 }

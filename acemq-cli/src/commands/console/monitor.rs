@@ -1,21 +1,16 @@
 //! Samples the broker and the database in the background, so that the overview never waits.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use acemq::{
-    ConnectionState, OutboxCounts, OutboxStore as _, SagaInstance, SagaStatus,
-    management::Management,
-};
+use acemq::{ConnectionState, OutboxStore as _, SagaStatus, management::Management};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Console,
-    app::{App, copy},
-    stores::{Stores, ask},
+    app::App,
+    readings::{Reading, UNRESOLVED},
+    shared::copy,
+    stores::{Stores, bounded_call},
 };
 use crate::{
     commands::{
@@ -27,56 +22,11 @@ use crate::{
     failure::{Failure, Result},
 };
 
-/// How many samples a chart shows.
-pub(super) const SAMPLES: usize = 60;
-/// How many unresolved instances are counted per table.
-pub(super) const UNRESOLVED: usize = 100;
 /// Doctor's checks cost more than a sample, so they run less often.
 const SAMPLES_PER_CHECK: u32 = 6;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How many queues are read automatically at once.
 const AUTOMATIC_READS: usize = 2;
-
-pub(super) type Reading<T> = std::result::Result<T, Arc<Failure>>;
-
-/// The latest that is known. `None` and empty maps mean that the first answer is pending.
-#[derive(Default)]
-pub(super) struct Readings {
-    pub(super) queues: Option<Reading<BTreeMap<String, Series>>>,
-    pub(super) outboxes: BTreeMap<String, Reading<(OutboxCounts, Series)>>,
-    pub(super) unresolved: BTreeMap<String, Reading<Vec<SagaInstance>>>,
-    pub(super) broker_findings: Vec<Finding>,
-    pub(super) database_findings: Vec<Finding>,
-}
-
-impl Readings {
-    pub(super) fn depths(&self) -> impl Iterator<Item = (&String, &Series)> {
-        self.queues.iter().flatten().flatten()
-    }
-
-    pub(super) fn database_outage(&self) -> Option<Arc<Failure>> {
-        let mut failures = self.outboxes.values().filter_map(|reading| reading.as_ref().err());
-        failures.find(|failure| failure.exit() == Exit::Unreachable).cloned()
-    }
-}
-
-/// Recent samples, oldest first.
-#[derive(Clone, Default)]
-pub(super) struct Series(pub(super) VecDeque<u64>);
-
-impl Series {
-    pub(super) fn latest(&self) -> u64 {
-        self.0.back().copied().unwrap_or_default()
-    }
-
-    fn with(mut self, sample: u64) -> Self {
-        if self.0.len() == SAMPLES {
-            self.0.pop_front();
-        }
-        self.0.push_back(sample);
-        self
-    }
-}
 
 pub(super) struct Monitor<'a> {
     pub(super) app: &'a App,
@@ -217,7 +167,7 @@ impl Monitor<'_> {
     async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {
         let was_down = self.app.readings.lock().database_outage().is_some();
         for (table, outbox) in &stores.outboxes {
-            let counts = ask(outbox.counts()).await.map_err(Arc::new);
+            let counts = bounded_call(outbox.counts()).await.map_err(Arc::new);
             let mut readings = self.app.readings.lock();
             let (_, before) = readings.outboxes.remove(table).and_then(Reading::ok).unzip();
             let reading = counts.map(|it| (it, before.unwrap_or_default().with(it.pending())));

@@ -16,8 +16,8 @@ use sqlx::{
 };
 
 use super::{
-    app::{Shared, random_id},
     decode::{LARGEST, cut, decode, headers},
+    shared::{Shared, random_id},
 };
 use crate::{
     commands::dlq::{home_of, masked_reason},

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use crate::{
     commands::doctor,
     context::Context,
-    database::{Database, TableArguments, at_table, is_lost, on_database},
+    database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
-    failure::{Failure, Result},
+    failure::{Failure, Result, is_lost},
     store::BEFORE_THE_SQL,
 };
 
@@ -80,8 +80,8 @@ impl Stores {
         let mut found = Vec::new();
         on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            for saga in ask(store.sagas_with(status)).await? {
-                found.extend(ask(SagaInstances::of(saga, &store).list(&filter)).await?);
+            for saga in bounded_call(store.sagas_with(status)).await? {
+                found.extend(bounded_call(SagaInstances::of(saga, &store).list(&filter)).await?);
             }
         });
         found.sort_by_key(|instance| instance.updated_at);
@@ -93,7 +93,7 @@ impl Stores {
         let place = named(&self.sagas, table)?;
         let found = on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            ask(SagaInstances::of(saga, &store).find(id)).await?
+            bounded_call(SagaInstances::of(saga, &store).find(id)).await?
         });
         found.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("saga {saga} has no instance {id}"))
@@ -114,9 +114,9 @@ impl Stores {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
             let instances = SagaInstances::of(saga, &store);
             match (step, note) {
-                (Some(step), Some(note)) => ask(instances.resolve(id, step, note)).await?,
-                (Some(step), None) => ask(instances.retry_compensation(id, step)).await?,
-                (None, Some(note)) => ask(instances.abandon(id, note)).await?,
+                (Some(step), Some(note)) => bounded_call(instances.resolve(id, step, note)).await?,
+                (Some(step), None) => bounded_call(instances.retry_compensation(id, step)).await?,
+                (None, Some(note)) => bounded_call(instances.abandon(id, note)).await?,
                 (None, None) => return Err(Failure::usage("abandoning an instance needs a note")),
             }
         });
@@ -133,7 +133,7 @@ fn named<'a, T>(tables: &'a [(String, T)], name: &str) -> Result<&'a T> {
 }
 
 /// Bounds a database call, and leaves the `CREATE TABLE` statement out of its error.
-pub(super) async fn ask<T>(call: impl Future<Output = acemq::Result<T>>) -> Result<T> {
+pub(super) async fn bounded_call<T>(call: impl Future<Output = acemq::Result<T>>) -> Result<T> {
     let answer = timeout(CALL_TIMEOUT, call).await.map_err(|_elapsed| {
         Failure::new(
             Exit::TimedOut,

@@ -24,9 +24,10 @@ use tokio::{
 use super::{
     Console,
     actions::{Action, Move, Order, State, Target, Task},
-    app::{App, Indexed, Shared},
+    app::{App, Indexed},
+    shared::Shared,
     snapshot::{Snapshot, id_of},
-    stores::{Resolution, ask},
+    stores::{Resolution, bounded_call},
 };
 use crate::{
     commands::dlq::archive,
@@ -34,8 +35,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     guard::Guard,
-    output::timestamp,
-    store::counted,
+    output::{counted, timestamp},
 };
 
 /// How long stopped actions may take to settle their messages at shutdown.
@@ -307,7 +307,7 @@ impl Worker<'_> {
             if action.stop.is_cancelled() {
                 return Ok(State::Stopped);
             }
-            if ask(outbox.retry(id)).await? {
+            if bounded_call(outbox.retry(id)).await? {
                 retried += 1;
                 changed.add(id);
                 action.set_done(retried);

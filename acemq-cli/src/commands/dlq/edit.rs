@@ -33,7 +33,7 @@ pub(super) struct Edit {
 impl EditArguments {
     pub(super) async fn read(self) -> Result<Option<Edit>> {
         let Self { body_file: Some(file), content_type } = self else { return Ok(None) };
-        input::aside(|| Ok(Some(Edit { body: input::read(&file)?, file, content_type }))).await
+        input::blocking(|| Ok(Some(Edit { body: input::read(&file)?, file, content_type }))).await
     }
 }
 

@@ -27,8 +27,7 @@ use crate::{
     failure::{Failure, Result, ignore_broken_pipe},
     guard::refusal,
     input,
-    output::Output,
-    store::counted,
+    output::{Output, counted},
 };
 
 /// The update interval of the progress bar.

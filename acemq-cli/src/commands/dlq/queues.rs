@@ -13,7 +13,7 @@ use crate::{
     failure::{Failure, Result},
     guard::Guard,
     management::{HOW_TO_NAME, ManagementArguments},
-    store::counted,
+    output::counted,
 };
 
 pub(crate) const DEAD_LETTERS: &str = ".dlq";

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The most reasons per queue in the table.
-const REASONS_SHOWN: usize = 8;
+const MAX_REASONS: usize = 8;
 
 #[derive(Default, Serialize)]
 pub(super) struct Summary {
@@ -114,7 +114,7 @@ impl Summary {
                 reason.to_owned(),
             ]);
         };
-        let (shown, rare) = self.reasons.split_at(self.reasons.len().min(REASONS_SHOWN));
+        let (shown, rare) = self.reasons.split_at(self.reasons.len().min(MAX_REASONS));
         for group in shown {
             let reason = group.reason.as_deref().unwrap_or("(no reason given)");
             match &group.died_in {

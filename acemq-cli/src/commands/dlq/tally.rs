@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use acemq::QueuedMessage;
 
 use super::masked_reason;
-use crate::{output::Output, store::counted};
+use crate::output::{Output, counted};
 
 /// How many reasons a preview shows.
 const SAMPLES: usize = 8;

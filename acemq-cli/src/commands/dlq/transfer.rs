@@ -24,7 +24,7 @@ use crate::{
     context::Context,
     failure::{Failure, Result, ignore_broken_pipe},
     input::{self, Objects},
-    store::counted,
+    output::counted,
 };
 
 /// How many imported messages are in flight, and how many more are read ahead.
@@ -111,7 +111,7 @@ impl Import {
             input::check(std::slice::from_ref(&self.file))?;
             let file = self.file.clone();
             if file.is_file() {
-                input::aside(move || read(&file, |_| true)).await?;
+                input::blocking(move || read(&file, |_| true)).await?;
             }
         }
         let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);

@@ -26,7 +26,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result, ignore_broken_pipe},
     management::{HOW_TO_NAME, ManagementArguments},
-    store::counted,
+    output::counted,
 };
 
 /// How long a connection may take to close: one that an alarm has blocked never does.

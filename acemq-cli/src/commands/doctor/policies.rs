@@ -8,7 +8,7 @@ use super::{
         SCHEDULE_DUE, argument, delay_target, delivery_limit, is_at_least_once, rejects_overflow,
     },
 };
-use crate::{commands::dlq::home_of, store::counted};
+use crate::{commands::dlq::home_of, output::counted};
 
 const CHECK: &str = "policies";
 

@@ -17,7 +17,7 @@ use crate::{
     commands::dlq::{DEAD_LETTERS, PARKED, home_of},
     exit::Exit,
     failure::{Failure, Result},
-    store::counted,
+    output::counted,
 };
 
 /// How many queues are inspected concurrently.

@@ -20,9 +20,9 @@ use crate::{
     database::{Database, DatabaseArguments, TableArguments, at_table, on_database},
     exit::Exit,
     failure::{Failure, Result},
-    output::elapsed,
+    output::{counted, elapsed},
     secret::Secret,
-    store::{BEFORE_THE_SQL, counted},
+    store::BEFORE_THE_SQL,
 };
 
 /// A record that waits for longer than this is late.

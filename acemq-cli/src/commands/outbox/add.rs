@@ -84,7 +84,7 @@ impl Add {
             );
         }
         let (id, exchange, routing_key) = (record.id(), record.exchange(), record.routing_key());
-        let is_new = store.ask(outbox.state_of(id)).await?.is_none();
+        let is_new = store.bounded_call(outbox.state_of(id)).await?.is_none();
         let failed = |cause: sqlx::Error| {
             Error::new(ErrorKind::Store, format!("add record {id}")).with_source(cause)
         };
@@ -103,7 +103,7 @@ impl Add {
         let added = tokio::select! {
             biased;
             () = store.interrupted() => Err(Failure::interrupted()),
-            added = store.ask(add) => added.and_then(|added| added),
+            added = store.bounded_call(add) => added.and_then(|added| added),
         };
         added.map_err(|failure| match failure.exit() {
             Exit::Failed | Exit::Interrupted | Exit::TimedOut | Exit::Unreachable => {

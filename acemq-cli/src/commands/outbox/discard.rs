@@ -8,7 +8,8 @@ use super::checked;
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
-    store::{Change, Store, counted, unconfirmed},
+    output::counted,
+    store::{Change, Store, unconfirmed},
 };
 
 const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record" };
@@ -42,7 +43,12 @@ impl Discard {
         store: &Store<'_>,
     ) -> Result {
         let ids = if self.all_stuck {
-            store.ask(outbox.stuck(usize::MAX)).await?.into_iter().map(|record| record.id).collect()
+            store
+                .bounded_call(outbox.stuck(usize::MAX))
+                .await?
+                .into_iter()
+                .map(|record| record.id)
+                .collect()
         } else {
             checked(self.ids, &[RecordState::Exhausted, RecordState::Waiting], outbox, store)
                 .await?

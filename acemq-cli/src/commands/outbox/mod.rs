@@ -119,7 +119,7 @@ async fn checked(
     ids.sort_unstable();
     ids.dedup();
     for id in &ids {
-        let (exit, why) = match store.ask(outbox.state_of(id)).await? {
+        let (exit, why) = match store.bounded_call(outbox.state_of(id)).await? {
             Some(state) if allowed.contains(&state) => continue,
             None => (Exit::NotFound, "is not in the outbox"),
             Some(RecordState::Published) => (Exit::Failed, "is already published"),

@@ -7,7 +7,8 @@ use clap::Args;
 
 use crate::{
     failure::Result,
-    store::{Change, Store, counted, unconfirmed},
+    output::counted,
+    store::{Change, Store, unconfirmed},
 };
 
 const PURGED: Change = Change { done: "purged", noun: "published record" };
@@ -38,7 +39,7 @@ impl Purge {
         outbox: &SqlOutbox<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result {
-        let old = store.ask(outbox.published_count(self.older_than)).await?;
+        let old = store.bounded_call(outbox.published_count(self.older_than)).await?;
         if !self.yes && old > 0 {
             return Err(unconfirmed(&format!("delete {}", counted(old, PURGED.noun))));
         }

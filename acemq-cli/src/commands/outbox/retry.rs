@@ -39,7 +39,7 @@ impl Retry {
         store: &Store<'_>,
     ) -> Result {
         let retried = if self.all {
-            let stuck = store.ask(outbox.counts()).await?.exhausted;
+            let stuck = store.bounded_call(outbox.counts()).await?.exhausted;
             store
                 .in_batches(RETRIED, stuck, async |report| outbox.retry_all_with(report).await)
                 .await?

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::failed_once;
 use crate::{
     failure::Result,
-    output::elapsed,
-    store::{Store, counted},
+    output::{counted, elapsed},
+    store::Store,
 };
 
 /// A backlog without a publish for this long suggests that no relay is running.
@@ -36,11 +36,11 @@ impl Status {
         outbox: &SqlOutbox<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result {
-        let table = store.ask(outbox.inspect(None)).await?;
-        let counts = store.ask(outbox.counts()).await?;
-        let by_failure = store.ask(failed_once(outbox).counts()).await?;
+        let table = store.bounded_call(outbox.inspect(None)).await?;
+        let counts = store.bounded_call(outbox.counts()).await?;
+        let by_failure = store.bounded_call(failed_once(outbox).counts()).await?;
         let failing = by_failure.exhausted.saturating_sub(counts.exhausted);
-        let last = store.ask(outbox.since_last_published()).await?;
+        let last = store.bounded_call(outbox.since_last_published()).await?;
         let output = store.output();
         table.warnings.iter().for_each(|warning| output.warn(warning));
         if output.is_json() {

@@ -39,10 +39,10 @@ impl Stuck {
     ) -> Result {
         let outbox = if self.failing { &failed_once(outbox) } else { outbox };
         let limit = self.limit.get();
-        let records = store.ask(outbox.stuck(limit)).await?;
+        let records = store.bounded_call(outbox.stuck(limit)).await?;
         print(&records, store.output())?;
         if records.len() == limit {
-            let all = store.ask(outbox.counts()).await?.exhausted;
+            let all = store.bounded_call(outbox.counts()).await?.exhausted;
             if all > limit as u64 {
                 store.output().warn(format!("showing {limit} of {all}; increase --limit for more"));
             }

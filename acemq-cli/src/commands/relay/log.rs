@@ -29,7 +29,7 @@ impl Log {
     }
 
     /// Logs an event of an outbox or the broker. `more` holds extra JSON fields.
-    pub(super) fn say(&self, of: &str, event: &str, tone: Tone, text: &str, more: Value) {
+    pub(super) fn event(&self, of: &str, event: &str, tone: Tone, text: &str, more: Value) {
         let time = timestamp(now());
         if self.0.is_json() {
             let mut object = json!({ "time": time, "of": of, "event": event, "text": text });
@@ -50,15 +50,15 @@ impl Log {
     }
 
     pub(super) fn state(&self, of: &str, state: &RelayState) {
-        let say = |event, tone, text: &str, more| self.say(of, event, tone, text, more);
+        let emit = |event, tone, text: &str, more| self.event(of, event, tone, text, more);
         match state {
-            RelayState::Active => say("active", Tone::Good, "active", json!({})),
+            RelayState::Active => emit("active", Tone::Good, "active", json!({})),
             RelayState::StandingBy => {
-                say("standing-by", Tone::Plain, "standing by: another relay is active", json!({}));
+                emit("standing-by", Tone::Plain, "standing by: another relay is active", json!({}));
             }
             RelayState::Failing { reason } => {
                 let text = format!("failing, will retry: {reason}");
-                say("failing", Tone::Bad, &text, json!({ "reason": reason }));
+                emit("failing", Tone::Bad, &text, json!({ "reason": reason }));
             }
             // The code that starts and stops a relay logs those states.
             _ => {}
@@ -71,7 +71,7 @@ impl Log {
             "exchange": error.exchange(),
             "routing_key": error.routing_key(),
         });
-        self.say(of, "record-failed", Tone::Doubtful, &format!("a record failed: {error}"), more);
+        self.event(of, "record-failed", Tone::Doubtful, &format!("a record failed: {error}"), more);
     }
 }
 

@@ -11,13 +11,13 @@ use clap::Args;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-pub(crate) use self::settings::RelayConfig;
 use self::{
     log::{Log, Tone},
     outbox::{Names, Outbox, Source},
-    settings::{RelaySettings, TableName},
+    settings::RelaySettings,
 };
 use crate::{
+    config::relay::{OutboxConfig, TableName},
     connect::BrokerArguments,
     context::Context,
     database::DatabaseArguments,
@@ -65,7 +65,10 @@ Examples:
   acemq relay --listen 0.0.0.0:9464
   acemq relay --once
 
-To relay from several databases, use the config file: see docs/operations/relay.md.";
+To relay from several databases, list them in the config file:
+  [[relay.outbox]]
+  database-env = \"ORDERS_DATABASE_URL\"   # or database, database-file
+  table = \"acemq_outbox\"                 # also: name, order";
 
 impl Relay {
     pub(crate) async fn run(self, context: &Context) -> Result {
@@ -87,7 +90,7 @@ impl Relay {
         let client = client?;
         let done = match self.once {
             true => once(&client, &outboxes, &settings, context, &log).await,
-            false => on_and_on(&client, &outboxes, &settings, context, &log).await,
+            false => run_until_signal(&client, &outboxes, &settings, context, &log).await,
         };
         for outbox in outboxes {
             outbox.close().await;
@@ -112,7 +115,7 @@ impl Relay {
             };
             return Ok(tables.into_iter().map(source).collect());
         }
-        let source = |outbox: &settings::OutboxConfig| {
+        let source = |outbox: &OutboxConfig| {
             let address = match outbox.address()? {
                 Some(address) => address,
                 None => self.database.address(context)?,
@@ -143,7 +146,7 @@ async fn connect(
         Ok(client) => Ok(client),
         Err(error) if wait && error.is_transient() => {
             let text = format!("cannot be reached, will retry: {error}");
-            log.say("broker", "unreachable", Tone::Bad, &text, json!({}));
+            log.event("broker", "unreachable", Tone::Bad, &text, json!({}));
             Ok(settings()?.lazy()?)
         }
         Err(error) => {
@@ -160,7 +163,7 @@ async fn connect(
 }
 
 /// Relays until a signal comes.
-async fn on_and_on(
+async fn run_until_signal(
     client: &Client,
     outboxes: &[Outbox],
     settings: &RelaySettings,
@@ -195,7 +198,7 @@ async fn on_and_on(
         let (published, failed) = (relay.published(), relay.failed());
         let text = format!("stopped: {published} published, {failed} failed attempts");
         let more = json!({ "published": published, "failed_attempts": failed });
-        log.say(outbox.name(), "stopped", Tone::Plain, &text, more);
+        log.event(outbox.name(), "stopped", Tone::Plain, &text, more);
     }
     ended.map_err(|error| match error.kind() {
         ErrorKind::Interrupted => Failure::from(error).exit_as(Exit::Interrupted),
@@ -213,7 +216,7 @@ async fn serve(client: &Client, address: SocketAddr, log: &Log) -> Result<Actuat
         .map_err(|error| Failure::from(error).help("choose another address with --listen"))?;
     let address = actuator.address();
     let text = format!("serving /acemq-metrics, /acemq-health and /acemq-info at http://{address}");
-    log.say("actuator", "serving", Tone::Plain, &text, json!({ "address": address }));
+    log.event("actuator", "serving", Tone::Plain, &text, json!({ "address": address }));
     Ok(actuator)
 }
 
@@ -222,14 +225,14 @@ async fn follow_broker(client: Client, log: Log) {
     let mut connection = client.publishing();
     let mut state = connection.current();
     loop {
-        let say = |event, tone, text: &str| log.say("broker", event, tone, text, json!({}));
+        let emit = |event, tone, text: &str| log.event("broker", event, tone, text, json!({}));
         match &state {
-            ConnectionState::Connected => say("connected", Tone::Good, "connected"),
+            ConnectionState::Connected => emit("connected", Tone::Good, "connected"),
             ConnectionState::Blocked(reason) => {
-                say("blocked", Tone::Doubtful, &format!("has paused publishing: {reason}"));
+                emit("blocked", Tone::Doubtful, &format!("has paused publishing: {reason}"));
             }
             ConnectionState::Recovering { attempt: 1, reason } => {
-                say("lost", Tone::Bad, &format!("connection lost: {reason}"));
+                emit("lost", Tone::Bad, &format!("connection lost: {reason}"));
             }
             ConnectionState::Closed => return,
             _ => {}
@@ -277,7 +280,7 @@ async fn once(
         let text = format!("{published} published, {pending} left");
         let tone = if pending == 0 { Tone::Good } else { Tone::Doubtful };
         let more = json!({ "published": published, "left": pending });
-        log.say(outbox.name(), "drained", tone, &text, more);
+        log.event(outbox.name(), "drained", tone, &text, more);
         left += pending;
     }
     client.close().await?;

@@ -17,9 +17,10 @@ use tokio::{
 
 use super::{
     log::{Log, Tone},
-    settings::{Order, RelaySettings, TableName},
+    settings::RelaySettings,
 };
 use crate::{
+    config::relay::{Order, TableName},
     database::{Database, on_database},
     exit::Exit,
     failure::{Failure, Result},
@@ -95,7 +96,7 @@ impl Outbox {
         let Source { name, address, table, order } = source;
         let away = |why: &Failure| {
             let text = format!("the database cannot be reached, will retry: {}", why.text());
-            log.say(&name, "unreachable", Tone::Bad, &text, json!({}));
+            log.event(&name, "unreachable", Tone::Bad, &text, json!({}));
         };
         let database = match Database::at(&address).await {
             Ok(database) => database,
@@ -121,8 +122,10 @@ impl Outbox {
                 "run the service's migration to create the table, or choose another with \
                  --table",
             ),
-            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => Failure::from(error)
-                .help("see docs/reference/tables.md for the columns, or choose another table with --table"),
+            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => {
+                Failure::from(error)
+                    .help("`acemq outbox schema` prints the columns; --table selects another table")
+            }
             _ => Failure::from(error),
         })?;
         let mut text = format!(
@@ -136,9 +139,9 @@ impl Outbox {
         let more = json!({
             "waiting": counts.waiting, "claimed": counts.claimed, "exhausted": counts.exhausted,
         });
-        log.say(&outbox.name, "opened", tone, &text, more);
+        log.event(&outbox.name, "opened", tone, &text, more);
         for warning in &table.warnings {
-            log.say(&outbox.name, "warning", Tone::Doubtful, warning, json!({}));
+            log.event(&outbox.name, "warning", Tone::Doubtful, warning, json!({}));
         }
         Ok(outbox)
     }
@@ -211,7 +214,7 @@ impl Outbox {
             loop {
                 if let Err(error) = purge(&store, &name, age, &log).await {
                     let text = format!("purging failed, will retry: {error}");
-                    log.say(&name, "purge-failed", Tone::Doubtful, &text, json!({}));
+                    log.event(&name, "purge-failed", Tone::Doubtful, &text, json!({}));
                 }
                 sleep((age / 10).clamp(PURGES.0, PURGES.1)).await;
             }
@@ -261,7 +264,7 @@ async fn purge(store: &Store, name: &str, age: Duration, log: &Log) -> acemq::Re
     let purged = on_store!(store, it => it.purge_published(age).await)?;
     if purged > 0 {
         let text = format!("removed {purged} old published records");
-        log.say(name, "purged", Tone::Plain, &text, json!({ "purged": purged }));
+        log.event(name, "purged", Tone::Plain, &text, json!({ "purged": purged }));
     }
     Ok(())
 }

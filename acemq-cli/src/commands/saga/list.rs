@@ -59,10 +59,12 @@ impl List {
             let filter = filter.clone().status(status);
             let names = match &self.saga {
                 Some(saga) => vec![saga.clone()],
-                None => store.ask(sagas.sagas_with(status)).await?,
+                None => store.bounded_call(sagas.sagas_with(status)).await?,
             };
             for saga in names {
-                found.extend(store.ask(SagaInstances::of(saga, sagas).list(&filter)).await?);
+                found.extend(
+                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?,
+                );
             }
         }
         found.sort_by_key(|found| (found.status != SagaStatus::Unresolved, found.updated_at));

@@ -92,7 +92,7 @@ impl InstanceArguments {
             let text = format!("invalid instance {}: expected SAGA/ID", self.instance);
             return Err(Failure::usage(text).help(help));
         };
-        store.ask(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {
+        store.bounded_call(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("saga {saga} has no instance {id}")).help(help)
         })
     }

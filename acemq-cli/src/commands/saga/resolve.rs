@@ -65,7 +65,9 @@ impl Resolve {
                 return Err(unconfirmed(&format!("abandon {name} without compensating its steps")));
             }
             let instances = SagaInstances::of(&*instance.saga, sagas);
-            if store.ask(instances.abandon(&instance.id, note)).await? != SagaResolution::Done {
+            if store.bounded_call(instances.abandon(&instance.id, note)).await?
+                != SagaResolution::Done
+            {
                 let text = "a worker is running the instance or has just finished it";
                 return Err(refused(Failure::new(Exit::Failed, text)));
             }
@@ -74,8 +76,10 @@ impl Resolve {
         let step = self.step(&instance).map_err(refused)?;
         let (instances, id) = (SagaInstances::of(&*instance.saga, sagas), &instance.id);
         let resolution = match &self.note {
-            None => store.ask(instances.retry_compensation(id, &step.name)).await?,
-            Some(note) if self.yes => store.ask(instances.resolve(id, &step.name, note)).await?,
+            None => store.bounded_call(instances.retry_compensation(id, &step.name)).await?,
+            Some(note) if self.yes => {
+                store.bounded_call(instances.resolve(id, &step.name, note)).await?
+            }
             Some(_) => {
                 return Err(unconfirmed(&format!("mark step {} of {name} as resolved", step.name)));
             }

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     failure::Result,
-    output::{Output, Table, elapsed, escape::quoted, timestamp},
-    store::{Store, counted},
+    output::{Output, Table, counted, elapsed, escape::quoted, timestamp},
+    store::Store,
 };
 
 /// An instance that has been due for this long has no worker, or too few.

@@ -238,7 +238,7 @@ fn checked(topology: Topology, file: &Path) -> Result<Topology> {
 
 fn invalid(file: &Path, why: &str) -> Failure {
     Failure::usage(format!("read the topology in {}: {why}", file.display()))
-        .help("see docs/reference/cli.md for the topology file format")
+        .help("see the topology file format in acemq's CLI reference")
 }
 
 impl TopologyFile {

@@ -33,13 +33,13 @@ pub(crate) struct Topology {
 enum Command {
     /// Show missing and conflicting objects without changing anything
     #[command(after_help = PLAN_EXAMPLES)]
-    Plan(Asked),
+    Plan(FileArguments),
     /// Create missing objects, unless there is a conflict
     #[command(after_help = APPLY_EXAMPLES)]
-    Apply(Asked),
+    Apply(FileArguments),
     /// Check that the broker matches the file, without changing anything
     #[command(after_help = VALIDATE_EXAMPLES)]
-    Validate(Asked),
+    Validate(FileArguments),
     /// Print the exchanges, queues and bindings of a virtual host as RabbitMQ definitions (JSON)
     #[command(after_help = EXPORT_EXAMPLES)]
     Export(Export),
@@ -54,7 +54,7 @@ struct Export {
 }
 
 #[derive(Args, Debug)]
-struct Asked {
+struct FileArguments {
     /// Topology file: NAME.toml, NAME.yaml, or RabbitMQ definitions in NAME.json
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -101,9 +101,9 @@ Needs the management API. Policies, users and exclusive queues are not exported.
 impl Topology {
     pub(crate) async fn run(self, context: &Context) -> Result {
         match self.command {
-            Command::Plan(asked) => asked.run(Doing::Plan, context).await,
-            Command::Apply(asked) => asked.run(Doing::Apply, context).await,
-            Command::Validate(asked) => asked.run(Doing::Validate, context).await,
+            Command::Plan(arguments) => arguments.run(Operation::Plan, context).await,
+            Command::Apply(arguments) => arguments.run(Operation::Apply, context).await,
+            Command::Validate(arguments) => arguments.run(Operation::Validate, context).await,
             Command::Export(export) => export.run(context).await,
         }
     }
@@ -127,14 +127,14 @@ impl Export {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doing {
+enum Operation {
     Plan,
     Apply,
     Validate,
 }
 
-impl Asked {
-    async fn run(self, doing: Doing, context: &Context) -> Result {
+impl FileArguments {
+    async fn run(self, operation: Operation, context: &Context) -> Result {
         let contents = file::read(&self.file)?;
         let management = self.management(context)?;
         let client = self.broker.connect(context).await?;
@@ -145,16 +145,16 @@ impl Asked {
             None => client.plan(&topology).await?,
         };
         ignore_broken_pipe(show(&plan, context))?;
-        let verdict = verdict(&plan, doing);
+        let verdict = verdict(&plan, operation);
         if verdict.is_ok() {
-            match doing {
-                Doing::Plan => {}
-                Doing::Apply => {
+            match operation {
+                Operation::Plan => {}
+                Operation::Apply => {
                     client.apply(&topology).await.map_err(without_plan)?;
                     let made = plan.changes().count();
                     context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
-                Doing::Validate => {
+                Operation::Validate => {
                     let validated = match &management {
                         Some(management) => client.validate_with(management, &topology).await,
                         None => client.validate(&topology).await,
@@ -217,11 +217,11 @@ fn show(plan: &TopologyPlan, context: &Context) -> Result {
     Ok(())
 }
 
-fn verdict(plan: &TopologyPlan, doing: Doing) -> Result {
+fn verdict(plan: &TopologyPlan, operation: Operation) -> Result {
     if plan.has_drift() {
-        let text = match doing {
-            Doing::Apply => "an object exists with different settings; nothing was created",
-            Doing::Plan | Doing::Validate => "an object exists with different settings",
+        let text = match operation {
+            Operation::Apply => "an object exists with different settings; nothing was created",
+            Operation::Plan | Operation::Validate => "an object exists with different settings",
         };
         return Err(Failure::new(Exit::Failed, text).help(
             "change the file, or delete the object (a queue with its messages) and apply the file \

@@ -22,8 +22,9 @@ use crate::{
     commands::{
         console::{
             actions::{Move, Preview, Target, Task},
-            app::{App, Indexed, random_id},
-            monitor::Series,
+            app::{App, Indexed},
+            readings::Series,
+            shared::random_id,
             snapshot::{Cursor, Letter, Selection, Snapshot, Summary},
         },
         dlq::{DEAD_LETTERS, home_of},

@@ -2,6 +2,7 @@
 
 mod actions;
 mod dead_letters;
+mod guard;
 mod layout;
 mod message;
 mod outbox;
@@ -21,9 +22,8 @@ use axum::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Serialize, de::DeserializeOwned};
 
-pub(super) use self::layout::{View, sign_in, signed_in};
+use self::layout::View;
 use super::{
-    access,
     actions::{Preview, Task},
     app::App,
 };
@@ -71,7 +71,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .route("/assets/icon.svg", asset("image/svg+xml", include_str!("../assets/icon.svg")))
         .fallback(not_found)
         .method_not_allowed_fallback(not_found)
-        .layer(from_fn_with_state(Arc::clone(&app), access::guard))
+        .layer(from_fn_with_state(Arc::clone(&app), guard::guard))
         .layer(from_fn_with_state(Arc::clone(&app), layout::render))
         .with_state(app)
 }
@@ -81,7 +81,7 @@ async fn not_found() -> View {
 }
 
 /// A path with a query string. Fields that are `None` are left out.
-pub(super) fn link(path: &str, query: &impl Serialize) -> String {
+fn link(path: &str, query: &impl Serialize) -> String {
     match serde_urlencoded::to_string(query) {
         Ok(query) if !query.is_empty() => format!("{path}?{query}"),
         _ => path.to_owned(),

@@ -16,7 +16,7 @@ use crate::{
             actions::{Preview, Task},
             app::App,
             snapshot::PAGE,
-            stores::ask,
+            stores::bounded_call,
         },
         outbox::destination,
     },
@@ -57,8 +57,8 @@ async fn records(
     outbox: &SharedOutboxStore,
     page: usize,
 ) -> Result<Markup> {
-    let counts = ask(outbox.counts()).await?;
-    let stuck = ask(outbox.stuck(page * PAGE)).await?;
+    let counts = bounded_call(outbox.counts()).await?;
+    let stuck = bounded_call(outbox.stuck(page * PAGE)).await?;
     let shown = stuck.get((page - 1) * PAGE..).unwrap_or_default();
     let has_more = counts.exhausted > (page * PAGE) as u64;
     let turn = |page: usize| link("/outbox", &[("table", table), ("page", &page.to_string())]);
@@ -106,7 +106,7 @@ async fn records(
 pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     let Parameters { table, id, .. } = query(&uri)?;
     let table = table.unwrap_or_default();
-    let stuck = ask(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
+    let stuck = bounded_call(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
     let mut ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
     ids.retain(|stuck| id.as_ref().is_none_or(|id| id == stuck));
     if ids.is_empty() {

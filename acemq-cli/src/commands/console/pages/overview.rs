@@ -13,7 +13,7 @@ use crate::{
     commands::{
         console::{
             app::App,
-            monitor::{Readings, UNRESOLVED},
+            readings::{Readings, UNRESOLVED},
         },
         dlq::home_of,
         doctor::{Finding, Status},
@@ -22,8 +22,8 @@ use crate::{
     store::age,
 };
 
-const QUEUES_SHOWN: usize = 20;
-const SAGAS_SHOWN: usize = 5;
+const MAX_QUEUES: usize = 20;
+const MAX_SAGAS: usize = 5;
 const UNKNOWN: &str = "–";
 
 pub(super) async fn show(app: State) -> View {
@@ -111,7 +111,7 @@ fn queues(readings: &Readings) -> Markup {
     let mut shown: Vec<_> = readings.depths().filter(|(name, _)| home_of(name).is_none()).collect();
     let all = shown.len();
     shown.sort_by_key(|(_, series)| Reverse(series.0.iter().max().copied()));
-    shown.truncate(QUEUES_SHOWN);
+    shown.truncate(MAX_QUEUES);
     // By name, so that rows do not move as depths change.
     shown.sort_by_key(|(name, _)| *name);
     html! {
@@ -163,13 +163,13 @@ fn unresolved(app: &App, readings: &Readings) -> Markup {
                 Err(error) => (table_failure(table, error)),
                 Ok(instances) => {
                     @if instances.is_empty() { p.muted { "None in " (table) "." } }
-                    @for instance in instances.iter().take(SAGAS_SHOWN) {
+                    @for instance in instances.iter().take(MAX_SAGAS) {
                         div.gauge {
                             span.name { (sagas::anchor(table, instance)) }
                             span.muted { "for " (age(instance.updated_at)) }
                         }
                     }
-                    @if instances.len() > SAGAS_SHOWN { p { a href="/sagas" { "Show all" } } }
+                    @if instances.len() > MAX_SAGAS { p { a href="/sagas" { "Show all" } } }
                 }
             }
         }

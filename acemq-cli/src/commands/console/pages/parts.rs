@@ -9,7 +9,7 @@ use crate::{
         actions::Action,
         app::App,
         decode::{LARGEST, cut},
-        monitor::{SAMPLES, Series},
+        readings::{SAMPLES, Series},
     },
     exit::Exit,
     failure::Failure,

@@ -1,0 +1,31 @@
+//! Helpers for state that requests and background tasks share.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::{
+    exit::Exit,
+    failure::{Failure, Result},
+};
+
+/// The text, advice and exit code of a shared failure.
+pub(super) fn copy(failure: &Failure) -> Failure {
+    failure.advice().into_iter().fold(Failure::new(failure.exit(), failure.text()), Failure::help)
+}
+
+/// A mutex that ignores poisoning: a panic in one request must not disable the console.
+#[derive(Default)]
+pub(super) struct Shared<T>(Mutex<T>);
+
+impl<T> Shared<T> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// 128 bits from the system's secure generator, in hexadecimal.
+pub(super) fn random_id() -> Result<String> {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| Failure::new(Exit::Failed, "generate a token: no source of randomness"))?;
+    Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
+}
