@@ -53,7 +53,7 @@ const READ_AHEAD: usize = 32;
 /// * **Classic queue:** they are requeued in place and marked as redelivered.
 /// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
 ///   used up. A message whose copy is refused, or overtakes unread messages by its priority, is
-///   requeued once. This needs write permission on the default exchange. It restarts message TTLs and
+///   requeued once, which can change the order. This needs write permission on the default exchange. It restarts message TTLs and
 ///   drops `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
 /// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.

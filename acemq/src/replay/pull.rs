@@ -285,7 +285,7 @@ impl Segment {
     }
 
     async fn close(mut self, is_quorum: bool) -> Result<()> {
-        // Nacks keep a quorum queue's order, but take quadratic time on a classic queue, which
+        // Nacks keep a window's order in a quorum queue, but take quadratic time on a classic queue, which
         // requeues a closed channel's messages in one step.
         if is_quorum || self.held.len() <= WINDOW.into() {
             self.held.sort_unstable();

@@ -14,7 +14,7 @@ pub(super) const SAMPLES: usize = 60;
 /// How many unresolved instances are counted per table.
 pub(super) const UNRESOLVED: usize = 100;
 
-pub(super) type Reading<T> = std::result::Result<T, Arc<Failure>>;
+pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 
 /// The latest that is known. `None` and empty maps mean that the first answer is pending.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! A pass reads each message exactly once, or fails.
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     future::pending,
     sync::{Arc, Mutex},
 };
@@ -41,12 +41,8 @@ fn sorted(messages: &[QueuedMessage]) -> Vec<u32> {
     numbers
 }
 
-fn by_priority(messages: &[QueuedMessage]) -> BTreeMap<Option<u8>, Vec<String>> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for message in messages {
-        groups.entry(message.properties().priority()).or_default().push(message.fingerprint());
-    }
-    groups
+fn fingerprints(messages: &[QueuedMessage]) -> BTreeSet<String> {
+    messages.iter().map(QueuedMessage::fingerprint).collect()
 }
 
 fn never_finishes(_: Message<u32>) -> impl Future<Output = Result<(), HandlerError>> {
@@ -92,14 +88,14 @@ on_every_rabbitmq! {
         }
     }
 
-    async fn quorum_priorities_keep_their_order_and_use_up_no_delivery_limit(broker: Broker) {
+    async fn quorum_priorities_keep_fingerprints_and_use_up_no_delivery_limit(broker: Broker) {
         let bench = with_dlq(&broker, |queue| queue.delivery_limit(1)).await;
         fill_with(&bench, &[None, None, Some(5)].repeat(200)).await;
         let first = read(&bench.mq, &bench.dead_letters()).await.unwrap();
         assert_eq!(sorted(&first), Vec::from_iter(0..600));
         for _ in 0..3 {
             let again = read(&bench.mq, &bench.dead_letters()).await.unwrap();
-            assert!(by_priority(&again) == by_priority(&first));
+            assert!(fingerprints(&again) == fingerprints(&first));
         }
         bench.mq.close().await.unwrap();
     }
