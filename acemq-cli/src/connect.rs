@@ -1,4 +1,4 @@
-//! The broker's address, login and TLS, and the client that is made of them.
+//! Connecting to the broker: its URL, credentials and TLS options.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,9 +15,8 @@ use crate::{
 const URL: &str = "ACEMQ_URL";
 const PASSWORD: &str = "ACEMQ_PASSWORD";
 
-// Not a doc comment: clap would take it for the help of every command that has these.
-// Where the broker is and who we are to it. A flag goes before the environment, and that before the
-// file of settings.
+// Flags override the environment, which overrides the config file. This is not a doc comment,
+// because clap would use it as each command's help.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct BrokerArguments {
@@ -58,20 +57,23 @@ pub(crate) struct BrokerArguments {
     /// Timeout for each connection step
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::duration::parse)]
     connect_timeout: Duration,
+    /// The broker's max_message_size, such as 524288, 512KiB or 64MiB [default: 16MiB; 128MiB
+    /// before RabbitMQ 4] [env: ACEMQ_MAX_MESSAGE_SIZE]
+    #[arg(long, value_name = "SIZE", env = "ACEMQ_MAX_MESSAGE_SIZE", hide_env = true, value_parser = size)]
+    max_message_size: Option<usize>,
 }
 
 impl BrokerArguments {
-    /// Whether a flag says where it is.
+    /// Whether a flag sets the URL.
     pub(crate) fn is_given(&self) -> bool {
         self.url.is_some() || self.url_file.is_some()
     }
 
-    /// Connects.
     pub(crate) async fn connect(&self, context: &Context) -> Result<Client> {
         self.settings(context)?.await.map_err(unreachable)
     }
 
-    /// A connection about to be made, for a command that sets more.
+    /// The connection builder, for commands that set more options.
     pub(crate) fn settings(&self, context: &Context) -> Result<Connect> {
         if self.url.as_ref().is_some_and(Secret::holds_password) {
             context.output.warn(format!(
@@ -91,6 +93,9 @@ impl BrokerArguments {
         if let Some(credentials) = self.credentials()? {
             connect = connect.credentials(credentials);
         }
+        if let Some(bytes) = self.max_message_size {
+            connect = connect.largest_body(bytes);
+        }
         if self.external_login {
             connect = connect.external_login();
         }
@@ -100,7 +105,7 @@ impl BrokerArguments {
         })
     }
 
-    /// The login that is given apart from the address.
+    /// The credentials that override those in the URL.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
         let Some(user) = &self.user else { return Ok(None) };
         let password = match &self.password_file {
@@ -163,7 +168,18 @@ impl BrokerArguments {
     }
 }
 
-/// A time that ran out while dialling means a broker that cannot be reached.
+fn size(text: &str) -> std::result::Result<usize, &'static str> {
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit =
+        [("", 1), ("KiB", 1 << 10), ("MiB", 1 << 20)].into_iter().find(|it| it.0 == unit.trim());
+    let bytes = unit.and_then(|(_, bytes)| number.parse::<usize>().ok()?.checked_mul(bytes));
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or("expected a size above 0, such as 524288, 512KiB or 64MiB")
+}
+
+/// A timeout while connecting counts as an unreachable broker.
 fn unreachable(error: acemq::Error) -> Failure {
     let timed_out = error.kind() == ErrorKind::Timeout;
     let failure = Failure::from(error);

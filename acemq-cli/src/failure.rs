@@ -1,15 +1,11 @@
-//! Why a command failed, what it ends with, and what to do about it.
+//! A command's error, with its exit code and advice.
 
 use std::{error::Error as _, io};
 
 use acemq::ErrorKind;
-use serde_json::json;
+use sqlx::{error::DatabaseError, mysql::MySqlDatabaseError};
 
-use crate::{
-    database,
-    exit::Exit,
-    output::{Line, Output},
-};
+use crate::exit::Exit;
 
 /// The result of a command.
 pub(crate) type Result<T = ()> = std::result::Result<T, Failure>;
@@ -18,8 +14,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Failure>;
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
-    /// What happened, in lower case and without a full stop; `None` for an end that nobody needs to
-    /// be told of.
+    /// In lower case, without a full stop. `None` exits silently.
     text: Option<String>,
     causes: Vec<String>,
     help: Option<String>,
@@ -30,7 +25,7 @@ impl Failure {
         Self { exit, text: Some(text.into()), causes: Vec::new(), help: None }
     }
 
-    /// Something about the command line or a file that the user can put right.
+    /// An error in the arguments or in a file.
     pub(crate) fn usage(text: impl Into<String>) -> Self {
         Self::new(Exit::Usage, text)
     }
@@ -39,19 +34,19 @@ impl Failure {
         Self::new(Exit::Interrupted, "interrupted before completion")
     }
 
-    /// Nobody reads our output any more, as after `acemq … | head -1`: no failure, and silent.
-    pub(crate) fn nobody_reads() -> Self {
+    /// Standard output was closed, as by `acemq … | head -1`. Exits silently with 0.
+    pub(crate) fn broken_pipe() -> Self {
         Self { exit: Exit::Done, text: None, causes: Vec::new(), help: None }
     }
 
-    /// What to do about it, unless something is said already.
+    /// Sets the advice, unless there is some already.
     #[must_use]
     pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
         self.help.get_or_insert_with(|| help.into());
         self
     }
 
-    /// What else to do about it.
+    /// Appends to the advice.
     #[must_use]
     pub(crate) fn also(mut self, help: &str) -> Self {
         self.help = Some(match self.help {
@@ -61,60 +56,43 @@ impl Failure {
         self
     }
 
-    /// The same under another exit code.
+    /// Changes the exit code.
     #[must_use]
     pub(crate) fn exit_as(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
-    /// With what was being done put before the text.
+    /// Prefixes the text with the operation that failed.
     #[must_use]
     pub(crate) fn during(mut self, what: impl AsRef<str>) -> Self {
         self.text = self.text.map(|text| format!("{}: {text}", what.as_ref()));
         self
     }
 
-    /// What happened, for a command that goes on in spite of it.
     pub(crate) fn text(&self) -> &str {
         self.text.as_deref().unwrap_or_default()
     }
 
-    /// What to do about it.
     pub(crate) fn advice(&self) -> Option<&str> {
         self.help.as_deref()
+    }
+
+    pub(crate) fn causes(&self) -> &[String] {
+        &self.causes
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.text.is_none()
     }
 
     pub(crate) fn exit(&self) -> Exit {
         self.exit
     }
-
-    /// Prints it on standard error.
-    pub(crate) fn print(&self, output: &Output) {
-        let Some(text) = &self.text else { return };
-        if output.is_json() {
-            let error = json!({ "error": {
-                "exit_code": self.exit.code(),
-                "kind": self.exit.name(),
-                "message": text,
-                "causes": self.causes,
-                "help": self.help,
-            }});
-            output.complain_json(&error);
-            return;
-        }
-        output.complain(&Line::new().bad("error: ").text(text));
-        for cause in &self.causes {
-            output.complain(&Line::new().faint("  because ").text(cause));
-        }
-        if let Some(help) = &self.help {
-            output.complain(&Line::new().good("  help: ").text(help));
-        }
-    }
 }
 
-/// For printing that only reports on the work: where nobody reads it, the work goes on, and decides
-/// the exit code.
+/// Ignores a closed pipe when printing a report, so that the work continues and decides the exit
+/// code.
 pub(crate) fn ignore_broken_pipe(printed: Result) -> Result {
     match printed {
         Err(Failure { exit: Exit::Done, .. }) => Ok(()),
@@ -128,7 +106,7 @@ impl From<acemq::Error> for Failure {
         let mut next = error.source();
         while let Some(cause) = next {
             let text = cause.to_string();
-            // Some errors say their cause in their own text.
+            // Some errors already quote their cause.
             if !failure
                 .causes
                 .last()
@@ -139,7 +117,7 @@ impl From<acemq::Error> for Failure {
             }
             next = cause.source();
         }
-        if database::is_lost(&error) {
+        if is_lost(&error) {
             return failure.exit_as(Exit::Unreachable).help(
                 "check that the database is running, and run it again; a change that was sent may \
                  have taken effect",
@@ -155,14 +133,32 @@ impl From<acemq::Error> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::nobody_reads(),
+            io::ErrorKind::BrokenPipe => Self::broken_pipe(),
             _ => Self::new(Exit::Failed, error.to_string()),
         }
     }
 }
 
-/// What to do about an error of the library, where its own text does not know that it is this
-/// program which shows it.
+/// Whether a store failed because its server was unreachable or closed the connection.
+pub(crate) fn is_lost(error: &acemq::Error) -> bool {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // A command has its pool to itself, which times out only when it cannot connect.
+        Some(sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::PoolTimedOut) => true,
+        Some(sqlx::Error::Database(refusal)) => is_disconnect(&**refusal),
+        _ => false,
+    }
+}
+
+pub(crate) fn is_disconnect(refusal: &dyn DatabaseError) -> bool {
+    match refusal.try_downcast_ref::<MySqlDatabaseError>() {
+        // ER_SERVER_SHUTDOWN, ER_CONNECTION_KILLED
+        Some(refusal) => matches!(refusal.number(), 1053 | 1927),
+        // connection_failure, admin_shutdown, crash_shutdown, cannot_connect_now
+        None => matches!(refusal.code().as_deref(), Some("08006" | "57P01" | "57P02" | "57P03")),
+    }
+}
+
+/// CLI-specific advice for a library error.
 fn help(kind: ErrorKind) -> Option<&'static str> {
     Some(match kind {
         ErrorKind::Authentication => {
@@ -175,7 +171,8 @@ fn help(kind: ErrorKind) -> Option<&'static str> {
         ErrorKind::Refused => "grant this user the permission, or connect as another user",
         ErrorKind::Tls => "pass the server's CA certificate with --ca FILE",
         ErrorKind::TooLarge => {
-            "put the payload into a claim-check store, or raise the broker's max_message_size"
+            "put the payload into a claim-check store, or raise the broker's max_message_size and \
+             pass it as --max-message-size"
         }
         _ => return None,
     })

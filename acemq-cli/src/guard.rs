@@ -1,7 +1,9 @@
-//! What keeps a command from reading a queue that would lose messages by it.
+//! Refusing reads that could lose or miss messages.
+
+use std::collections::HashMap;
 
 use acemq::{
-    Client, Peek, PeekHazard, ReplayBuilder,
+    Client, Peek, PeekHazard, QueueInfo, ReplayBuilder,
     management::{Management, QueueDetails},
 };
 use tokio::sync::OnceCell;
@@ -9,34 +11,65 @@ use tokio::sync::OnceCell;
 use crate::{
     connect::BrokerArguments,
     context::Context,
+    exit::Exit,
     failure::{Failure, Result},
     management::ManagementArguments,
+    output::counted,
 };
 
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
 const LOWEST_SAFE_LIMIT: u32 = 10;
 
-/// Decides whether messages may be taken out of a queue and given back.
+/// Decides whether a queue's messages may be consumed and requeued.
 pub(crate) struct Guard<'a> {
     mq: &'a Client,
     broker: &'a BrokerArguments,
-    interface: &'a ManagementArguments,
+    management_arguments: &'a ManagementArguments,
     /// Whether the user accepts the loss.
     force: bool,
     context: &'a Context,
-    /// Not asked for before it is needed.
+    /// Connected on first use.
     management: OnceCell<Result<Management>>,
+    totals: OnceCell<HashMap<String, QueueDetails>>,
 }
 
 impl<'a> Guard<'a> {
     pub(crate) fn new(
         mq: &'a Client,
         broker: &'a BrokerArguments,
-        interface: &'a ManagementArguments,
+        management_arguments: &'a ManagementArguments,
         force: bool,
         context: &'a Context,
     ) -> Self {
-        Self { mq, broker, interface, force, context, management: OnceCell::new() }
+        let (management, totals) = (OnceCell::new(), OnceCell::new());
+        Self { mq, broker, management_arguments, force, context, management, totals }
+    }
+
+    /// Fails if another reader may hold messages of the queue. The library checks for consumers
+    /// too, but only the management API reveals messages that are held without one.
+    pub(crate) async fn check_no_other_reader(&self, queue: &QueueInfo) -> Result {
+        let totals = self.totals(&queue.name).await;
+        // The count of a quorum queue lags, so it may still include an earlier command's messages.
+        let current = totals.filter(|it| it.kind == "classic" || queue.consumers > 0);
+        let holds = match current.and_then(|it| it.messages_unacknowledged) {
+            Some(held @ 1..) => format!("holds {} of", counted(held, "message")),
+            _ if queue.consumers > 0 => "is consuming".to_owned(),
+            _ => return Ok(()),
+        };
+        let text = format!("cannot read all messages: another reader {holds} \"{}\"", queue.name);
+        Err(Failure::new(Exit::Failed, text).help(
+            "try again when it has finished; `rabbitmqctl list_consumers` shows the consumers",
+        ))
+    }
+
+    /// A queue's message counts as of the first call, if the management API reports them.
+    pub(crate) async fn totals(&self, queue: &str) -> Option<&QueueDetails> {
+        let all = self.totals.get_or_init(async || {
+            let Ok(management) = self.management().await else { return HashMap::new() };
+            let queues = management.queue_totals().await.unwrap_or_default();
+            queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect()
+        });
+        all.await.get(queue)
     }
 
     /// Prepares a peek, or fails if reading has a cost that the user has not accepted.
@@ -45,13 +78,9 @@ impl<'a> Guard<'a> {
         Ok(if self.may_requeue(queue).await? { peek.allow_requeue() } else { peek })
     }
 
-    /// Like [`peek`](Self::peek), for a replay of chosen messages. Without `to`, it discards them.
-    pub(crate) async fn replay(&self, from: &str, to: Option<&str>) -> Result<ReplayBuilder> {
-        let replay = self.mq.replay(from).out_of(from);
-        let replay = match to {
-            Some(to) => replay.into_queue(to),
-            None => replay.discard(),
-        };
+    /// Like [`peek`](Self::peek), for a replay or discard of selected messages.
+    pub(crate) async fn replay(&self, from: &str, replay: ReplayBuilder) -> Result<ReplayBuilder> {
+        let replay = replay.out_of(from);
         Ok(if self.may_requeue(from).await? { replay.allow_requeue() } else { replay })
     }
 
@@ -81,13 +110,13 @@ impl<'a> Guard<'a> {
         self.force && hazard != PeekHazard::Stream
     }
 
-    /// What reading may cost. The management interface adds to what the broker says and never
-    /// overrules it: it may be another broker's.
+    /// The risk of reading a queue. The management API never overrules AMQP, because it may belong
+    /// to another broker.
     pub(crate) async fn hazard(&self, queue: &str) -> Result<Option<PeekHazard>> {
         let hazard = self.mq.peek(queue).hazard().await?;
         let is_in_doubt = match hazard {
-            // AMQP tells of auto-delete only to a user who may configure the queue.
-            None => self.interface.is_named(),
+            // AMQP reveals auto-delete only to a user who may configure the queue.
+            None => self.management_arguments.is_named(),
             Some(PeekHazard::Quorum) => !self.force,
             Some(hazard) => hazard == PeekHazard::UnknownType,
         };
@@ -105,7 +134,7 @@ impl<'a> Guard<'a> {
 
     pub(crate) async fn management(&self) -> &Result<Management> {
         self.management
-            .get_or_init(|| self.interface.reach(self.broker, self.mq, self.context))
+            .get_or_init(|| self.management_arguments.reach(self.broker, self.mq, self.context))
             .await
     }
 
@@ -114,14 +143,14 @@ impl<'a> Guard<'a> {
     }
 }
 
-/// Whether a queue keeps its messages however often they are given back.
+/// Whether a queue keeps its messages however often they are requeued.
 fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
     let limits =
         [queue.arguments.get("x-delivery-limit"), queue.effective_policy.get("delivery-limit")];
     let limits: Vec<_> = limits.into_iter().flatten().map(|limit| limit.as_i64()).collect();
     match queue.kind.as_str() {
         "classic" => !queue.auto_delete,
-        // Until it has been counted its policy is not told either.
+        // The policy is reported only with the first statistics.
         "quorum" if queue.messages_ready.is_none() => false,
         "quorum" if version.starts_with("3.") => limits.is_empty(),
         "quorum" => {
@@ -134,7 +163,7 @@ fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
     }
 }
 
-/// The failure of a command that leaves a queue alone.
+/// The failure for a queue that is too risky to read.
 pub(crate) fn refusal(queue: &str, hazard: PeekHazard) -> Failure {
     Failure::usage(format!("\"{queue}\" was not read: {hazard}")).help(match hazard {
         PeekHazard::Stream => "read it with the library's stream consumer",

@@ -21,12 +21,11 @@ mod saga;
 mod schemas;
 mod topology;
 
-pub(crate) use self::relay::RelayConfig;
 use crate::{context::Context, failure::Result};
 
 macro_rules! commands {
     ($($variant:ident($module:ident)),* $(,)?) => {
-        /// What the program can do.
+        /// The subcommands.
         #[derive(Debug, clap::Subcommand)]
         pub(crate) enum Command {
             $($variant($module::$variant)),*

@@ -29,10 +29,10 @@ pub(crate) use self::{
     when::{elapsed, timestamp},
 };
 
-/// Not narrower than this: no table can be read there.
-const NARROWEST: usize = 20;
+/// The minimum width of a readable table.
+const MIN_WIDTH: usize = 20;
 
-// What every command takes about its output.
+// The global output flags.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct OutputArguments {
@@ -55,7 +55,7 @@ enum Colours {
     Never,
 }
 
-/// Where and how a command prints.
+/// The format and capabilities of standard output and standard error.
 #[derive(Clone, Debug)]
 pub(crate) struct Output {
     json: bool,
@@ -80,7 +80,7 @@ impl Output {
                     && env::var_os("TERM").is_none_or(|term| term != "dumb")
             }
         };
-        // What COLUMNS says goes before what the terminal does, as with other programs.
+        // COLUMNS overrides the terminal's width, as in other programs.
         let columns = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
         let measured = || {
             let (width, _) = terminal_size::terminal_size_of(io::stdout())?;
@@ -93,21 +93,20 @@ impl Output {
             colours: coloured(terminal),
             error_terminal,
             error_colours: coloured(error_terminal),
-            width: columns.or_else(measured).map(|width: usize| width.max(NARROWEST)),
+            width: columns.or_else(measured).map(|width: usize| width.max(MIN_WIDTH)),
         }
     }
 
-    /// For programs, whatever the rest of the command line says.
-    pub(crate) fn for_programs() -> Self {
+    /// JSON output, for errors in the arguments themselves.
+    pub(crate) fn json_only() -> Self {
         Self::new(&OutputArguments { json: true, quiet: false, color: Colours::Never })
     }
 
-    /// Whether the output is for programs.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
 
-    /// Prints a line for people.
+    /// Prints a line of text.
     pub(crate) fn line(&self, line: impl Into<Line>) -> Result {
         self.write(line.into().render(self.colours).as_bytes(), true)
     }
@@ -117,12 +116,12 @@ impl Output {
         self.write(escape::lines(text).as_bytes(), !text.ends_with('\n'))
     }
 
-    /// Prints the beginning of a body for people; a dump of bytes fits the terminal.
+    /// Prints the start of a body. A hex dump fits the terminal.
     pub(crate) fn body(&self, body: &Body<'_>) -> Result {
         self.lines(&body.within(self.width).shown())
     }
 
-    /// Prints a table, or where it has no rows the line that says so.
+    /// Prints a table, or the note `if_empty` if it has no rows.
     pub(crate) fn table(&self, table: &Table, if_empty: &str) -> Result {
         if table.is_empty() {
             self.note(if_empty);
@@ -150,33 +149,56 @@ impl Output {
         self.write(bytes, line_break)
     }
 
-    /// Says something that is no data: on standard error, and not to programs.
+    /// Prints a note on standard error, except with --json or --quiet.
     pub(crate) fn note(&self, line: impl Into<Line>) {
         if !self.quiet && !self.json {
-            self.complain(&line.into());
+            self.eprint(&line.into());
         }
     }
 
-    /// Warns of something that the user should put right.
+    /// Prints a warning on standard error, except with --quiet.
     pub(crate) fn warn(&self, text: impl AsRef<str>) {
         match (self.quiet, self.json) {
             (true, _) => {}
-            (_, true) => self.complain_json(&serde_json::json!({ "warning": text.as_ref() })),
-            _ => self.complain(&Line::new().doubtful("warning: ").text(text)),
+            (_, true) => self.eprint_json(&serde_json::json!({ "warning": text.as_ref() })),
+            _ => self.eprint(&Line::new().doubtful("warning: ").text(text)),
         }
     }
 
-    /// Shows how far the work is, of so much in all.
+    /// Prints a failure on standard error.
+    pub(crate) fn failure(&self, failure: &Failure) {
+        if failure.is_silent() {
+            return;
+        }
+        if self.json {
+            return self.eprint_json(&serde_json::json!({ "error": {
+                "exit_code": failure.exit().code(),
+                "kind": failure.exit().name(),
+                "message": failure.text(),
+                "causes": failure.causes(),
+                "help": failure.advice(),
+            }}));
+        }
+        self.eprint(&Line::new().bad("error: ").text(failure.text()));
+        for cause in failure.causes() {
+            self.eprint(&Line::new().faint("  because ").text(cause));
+        }
+        if let Some(help) = failure.advice() {
+            self.eprint(&Line::new().good("  help: ").text(help));
+        }
+    }
+
+    /// Starts a progress bar.
     pub(crate) fn progress(&self, total: Option<u64>, what: &'static str) -> Progress {
         Progress::new(self.error_terminal && !self.quiet && !self.json, total, what)
     }
 
-    /// Prints a line on standard error. That nobody reads it is no failure.
-    pub(crate) fn complain(&self, line: &Line) {
+    /// Prints a line on standard error, ignoring a closed pipe.
+    pub(crate) fn eprint(&self, line: &Line) {
         writeln!(io::stderr(), "{}", line.render(self.error_colours)).ok();
     }
 
-    pub(crate) fn complain_json(&self, value: &serde_json::Value) {
+    pub(crate) fn eprint_json(&self, value: &serde_json::Value) {
         writeln!(io::stderr(), "{}", escape::json(&value.to_string())).ok();
     }
 
@@ -186,7 +208,12 @@ impl Output {
         if line_break {
             stdout.write_all(b"\n")?;
         }
-        // Line by line, also into a pipe: what reads it may wait for each.
+        // Flush each line, because the reader of a pipe may be waiting for it.
         stdout.flush().map_err(Failure::from)
     }
+}
+
+/// `1 record`, `2 records`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -8,16 +8,16 @@ use super::escape;
 /// Between two columns.
 const GAP: usize = 2;
 /// A table is not squeezed into columns narrower than this on average: it becomes a list.
-const NARROWEST: usize = 14;
+const MIN_WIDTH: usize = 14;
 
 /// Rows under headings.
 ///
-/// Where the output is no terminal a row is a line, however long. On a terminal cells are wrapped, and
-/// where that would leave too little of them, each row becomes a list of its cells.
+/// In a pipe, each row is one line. On a terminal, cells wrap, and a table that would be too narrow
+/// becomes a list.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     headings: Vec<&'static str>,
-    /// The columns of numbers, which stand at their right.
+    /// The right-aligned columns.
     numbers: Vec<usize>,
     rows: Vec<Vec<String>>,
     form: Form,
@@ -80,8 +80,8 @@ impl Table {
         let columns = self.headings.len();
         let natural: usize = (0..columns).map(|column| self.width_of(column) + GAP).sum();
         let least = match self.form {
-            Form::Plain => columns * NARROWEST,
-            Form::Keyed => self.width_of(0) + GAP + (columns - 1) * NARROWEST,
+            Form::Plain => columns * MIN_WIDTH,
+            Form::Keyed => self.width_of(0) + GAP + (columns - 1) * MIN_WIDTH,
             Form::Fields => return self.as_list(width.unwrap_or(usize::MAX)),
         };
         match width {

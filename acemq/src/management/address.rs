@@ -1,4 +1,4 @@
-//! Where a management interface is.
+//! Parsing management API URLs.
 
 use std::fmt;
 
@@ -10,31 +10,34 @@ use crate::{
     transport::{Endpoint, decode, virtual_host},
 };
 
-/// An interface, who we are there, and the virtual host that is meant. Shown without the password.
+/// The API's URL, credentials and virtual host. Displayed without the password.
 pub(super) struct Target {
-    /// Scheme, host and port.
+    /// Scheme, host, port and path prefix.
     pub(super) base: Url,
     pub(super) vhost: String,
     pub(super) login: Credentials,
-    /// What a broker's address said about TLS.
+    /// The TLS options from a broker URL.
     pub(super) tls: Option<Tls>,
     shown: String,
 }
 
 impl Target {
-    /// Parses `http[s]://[user[:password]@]host[:port][/vhost]`.
+    /// Parses `http[s]://[user[:password]@]host[:port][/vhost][?path_prefix=/prefix]`.
     ///
     /// # Errors
-    /// `Config`, without the address as it was given, since that holds the password.
+    /// `Config`, without quoting the URL, which holds the password.
     pub(super) fn parse(url: &str) -> Result<Self> {
         let url = Url::parse(url).map_err(|error| invalid(&error.to_string()))?;
         if !matches!(url.scheme(), "http" | "https") {
             return Err(invalid(&format!("its scheme is {:?}, not http or https", url.scheme())));
         }
-        if url.query().is_some() || url.fragment().is_some() {
-            return Err(invalid("it has a query or fragment; write ? # as %3f %23"));
-        }
-        // What ends with it is the rest of a password, which is not to be taken for anything else.
+        let prefix = url.query().map_or(Some(""), |query| query.strip_prefix("path_prefix="));
+        let prefix = prefix.filter(|it| !it.contains(['&', '@']) && url.fragment().is_none());
+        let prefix = prefix.ok_or_else(|| {
+            invalid("it has a fragment, or a query other than path_prefix; write ? # as %3f %23")
+        })?;
+        // The path would then hold the rest of a password, which must not be displayed as a virtual
+        // host.
         if url.path().contains('@') {
             return Err(invalid(
                 "it has an @ after the host; write / ? # @ in a password as %2f %3f %23 %40",
@@ -51,13 +54,14 @@ impl Target {
             None => String::new(),
         };
         let vhost = virtual_host(url.path()).map_err(|why| invalid(&why))?;
-        Self::new(bare(url)?, vhost, Credentials::new(user, password), None)
+        let prefix = decode("path prefix", prefix)?;
+        Self::new(base(url, &prefix)?, vhost, Credentials::new(user, password), None)
     }
 
-    /// RabbitMQ's usual port on the host of a broker's address.
+    /// The default management port on the host of a broker URL.
     ///
     /// # Errors
-    /// `Config`, as for a broker's address.
+    /// `Config`, as for a broker URL.
     pub(super) fn beside(address: &str) -> Result<Self> {
         let Endpoint { host, vhost, login, is_encrypted, tls } = Endpoint::of(address)?;
         let (scheme, port) = if is_encrypted { ("https", 15671) } else { ("http", 15672) };
@@ -66,7 +70,7 @@ impl Target {
         Self::new(base.map_err(|error| invalid(&error.to_string()))?, vhost, login, tls)
     }
 
-    /// The same place under another login.
+    /// Replaces the credentials.
     pub(super) fn with_login(self, login: &Credentials) -> Result<Self> {
         let user = login.user().or_else(|| self.login.user()).unwrap_or_default();
         Self::new(self.base, self.vhost, Credentials::new(user, login.password()), self.tls)
@@ -74,7 +78,7 @@ impl Target {
 
     fn new(base: Url, vhost: String, login: Credentials, tls: Option<Tls>) -> Result<Self> {
         let user = login.user().unwrap_or_default();
-        // What separates the two in the header that carries them.
+        // The Authorization header separates the user and password with a colon.
         if user.contains(':') {
             return Err(invalid(
                 "the user contains a colon, which HTTP basic authentication forbids",
@@ -83,7 +87,11 @@ impl Target {
         let host = base.host_str().unwrap_or_default();
         let port = base.port_or_known_default().unwrap_or_default();
         let path = if vhost == "/" { "" } else { &vhost };
-        let shown = format!("{}://{user}@{host}:{port}/{path}", base.scheme());
+        let query = match base.path() {
+            "/" => String::new(),
+            prefix => format!("?path_prefix={prefix}"),
+        };
+        let shown = format!("{}://{user}@{host}:{port}/{path}{query}", base.scheme());
         Ok(Self { base, vhost, login, tls, shown })
     }
 
@@ -92,11 +100,12 @@ impl Target {
     }
 }
 
-/// The same without login and path.
-fn bare(mut url: Url) -> Result<Url> {
+/// The URL without credentials and query, with `prefix` as its path.
+fn base(mut url: Url, prefix: &str) -> Result<Url> {
     let removed = url.set_password(None).and_then(|()| url.set_username(""));
     removed.map_err(|()| invalid("it has no host"))?;
-    url.set_path("");
+    url.set_query(None);
+    url.set_path(prefix.trim_matches('/'));
     Ok(url)
 }
 
@@ -137,6 +146,13 @@ mod tests {
                 "/shop",
                 "p#1/x",
             ),
+            (
+                "http://mq/a?path_prefix=/b/c/",
+                "http://guest@mq:80/a?path_prefix=/b/c",
+                "a",
+                "guest",
+            ),
+            ("http://mq?path_prefix=%2Fb", "http://guest@mq:80/?path_prefix=/b", "/", "guest"),
             ("http://ada:x@[::1]:15672/shop/", "", "", ""),
             ("http://ada:x@[::1]:15672/shop", "http://ada@[::1]:15672/shop", "shop", "x"),
         ] {

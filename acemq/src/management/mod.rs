@@ -19,9 +19,9 @@
 //! ```
 
 mod address;
-mod answers;
 mod http;
 mod json;
+mod responses;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +32,7 @@ use std::{
 
 use serde::Deserialize;
 
-pub use self::answers::{
+pub use self::responses::{
     Binding, Cluster, Consumer, ExchangeBinding, ExchangeDetails, Node, Permissions, QueueDetails,
     User,
 };
@@ -46,10 +46,10 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many queues an answer has at most: the interface itself takes no more.
+/// The largest page size that the API accepts.
 const PAGE: usize = 500;
 
-/// What is read of a queue where many are: everything else would be collected by the broker in vain.
+/// The fields to request when listing queues, which saves the broker from collecting the others.
 const COLUMNS: &str = "name,type,durable,auto_delete,exclusive,state,arguments,policy,operator_policy,\
                        effective_policy_definition,messages_ready,messages_unacknowledged,consumers";
 
@@ -130,6 +130,8 @@ impl Management {
     /// User, password and virtual host may be percent-encoded, as for
     /// [`connect`](crate::connect()). They default to `guest`, `guest` and `/`. The port defaults
     /// to 80, or 443 for `https`; RabbitMQ normally listens on 15672 or 15671.
+    ///
+    /// If the broker sets `management.path_prefix`, append it as `?path_prefix=/rabbitmq`.
     pub fn at(url: impl AsRef<str>) -> ManagementBuilder {
         ManagementBuilder { target: Target::parse(url.as_ref()), tls: None, timeout: TIMEOUT }
     }
@@ -237,13 +239,14 @@ impl Management {
             let query =
                 [("page", &*page), ("page_size", &*size), ("sort", "name"), ("columns", COLUMNS)];
             let query = [&query[..], options].concat();
-            let doing = "read the queues";
-            let answer = self.http.ask::<Page>(doing, &["queues", &self.vhost], &query).await?;
+            let operation = "read the queues";
+            let answer =
+                self.http.request::<Page>(operation, &["queues", &self.vhost], &query).await?;
             let page = match answer {
                 http::Answer::Found(page) => page,
-                // There was such a page when the last one was read.
+                // Queues were deleted since the previous page.
                 http::Answer::OutOfRange if number > 1 => break,
-                other => other.found(doing, &self.http)?,
+                other => other.found(operation, &self.http)?,
             };
             let is_last = page.items.is_empty() || number >= page.page_count;
             queues.extend(page.items);
@@ -251,7 +254,7 @@ impl Management {
                 break;
             }
         }
-        // One that moved from a page to the next is read twice.
+        // A queue that moved to the next page is read twice.
         queues.dedup_by(|one, other| one.name == other.name);
         Ok(queues)
     }
@@ -261,8 +264,8 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn queue(&self, name: &str) -> Result<Option<QueueDetails>> {
-        let doing = format!("read queue \"{name}\"");
-        self.http.find(&doing, &["queues", &self.vhost, name], &[]).await
+        let operation = format!("read queue \"{name}\"");
+        self.http.find(&operation, &["queues", &self.vhost, name], &[]).await
     }
 
     /// Lists the exchanges of the virtual host, including the default and `amq.*` ones.
@@ -279,8 +282,8 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn exchange(&self, name: &str) -> Result<Option<ExchangeDetails>> {
-        let doing = format!("read exchange \"{name}\"");
-        self.http.find(&doing, &["exchanges", &self.vhost, name], &[]).await
+        let operation = format!("read exchange \"{name}\"");
+        self.http.find(&operation, &["exchanges", &self.vhost, name], &[]).await
     }
 
     /// Returns a queue's bindings, except the implicit one to the default exchange. Empty if the
@@ -289,9 +292,9 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn bindings_of(&self, queue: &str) -> Result<Vec<Binding>> {
-        let doing = format!("read the bindings of queue \"{queue}\"");
+        let operation = format!("read the bindings of queue \"{queue}\"");
         let path = ["queues", &self.vhost, queue, "bindings"];
-        let bindings: Option<Vec<Binding>> = self.http.find(&doing, &path, &[]).await?;
+        let bindings: Option<Vec<Binding>> = self.http.find(&operation, &path, &[]).await?;
         let mut bindings = bindings.unwrap_or_default();
         bindings.retain(|binding| !binding.exchange.is_empty());
         Ok(bindings)
@@ -303,9 +306,9 @@ impl Management {
     /// # Errors
     /// See [`Management`].
     pub async fn exchange_bindings_of(&self, destination: &str) -> Result<Vec<ExchangeBinding>> {
-        let doing = format!("read the bindings of exchange \"{destination}\"");
+        let operation = format!("read the bindings of exchange \"{destination}\"");
         let path = ["exchanges", &self.vhost, destination, "bindings", "destination"];
-        Ok(self.http.find(&doing, &path, &[]).await?.unwrap_or_default())
+        Ok(self.http.find(&operation, &path, &[]).await?.unwrap_or_default())
     }
 
     /// Returns all consumers in the virtual host in one request. Empty for a user without access.

@@ -1,11 +1,11 @@
 //! Comparing a topology through the management API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::{
     Topology,
     existing::is_essential,
-    objects::Objects,
+    objects::{Objects, binding_key},
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
 use crate::{
@@ -57,11 +57,12 @@ impl Client {
                 plan.notes.push(format!("policy \"{policy}\" applies to exchange {name}"));
             }
         }
+        let listed = topology.listed_queues();
         for (item, declared) in queues.iter_mut().zip(&objects.queues) {
             let there = management.queue(&declared.name).await?;
             let mut differences = there.as_ref().map(|there| of_queue(there, declared));
             if let Some(differences) = &mut differences
-                && topology.is_auxiliary(&declared.name)
+                && !listed.contains(&*declared.name)
             {
                 // Each difference starts with the name of the property.
                 differences.retain(|it| {
@@ -72,19 +73,42 @@ impl Client {
             compare(item, differences, is_anothers, management)?;
             plan.notes.extend(there.as_ref().and_then(policies));
         }
-        let there = bindings_there(management, &objects).await?;
+        let existing = existing_bindings(management, &objects).await?;
+        let (existing_by_key, declared_by_key) = (by_key(&existing), by_key(&objects.bindings));
         for (item, declared) in bindings.iter_mut().zip(&objects.bindings) {
-            if there.iter().any(|it| is_same_binding(it, declared)) {
+            let mut similar = existing_by_key.get(&binding_key(declared)).into_iter().flatten();
+            if similar.any(|it| is_same_binding(it, declared)) {
                 item.status = PlannedStatus::Present;
             }
         }
-        plan.other_bindings = targets(&objects)
-            .flat_map(|target| there.iter().filter(move |it| it.target == target))
-            .filter(|it| !objects.bindings.iter().any(|declared| is_same_binding(it, declared)))
-            .map(TopologyObject::from)
-            .collect();
+        let mut others = HashMap::<_, Vec<_>>::new();
+        for binding in &existing {
+            let mut similar = declared_by_key.get(&binding_key(binding)).into_iter().flatten();
+            if !similar.any(|declared| is_same_binding(binding, declared)) {
+                others.entry(binding.target.to_string()).or_default().push(binding.into());
+            }
+        }
+        let others = targets(&objects).filter_map(|target| others.remove(&target.to_string()));
+        plan.other_bindings = others.flatten().collect();
         Ok(plan)
     }
+
+    /// Like [`validate`](Self::validate), with the comparison of [`plan_with`](Self::plan_with). A
+    /// missing binding fails too.
+    ///
+    /// # Errors
+    /// See [`validate`](Self::validate) and [`plan_with`](Self::plan_with).
+    pub async fn validate_with(&self, management: &Management, topology: &Topology) -> Result<()> {
+        self.validate_plan(topology, self.plan_with(management, topology).await?, true).await
+    }
+}
+
+fn by_key(bindings: &[BindingSpec]) -> HashMap<[&str; 3], Vec<&BindingSpec>> {
+    let mut by_key = HashMap::<_, Vec<_>>::new();
+    for binding in bindings {
+        by_key.entry(binding_key(binding)).or_default().push(binding);
+    }
+    by_key
 }
 
 /// The queues and exchanges that the topology declares.
@@ -94,7 +118,7 @@ fn targets(objects: &Objects) -> impl Iterator<Item = BindTarget> {
 }
 
 /// The existing bindings to every queue and exchange that the topology declares or binds.
-async fn bindings_there(management: &Management, objects: &Objects) -> Result<Vec<BindingSpec>> {
+async fn existing_bindings(management: &Management, objects: &Objects) -> Result<Vec<BindingSpec>> {
     let bound = objects.bindings.iter().map(|binding| binding.target.clone());
     let mut there = Vec::new();
     for target in targets(objects).chain(bound).collect::<BTreeSet<_>>() {
@@ -117,7 +141,8 @@ async fn bindings_there(management: &Management, objects: &Objects) -> Result<Ve
     Ok(there)
 }
 
-/// Joins what AMQP told with what the interface shows: the differences of what is there, or `None`.
+/// Updates the status from AMQP with the management API's `differences`, which are `None` for a
+/// missing object.
 fn compare(
     item: &mut PlannedObject,
     differences: Option<Vec<String>>,
@@ -142,7 +167,7 @@ fn compare(
         Present if all.is_empty() => return Ok(()),
         Present => false,
         Drift { .. } if all.is_empty() => return Ok(()),
-        // Another connection's own: nobody else may even ask for it.
+        // Exclusive to another connection, so it cannot be declared.
         Unknown { .. } if all.is_empty() && is_anothers => return Ok(()),
         Unknown { .. } if all.is_empty() => {
             item.status = Present;
@@ -237,7 +262,7 @@ fn is_same_binding(there: &BindingSpec, here: &BindingSpec) -> bool {
         && here.arguments.iter().all(|(name, it)| is_same(there.arguments.get(name), Some(it)))
 }
 
-/// Whether two values are one to the broker: the interface tells no widths of numbers.
+/// Compares values, ignoring integer widths, which the management API does not report.
 fn is_same(there: Option<&HeaderValue>, here: Option<&HeaderValue>) -> bool {
     let (Some(there), Some(here)) = (there, here) else { return there.is_none() && here.is_none() };
     match (there, here) {
@@ -272,7 +297,7 @@ fn shown(value: Option<&HeaderValue>) -> String {
     }
 }
 
-/// The line about the policies of a queue; `None` where none sets anything.
+/// The note on a queue's policies; `None` if it has none.
 fn policies(queue: &QueueDetails) -> Option<String> {
     let named = [("policy", &queue.policy), ("operator policy", &queue.operator_policy)];
     let named: Vec<String> = named

@@ -6,6 +6,7 @@
 use std::{
     net::SocketAddr,
     num::NonZeroU32,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -17,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    app::{Shared, random_id},
-    snapshot::Selection,
+    shared::{Shared, random_id},
+    snapshot::{Letter, Selection},
     stores::Resolution,
 };
 use crate::failure::{Failure, Result};
@@ -27,7 +28,7 @@ const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// How many previews, and how many finished actions, stay in memory.
 const KEPT: usize = 32;
 
-/// What an action works on.
+/// The queue, table or saga instance that an action changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Queue(String),
@@ -52,11 +53,17 @@ pub(super) enum Task {
 /// Replays or discards dead letters of a snapshot.
 pub(super) struct Move {
     pub(super) queue: String,
-    /// `None` discards.
-    pub(super) to: Option<String>,
+    pub(super) target: Target,
     pub(super) snapshot: String,
     pub(super) selection: Selection,
     pub(super) body: Option<String>,
+}
+
+pub(super) enum Target {
+    /// Replays to the queues in which the messages failed, by default this one.
+    Origin(String),
+    /// Discards the messages once they are saved in this file.
+    File(PathBuf),
 }
 
 impl Task {
@@ -74,7 +81,7 @@ impl Task {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Read { .. } => "read",
-            Self::Move(Move { to: None, .. }) => "discard",
+            Self::Move(Move { target: Target::File(_), .. }) => "discard",
             Self::Move(Move { body: None, .. }) => "replay",
             Self::Move(_) => "edit-and-replay",
             Self::Retry { .. } => "retry-outbox",
@@ -114,13 +121,15 @@ impl State {
     }
 }
 
-/// What the operator is shown before confirming.
+/// The description of an action that the operator confirms.
 #[derive(Default)]
 pub(super) struct Preview {
     pub(super) title: String,
     /// Also written to the audit log, so they never hold a message body.
     pub(super) details: Vec<(&'static str, String)>,
     pub(super) count: u64,
+    /// Some of the selected dead letters.
+    pub(super) samples: Vec<Letter>,
     /// The page to return to.
     pub(super) back: String,
 }

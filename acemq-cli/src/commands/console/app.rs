@@ -1,15 +1,17 @@
 //! The state that the pages, the monitor and the worker share.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use acemq::{Client, ConnectionState};
 use tokio::sync::watch;
 
 use super::{
-    access::Access, actions::Actions, audit::Audit, monitor::Readings, snapshot::Snapshot,
+    access::Access,
+    actions::Actions,
+    audit::Audit,
+    readings::Readings,
+    shared::{Shared, copy},
+    snapshot::Snapshot,
     stores::Stores,
 };
 use crate::{
@@ -21,6 +23,8 @@ pub(super) struct App {
     pub(super) access: Access,
     /// `None` in read-only mode, so that nothing can act without a log.
     pub(super) audit: Option<Audit>,
+    /// Where discarded messages are saved.
+    pub(super) discard_dir: Option<PathBuf>,
     pub(super) stores: Option<Stores>,
     pub(super) is_demo: bool,
     pub(super) mq: Client,
@@ -31,7 +35,7 @@ pub(super) struct App {
     pub(super) changed: watch::Sender<()>,
 }
 
-/// What reading a dead-letter queue has left. A failed refresh keeps the previous snapshot.
+/// The result of reading a dead-letter queue. A failed refresh keeps the previous snapshot.
 #[derive(Clone, Default)]
 pub(super) struct Indexed {
     pub(super) snapshot: Option<Arc<Snapshot>>,
@@ -47,7 +51,7 @@ impl App {
         self.snapshots.lock().get(queue).cloned().unwrap_or_default()
     }
 
-    /// The queue's snapshot, if it is still the one that a page was made from.
+    /// The queue's snapshot, if it still has this id.
     pub(super) fn snapshot(&self, queue: &str, id: &str) -> Option<Arc<Snapshot>> {
         self.indexed(queue).snapshot.filter(|snapshot| snapshot.id == id)
     }
@@ -73,27 +77,4 @@ impl App {
             _ => Ok(()),
         }
     }
-}
-
-/// The text, advice and exit code of a shared failure.
-pub(super) fn copy(failure: &Failure) -> Failure {
-    failure.advice().into_iter().fold(Failure::new(failure.exit(), failure.text()), Failure::help)
-}
-
-/// A mutex that ignores poisoning: a panic in one request must not disable the console.
-#[derive(Default)]
-pub(super) struct Shared<T>(Mutex<T>);
-
-impl<T> Shared<T> {
-    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// 128 bits from the system's secure generator, in hexadecimal.
-pub(super) fn random_id() -> Result<String> {
-    let mut bytes = [0; 16];
-    aws_lc_rs::rand::fill(&mut bytes)
-        .map_err(|_| Failure::new(Exit::Failed, "generate a token: no source of randomness"))?;
-    Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
 }

@@ -1,4 +1,4 @@
-//! Which dead letters a command is about.
+//! Selecting dead letters.
 
 use std::{
     fmt,
@@ -9,15 +9,15 @@ use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
-use super::mask_ids;
+use super::masked_reason;
 use crate::{
     exit::Exit,
     failure::{self, Failure},
     output::header_value,
 };
 
-// A message has to meet all that is given. No text may be empty: a script's variable that is not set
-// would otherwise choose every message.
+// A message must match every filter. Empty values are refused, or an unset shell variable would
+// select every message.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Filters")]
 pub(super) struct Filter {
@@ -48,7 +48,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Whether it lets every message through.
+    /// Whether no filter is set.
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -74,7 +74,8 @@ impl Filter {
         };
         let reason = message.reason().unwrap_or_default();
         let has_reason = |text: &str| {
-            reason.contains(text) || text.contains('*') && mask_ids(reason).contains(text)
+            reason.contains(text)
+                || text.contains('*') && masked_reason(message).is_some_and(|it| it.contains(text))
         };
         (self.id.is_empty() || self.id.iter().any(|id| id == message.id()))
             && (self.position.is_empty() || self.position.contains(&message.position()))
@@ -87,7 +88,7 @@ impl Filter {
     }
 }
 
-/// The particular messages that a filter asks for: not finding one is a failure.
+/// The ids and positions that a filter names. Not finding one is a failure.
 pub(super) struct Named {
     ids: Vec<String>,
     positions: Vec<u64>,
@@ -119,8 +120,7 @@ impl fmt::Display for Named {
     }
 }
 
-/// How old a message is. A time more than a day ahead is no clock's error but nonsense, such as
-/// milliseconds taken for seconds.
+/// A message's age. A timestamp over a day ahead is invalid, such as milliseconds read as seconds.
 pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> {
     match now.duration_since(message.timestamp()?) {
         Ok(age) => Some(age),

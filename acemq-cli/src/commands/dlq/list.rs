@@ -17,13 +17,13 @@ use crate::{
     output::{Line, Output, Table},
 };
 
-/// How many matching messages of each queue a summary counts unless --limit says otherwise.
+/// The default of --limit for a summary.
 const SUMMARISED: u64 = 10_000;
 
 /// List dead letters, or summarize them by reason and age
 ///
 /// Messages stay in the queue, in order. They are hidden from other readers during the listing, and
-/// may be marked as redelivered afterwards.
+/// may be marked as redelivered afterwards. Exits with 1 if a queue cannot be read completely.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
@@ -66,18 +66,18 @@ struct Row {
 }
 
 impl List {
-    // Nothing is printed while messages are held: a pager may take as long as it likes.
+    // Printing starts after the read, because a pager may block indefinitely.
     pub(super) async fn run(self, context: &Context) -> Result {
         if self.summary || self.queue.is_empty() {
             let all = self.queues.with(context, async |queues| self.summaries(queues).await);
-            summary::print(&all.await?, &context.output)
+            summary::print(all.await?, &context.output)
         } else {
             let rows = self.queues.with(context, async |queues| self.rows(queues).await);
             self.print(&rows.await?, &context.output)
         }
     }
 
-    /// The queues that are asked for, each once.
+    /// The named queues, without duplicates.
     async fn chosen(&self, queues: &Queues<'_>) -> Result<Vec<QueueInfo>> {
         let mut chosen = Vec::new();
         for name in &self.queue {
@@ -93,7 +93,7 @@ impl List {
             true => queues.all().await?,
             false => self.chosen(queues).await?.into_iter().map(|queue| queue.name).collect(),
         };
-        queues.report_held(names.iter()).await;
+        queues.note_unknown_counts(names.iter()).await;
         let mut summaries = Vec::new();
         for name in names {
             let limit = self.limit.unwrap_or(SUMMARISED);
@@ -105,7 +105,7 @@ impl List {
     async fn rows(&self, queues: &Queues<'_>) -> Result<Vec<Row>> {
         let (mut rows, now) = (Vec::new(), SystemTime::now());
         let chosen = self.chosen(queues).await?;
-        queues.report_held(chosen.iter().map(|queue| &queue.name)).await;
+        queues.note_unknown_counts(chosen.iter().map(|queue| &queue.name)).await;
         for queue in chosen {
             let keep = |message| {
                 rows.push(Row::of(&message, now));

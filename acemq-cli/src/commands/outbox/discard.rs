@@ -1,4 +1,4 @@
-//! `acemq outbox discard`: giving records up.
+//! `acemq outbox discard`: deleting unpublished records.
 
 use acemq::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
@@ -8,7 +8,8 @@ use super::checked;
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
-    store::{Change, Store, counted, unconfirmed},
+    output::counted,
+    store::{Change, Store, unconfirmed},
 };
 
 const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record" };
@@ -42,7 +43,12 @@ impl Discard {
         store: &Store<'_>,
     ) -> Result {
         let ids = if self.all_stuck {
-            store.ask(outbox.stuck(usize::MAX)).await?.into_iter().map(|record| record.id).collect()
+            store
+                .bounded_call(outbox.stuck(usize::MAX))
+                .await?
+                .into_iter()
+                .map(|record| record.id)
+                .collect()
         } else {
             checked(self.ids, &[RecordState::Exhausted, RecordState::Waiting], outbox, store)
                 .await?
@@ -55,7 +61,7 @@ impl Discard {
         let discarding = store.in_batches(DISCARDED, wanted, async |report| {
             let mut discarded = 0;
             for id in &ids {
-                // One that was retried since the list was read is meant to go out.
+                // A record that was retried since the listing must be kept.
                 let is_removed = if self.all_stuck {
                     outbox.discard_stuck(id).await?
                 } else {

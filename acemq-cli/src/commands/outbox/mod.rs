@@ -1,4 +1,4 @@
-//! `acemq outbox`: what waits in an outbox, and what to do about records that do not go out.
+//! `acemq outbox`: inspecting and repairing an outbox table.
 
 mod add;
 mod discard;
@@ -119,7 +119,7 @@ async fn checked(
     ids.sort_unstable();
     ids.dedup();
     for id in &ids {
-        let (exit, why) = match store.ask(outbox.state_of(id)).await? {
+        let (exit, why) = match store.bounded_call(outbox.state_of(id)).await? {
             Some(state) if allowed.contains(&state) => continue,
             None => (Exit::NotFound, "is not in the outbox"),
             Some(RecordState::Published) => (Exit::Failed, "is already published"),
@@ -135,7 +135,7 @@ async fn checked(
     Ok(ids)
 }
 
-/// Where a record goes, for people.
+/// A record's destination, for display.
 pub(super) fn destination(exchange: &str, routing_key: &str) -> String {
     match (exchange, routing_key) {
         ("", queue) => format!("queue {queue}"),

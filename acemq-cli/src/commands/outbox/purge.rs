@@ -1,4 +1,4 @@
-//! `acemq outbox purge`: removing what went out long ago.
+//! `acemq outbox purge`: deleting old published records.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use clap::Args;
 
 use crate::{
     failure::Result,
-    store::{Change, Store, counted, unconfirmed},
+    output::counted,
+    store::{Change, Store, unconfirmed},
 };
 
 const PURGED: Change = Change { done: "purged", noun: "published record" };
@@ -38,12 +39,12 @@ impl Purge {
         outbox: &SqlOutbox<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result {
-        let old = store.ask(outbox.published_count(self.older_than)).await?;
+        let old = store.bounded_call(outbox.published_count(self.older_than)).await?;
         if !self.yes && old > 0 {
             return Err(unconfirmed(&format!("delete {}", counted(old, PURGED.noun))));
         }
         let purging = store.in_batches(PURGED, old, async |report| match old {
-            // What has become old since the count was not agreed to.
+            // The user has not confirmed records that became old after the count.
             0 => Ok(0),
             _ => outbox.purge_published_with(self.older_than, report).await,
         });

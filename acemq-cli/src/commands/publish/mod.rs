@@ -3,7 +3,11 @@
 mod draft;
 mod source;
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use acemq::{Client, ErrorKind, Publisher, RawBytes, Receipt};
 use bytes::Bytes;
@@ -22,9 +26,9 @@ use crate::{
     output::Line,
 };
 
-/// How many messages are under way at once.
+/// The most unconfirmed messages.
 const IN_FLIGHT: usize = 200;
-/// How many KiB of bodies are.
+/// The most KiB of unconfirmed bodies.
 const IN_FLIGHT_KIB: usize = 64 * 1024;
 /// How many messages are read ahead.
 const READ_AHEAD: usize = 8;
@@ -62,7 +66,7 @@ pub(crate) struct Publish {
     broker: BrokerArguments,
 }
 
-// What a message says about others. A request has its own.
+// References to other messages. `acemq request` sets these itself.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 struct TraceArguments {
@@ -88,7 +92,7 @@ Examples:
   acemq publish --queue photos --content-type image/png --file cat.png
   acemq consume orders --json | acemq publish --queue archive --envelopes";
 
-/// What became of the messages.
+/// The number published, and the first failure.
 #[derive(Default)]
 struct Outcome {
     published: u64,
@@ -103,13 +107,13 @@ impl Publish {
         }
         let source = Source::new(&self)?;
         let target = match self.envelopes {
-            // Each message may say it itself.
+            // Each message may name its destination.
             true => self.target.target(),
             false => Some(self.target.required()?),
         };
         let mq = self.broker.connect(context).await?;
         let (sender, drafts) = mpsc::channel(READ_AHEAD);
-        // A thread, because standard input is read by blocking.
+        // Reading standard input blocks.
         let reading = tokio::task::spawn_blocking(move || source.read(&sender));
         let outcome = self.publish_all(&mq, target, drafts, context).await;
         drop(reading);
@@ -133,7 +137,18 @@ impl Publish {
             let draft: Result<Draft> = drafts.recv().await?;
             Some((draft, drafts))
         });
+        let mut dropped = BTreeSet::new();
         let sends = drafts
+            .inspect(|draft| {
+                let fields = draft.iter().flat_map(|draft| &draft.dropped).copied();
+                let new = Vec::from_iter(fields.filter(|field| dropped.insert(*field)));
+                if !new.is_empty() {
+                    context.output.warn(format!(
+                        "--envelopes does not keep {}; `acemq dlq export` makes a full copy",
+                        new.join(", ")
+                    ));
+                }
+            })
             .take_until(context.interrupt.requested())
             .take_until(stopped.cancelled())
             .then(|draft| {
@@ -173,8 +188,7 @@ impl Publish {
         message: Result<(Publisher<Bytes, RawBytes>, Draft)>,
     ) -> Result<(Receipt, Target)> {
         let (publisher, draft) = message?;
-        let message = draft.fields.apply_properties(publisher.send(&draft.body));
-        let mut message = draft.fields.apply(self.envelope.apply(message));
+        let mut message = self.envelope.apply(draft.fields.apply(publisher.send(&draft.body)));
         if self.allow_unroutable {
             message = message.allow_unroutable();
         }
@@ -236,10 +250,10 @@ impl Publish {
     }
 }
 
-/// The publishers that there is use for, one for each target and content type.
+/// One publisher per target and content type.
 struct Publishers<'a> {
     mq: &'a Client,
-    /// Where all messages go, whatever they say.
+    /// Overrides each message's destination.
     target: Option<Target>,
     known: HashMap<(Target, String), Publisher<Bytes, RawBytes>>,
 }

@@ -1,4 +1,4 @@
-//! `acemq relay`: a relay of its own for outboxes that services in any language write to.
+//! `acemq relay`: a standalone relay for outboxes written in any language.
 
 mod log;
 mod outbox;
@@ -11,13 +11,13 @@ use clap::Args;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-pub(crate) use self::settings::RelayConfig;
 use self::{
     log::{Log, Tone},
     outbox::{Names, Outbox, Source},
-    settings::{RelaySettings, TableName},
+    settings::RelaySettings,
 };
 use crate::{
+    config::relay::{OutboxConfig, TableName},
     connect::BrokerArguments,
     context::Context,
     database::DatabaseArguments,
@@ -65,7 +65,10 @@ Examples:
   acemq relay --listen 0.0.0.0:9464
   acemq relay --once
 
-To relay from several databases, use the config file: see docs/operations/relay.md.";
+To relay from several databases, list them in the config file:
+  [[relay.outbox]]
+  database-env = \"ORDERS_DATABASE_URL\"   # or database, database-file
+  table = \"acemq_outbox\"                 # also: name, order";
 
 impl Relay {
     pub(crate) async fn run(self, context: &Context) -> Result {
@@ -81,13 +84,13 @@ impl Relay {
             Ok::<_, Failure>(outboxes)
         };
         let connecting = connect(&self.broker, settings.drain_timeout, wait, context, &log);
-        // Side by side, since both are mostly handshakes. Where both fail it is always the database
-        // that is reported, not whichever was quicker.
+        // Connect concurrently, since both are mostly handshakes. If both fail, the database's
+        // error is always the one reported.
         let (outboxes, client) = tokio::try_join!(opening, async { Ok(connecting.await) })?;
         let client = client?;
         let done = match self.once {
             true => once(&client, &outboxes, &settings, context, &log).await,
-            false => on_and_on(&client, &outboxes, &settings, context, &log).await,
+            false => run_until_signal(&client, &outboxes, &settings, context, &log).await,
         };
         for outbox in outboxes {
             outbox.close().await;
@@ -112,7 +115,7 @@ impl Relay {
             };
             return Ok(tables.into_iter().map(source).collect());
         }
-        let source = |outbox: &settings::OutboxConfig| {
+        let source = |outbox: &OutboxConfig| {
             let address = match outbox.address()? {
                 Some(address) => address,
                 None => self.database.address(context)?,
@@ -143,7 +146,7 @@ async fn connect(
         Ok(client) => Ok(client),
         Err(error) if wait && error.is_transient() => {
             let text = format!("cannot be reached, will retry: {error}");
-            log.say("broker", "unreachable", Tone::Bad, &text, json!({}));
+            log.event("broker", "unreachable", Tone::Bad, &text, json!({}));
             Ok(settings()?.lazy()?)
         }
         Err(error) => {
@@ -160,7 +163,7 @@ async fn connect(
 }
 
 /// Relays until a signal comes.
-async fn on_and_on(
+async fn run_until_signal(
     client: &Client,
     outboxes: &[Outbox],
     settings: &RelaySettings,
@@ -171,7 +174,7 @@ async fn on_and_on(
         Some(address) => Some(serve(client, address, log).await?),
         None => None,
     };
-    // Both before the first record is claimed: from here on no signal cuts anything off.
+    // Set up before the first claim, so that any later signal causes a graceful shutdown.
     context.interrupt.keep();
     let running = client.run_until_signal();
     let mut beside = JoinSet::new();
@@ -187,7 +190,7 @@ async fn on_and_on(
     }
     let ended = running.await;
     beside.shutdown().await;
-    // Last, so that a relay that drains is seen to be live.
+    // Last, so that the liveness probe succeeds while the relays drain.
     if let Some(actuator) = actuator {
         actuator.close().await;
     }
@@ -195,7 +198,7 @@ async fn on_and_on(
         let (published, failed) = (relay.published(), relay.failed());
         let text = format!("stopped: {published} published, {failed} failed attempts");
         let more = json!({ "published": published, "failed_attempts": failed });
-        log.say(outbox.name(), "stopped", Tone::Plain, &text, more);
+        log.event(outbox.name(), "stopped", Tone::Plain, &text, more);
     }
     ended.map_err(|error| match error.kind() {
         ErrorKind::Interrupted => Failure::from(error).exit_as(Exit::Interrupted),
@@ -213,23 +216,23 @@ async fn serve(client: &Client, address: SocketAddr, log: &Log) -> Result<Actuat
         .map_err(|error| Failure::from(error).help("choose another address with --listen"))?;
     let address = actuator.address();
     let text = format!("serving /acemq-metrics, /acemq-health and /acemq-info at http://{address}");
-    log.say("actuator", "serving", Tone::Plain, &text, json!({ "address": address }));
+    log.event("actuator", "serving", Tone::Plain, &text, json!({ "address": address }));
     Ok(actuator)
 }
 
-/// Says when the connection that publishes is lost, and when it is back.
+/// Logs the loss and recovery of the publishing connection.
 async fn follow_broker(client: Client, log: Log) {
     let mut connection = client.publishing();
     let mut state = connection.current();
     loop {
-        let say = |event, tone, text: &str| log.say("broker", event, tone, text, json!({}));
+        let emit = |event, tone, text: &str| log.event("broker", event, tone, text, json!({}));
         match &state {
-            ConnectionState::Connected => say("connected", Tone::Good, "connected"),
+            ConnectionState::Connected => emit("connected", Tone::Good, "connected"),
             ConnectionState::Blocked(reason) => {
-                say("blocked", Tone::Doubtful, &format!("has paused publishing: {reason}"));
+                emit("blocked", Tone::Doubtful, &format!("has paused publishing: {reason}"));
             }
             ConnectionState::Recovering { attempt: 1, reason } => {
-                say("lost", Tone::Bad, &format!("connection lost: {reason}"));
+                emit("lost", Tone::Bad, &format!("connection lost: {reason}"));
             }
             ConnectionState::Closed => return,
             _ => {}
@@ -238,7 +241,7 @@ async fn follow_broker(client: Client, log: Log) {
     }
 }
 
-/// Publishes what is waiting.
+/// Publishes the backlog, for --once.
 async fn once(
     client: &Client,
     outboxes: &[Outbox],
@@ -250,7 +253,7 @@ async fn once(
     let mut left = 0;
     for outbox in outboxes {
         let relay = outbox.relay(client, settings, log).build();
-        // A batch in which every record failed went out with none, and is not the last.
+        // A batch in which every record failed publishes nothing, but more may follow.
         loop {
             let failed = relay.failed();
             let went_out = relay.drain_once().await;
@@ -277,7 +280,7 @@ async fn once(
         let text = format!("{published} published, {pending} left");
         let tone = if pending == 0 { Tone::Good } else { Tone::Doubtful };
         let more = json!({ "published": published, "left": pending });
-        log.say(outbox.name(), "drained", tone, &text, more);
+        log.event(outbox.name(), "drained", tone, &text, more);
         left += pending;
     }
     client.close().await?;

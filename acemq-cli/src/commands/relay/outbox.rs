@@ -1,4 +1,4 @@
-//! An outbox whichever database it is in.
+//! An outbox on any supported database.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -17,9 +17,10 @@ use tokio::{
 
 use super::{
     log::{Log, Tone},
-    settings::{Order, RelaySettings, TableName},
+    settings::RelaySettings,
 };
 use crate::{
+    config::relay::{Order, TableName},
     database::{Database, on_database},
     exit::Exit,
     failure::{Failure, Result},
@@ -27,13 +28,13 @@ use crate::{
     store::BEFORE_THE_SQL,
 };
 
-/// Between two purges, at the least and at the most.
+/// The minimum and maximum time between purges.
 const PURGES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
 /// How long the start waits for a connection that it can do without.
 const CONNECT_AHEAD: Duration = Duration::from_secs(1);
 
-/// Where an outbox is.
+/// An outbox's database and table.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) name: String,
@@ -42,7 +43,7 @@ pub(super) struct Source {
     pub(super) order: Option<Order>,
 }
 
-/// Gives each outbox a name of its own, for the log and for health.
+/// Assigns unique outbox names for the log and for health.
 #[derive(Debug, Default)]
 pub(super) struct Names(HashMap<String, u32>);
 
@@ -58,7 +59,7 @@ impl Names {
     }
 }
 
-/// An outbox that was looked at.
+/// An opened outbox.
 #[derive(Debug)]
 pub(super) struct Outbox {
     name: String,
@@ -85,7 +86,7 @@ macro_rules! on_store {
 }
 
 impl Outbox {
-    /// Connects and looks at the table. With `wait`, a database that cannot be reached is no failure.
+    /// Connects and checks the table. With `wait`, an unreachable database is not a failure.
     pub(super) async fn open(
         source: Source,
         settings: &RelaySettings,
@@ -95,7 +96,7 @@ impl Outbox {
         let Source { name, address, table, order } = source;
         let away = |why: &Failure| {
             let text = format!("the database cannot be reached, will retry: {}", why.text());
-            log.say(&name, "unreachable", Tone::Bad, &text, json!({}));
+            log.event(&name, "unreachable", Tone::Bad, &text, json!({}));
         };
         let database = match Database::at(&address).await {
             Ok(database) => database,
@@ -121,8 +122,10 @@ impl Outbox {
                 "run the service's migration to create the table, or choose another with \
                  --table",
             ),
-            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => Failure::from(error)
-                .help("see docs/reference/tables.md for the columns, or choose another table with --table"),
+            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => {
+                Failure::from(error)
+                    .help("`acemq outbox schema` prints the columns; --table selects another table")
+            }
             _ => Failure::from(error),
         })?;
         let mut text = format!(
@@ -136,9 +139,9 @@ impl Outbox {
         let more = json!({
             "waiting": counts.waiting, "claimed": counts.claimed, "exhausted": counts.exhausted,
         });
-        log.say(&outbox.name, "opened", tone, &text, more);
+        log.event(&outbox.name, "opened", tone, &text, more);
         for warning in &table.warnings {
-            log.say(&outbox.name, "warning", Tone::Doubtful, warning, json!({}));
+            log.event(&outbox.name, "warning", Tone::Doubtful, warning, json!({}));
         }
         Ok(outbox)
     }
@@ -147,7 +150,7 @@ impl Outbox {
         &self.name
     }
 
-    /// A relay from it, not started.
+    /// Configures a relay without starting it.
     pub(super) fn relay(
         &self,
         client: &Client,
@@ -170,7 +173,7 @@ impl Outbox {
         }
         let (name, log) = (self.name.clone(), log.clone());
         relay.on_error(move |error| {
-            // A pass that failed is a state, which is said once.
+            // A failed batch changes the relay's state, which is logged separately.
             if error.message_id().is_some() && error.exchange().is_some() {
                 log.record_failed(&name, error);
             }
@@ -190,17 +193,17 @@ impl Outbox {
         on_store!(&self.store, it => Ok((it.inspect(Some(order)).await?, it.counts().await?)))
     }
 
-    /// How many records have not gone out.
+    /// The number of unpublished records.
     pub(super) async fn pending(&self) -> Result<u64> {
         Ok(on_store!(&self.store, it => it.pending_count().await)?)
     }
 
-    /// Removes what went out so long ago.
+    /// Deletes records published longer ago than `age`.
     pub(super) async fn purge(&self, age: Duration, log: &Log) -> Result {
         Ok(purge(&self.store, &self.name, age, log).await?)
     }
 
-    /// Purges again and again.
+    /// Purges periodically.
     pub(super) fn purging(
         &self,
         age: Duration,
@@ -211,14 +214,14 @@ impl Outbox {
             loop {
                 if let Err(error) = purge(&store, &name, age, &log).await {
                     let text = format!("purging failed, will retry: {error}");
-                    log.say(&name, "purge-failed", Tone::Doubtful, &text, json!({}));
+                    log.event(&name, "purge-failed", Tone::Doubtful, &text, json!({}));
                 }
                 sleep((age / 10).clamp(PURGES.0, PURGES.1)).await;
             }
         }
     }
 
-    /// Ends its connections in order.
+    /// Closes the pool.
     pub(super) async fn close(self) {
         on_database!(self.database, pool => pool.close().await);
     }
@@ -261,12 +264,12 @@ async fn purge(store: &Store, name: &str, age: Duration, log: &Log) -> acemq::Re
     let purged = on_store!(store, it => it.purge_published(age).await)?;
     if purged > 0 {
         let text = format!("removed {purged} old published records");
-        log.say(name, "purged", Tone::Plain, &text, json!({ "purged": purged }));
+        log.event(name, "purged", Tone::Plain, &text, json!({ "purged": purged }));
     }
     Ok(())
 }
 
-/// Says each change of a relay's state, until it is aborted.
+/// Logs each change of a relay's state until the task is aborted.
 pub(super) async fn follow(name: String, mut states: watch::Receiver<RelayState>, log: Log) {
     loop {
         let state = states.borrow_and_update().clone();

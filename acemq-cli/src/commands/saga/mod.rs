@@ -74,7 +74,7 @@ impl Action {
     }
 }
 
-// Which instance it is.
+// Identifies an instance.
 #[derive(Args, Debug)]
 struct InstanceArguments {
     /// Instance as SAGA/ID, which is also the correlation id of its messages
@@ -92,7 +92,7 @@ impl InstanceArguments {
             let text = format!("invalid instance {}: expected SAGA/ID", self.instance);
             return Err(Failure::usage(text).help(help));
         };
-        store.ask(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {
+        store.bounded_call(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("saga {saga} has no instance {id}")).help(help)
         })
     }

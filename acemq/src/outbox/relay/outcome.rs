@@ -120,6 +120,7 @@ fn counts_as_attempt(error: &Error) -> bool {
         | ErrorKind::Blocked
         | ErrorKind::Closed
         | ErrorKind::Connect
+        | ErrorKind::Incomplete
         | ErrorKind::LimitReached
         | ErrorKind::Lost
         | ErrorKind::Responder

@@ -62,7 +62,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
     if app.stores.is_some() {
         let stores = app.stores()?;
         for table in stores.saga_tables() {
-            // One more tells whether there are more.
+            // The extra row shows whether the list is truncated.
             let found = stores.instances(&table, wanted, LISTED + 1).await;
             sections.push((table, found));
         }
@@ -218,7 +218,13 @@ pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirec
     let mut details = vec![("table", table.clone()), ("instance", name(&instance))];
     details.extend(step.clone().map(|step| ("step", step)));
     details.extend(note.clone().map(|note| ("note", note)));
-    let preview = Preview { title: title.into(), details, count: 1, back: href(&table, &instance) };
+    let preview = Preview {
+        title: title.into(),
+        details,
+        count: 1,
+        back: href(&table, &instance),
+        ..Preview::default()
+    };
     let resolution = Resolution { table, saga, id, step, note, seen: instance.updated_at };
     propose(&app, Task::Resolve(resolution), preview)
 }
