@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
     Client, Inner,
@@ -31,6 +31,7 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub(crate) struct Options {
     pub(crate) client_name: String,
     pub(crate) connect_timeout: Duration,
+    pub(crate) wait_for_broker: Option<Duration>,
     pub(crate) confirm_timeout: Duration,
     pub(crate) blocked_timeout: Duration,
     pub(crate) drain_timeout: Duration,
@@ -44,6 +45,7 @@ impl Default for Options {
         Self {
             client_name: "acemq".to_owned(),
             connect_timeout: Duration::from_secs(10),
+            wait_for_broker: None,
             confirm_timeout: Duration::from_secs(10),
             blocked_timeout: Duration::from_secs(30),
             drain_timeout: Duration::from_secs(20),
@@ -57,7 +59,8 @@ impl Default for Options {
 /// Connects to a broker: `amqp://…` or `amqps://…` for RabbitMQ, `memory://NAME` for the in-memory
 /// broker.
 ///
-/// Await the builder to connect now, or call [`Connect::lazy`] to connect on first use. By default,
+/// Await the builder to connect now, or call [`Connect::lazy`] to connect on first use. If the broker
+/// may start later than the service, see [`Connect::wait_for_broker`]. By default,
 /// `amqps` verifies the broker's certificate against the system trust store. Change that with
 /// [`Connect::tls`] or URL parameters.
 ///
@@ -197,6 +200,21 @@ impl Connect {
         self
     }
 
+    /// Lets the service start up to `timeout` before the broker. By default, an unreachable broker
+    /// is an error.
+    ///
+    /// Awaiting the builder then returns at once, and the client connects in the background. Until
+    /// it has connected for the first time, calls that declare, inspect or start something wait for
+    /// it. They fail with [`ErrorKind::Connect`] once `timeout` has passed since the client was
+    /// created, or if the failure is permanent, such as a wrong password.
+    ///
+    /// Outbox writes and relays need no connection. A send still waits only for the
+    /// [`confirm_timeout`](Self::confirm_timeout).
+    pub fn wait_for_broker(mut self, timeout: Duration) -> Self {
+        self.options.wait_for_broker = Some(timeout.min(LONGEST));
+        self
+    }
+
     /// Sets how long a publish waits for its confirm. The same timeout applies separately to
     /// waiting for capacity and for a reconnect. Default 10 seconds.
     pub fn confirm_timeout(mut self, timeout: Duration) -> Self {
@@ -226,8 +244,11 @@ impl Connect {
         self
     }
 
-    /// Sets the maximum body size in bytes, for a broker with a custom `max_message_size`. Default
-    /// 128 MiB before RabbitMQ 4.0 and 16 MiB from 4.0.
+    /// Sets the maximum body size in bytes. A larger message fails with [`ErrorKind::TooLarge`]
+    /// without being sent. Retries, dead letters and replays are exempt.
+    ///
+    /// By default, each connection learns the broker's `max_message_size` from the first refusal,
+    /// which can duplicate other unconfirmed messages. Set this to that size to avoid it.
     pub fn largest_body(mut self, bytes: usize) -> Self {
         self.options.largest_body = Some(bytes);
         self
@@ -291,6 +312,8 @@ impl Connect {
             suspect_lock: TryLock::default(),
             last_suspect: crate::util::sync::Mutex::default(),
             moving_suspects: tokio_util::task::TaskTracker::new(),
+            recoveries: tokio_util::task::TaskTracker::new(),
+            startup_deadline: self.options.wait_for_broker.map(|timeout| Instant::now() + timeout),
             transport,
             publish_interceptors,
             consume_interceptors,
@@ -358,7 +381,13 @@ impl IntoFuture for Connect {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let client = self.lazy()?;
-            tokio::try_join!(client.0.publishing.connect(), client.0.consuming.connect())?;
+            let Inner { publishing, consuming, startup_deadline, .. } = &*client.0;
+            if startup_deadline.is_some() {
+                publishing.begin();
+                consuming.begin();
+            } else {
+                tokio::try_join!(publishing.connect(), consuming.connect())?;
+            }
             Ok(client)
         })
     }

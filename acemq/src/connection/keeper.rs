@@ -42,6 +42,8 @@ struct Shared {
     /// The live link's; apart from it, since whoever watches must not keep a link.
     address: watch::Sender<Option<String>>,
     owned: OwnedTopology,
+    /// Cancelled by the first connection, or by a failure that waiting does not cure.
+    startup: CancellationToken,
     closing: CancellationToken,
 }
 
@@ -61,6 +63,7 @@ impl LinkKeeper {
                 state: watch::Sender::new(ConnectionState::Idle),
                 address: watch::Sender::new(None),
                 owned: OwnedTopology::default(),
+                startup: CancellationToken::new(),
                 closing: CancellationToken::new(),
             }),
             task: Mutex::new(None),
@@ -128,6 +131,13 @@ impl LinkKeeper {
                 Err(_) => Err(self.not_connected()),
             },
         }
+    }
+
+    /// Waits for the first connection, a permanent failure or `deadline`.
+    pub(super) async fn wait_for_broker(&self, deadline: Instant) {
+        self.begin();
+        let over = self.shared.closing.run_until_cancelled(self.shared.startup.cancelled());
+        let _ = tokio::time::timeout_at(deadline, over).await;
     }
 
     /// Waits until `old` is no longer the live link, or until `deadline`.
@@ -236,6 +246,7 @@ impl Shared {
     fn connected(&self, link: &Arc<dyn Link>) {
         self.set_link(Some(Arc::clone(link)));
         self.set_state(ConnectionState::Connected, Some(link.address()));
+        self.startup.cancel();
     }
 
     /// Changes the state, and announces that it has changed in the same order.
@@ -312,6 +323,9 @@ impl Shared {
                     pause = pauses.after(&error);
                     attempt = attempt.saturating_add(1);
                     self.set_state(ConnectionState::Recovering { attempt, reason }, None);
+                    if !error.is_transient() {
+                        self.startup.cancel();
+                    }
                 }
             }
         }

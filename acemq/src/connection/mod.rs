@@ -37,9 +37,9 @@ use std::{
 
 use tokio::{
     sync::{Semaphore, watch},
-    time::Instant,
+    time::{Instant, timeout},
 };
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub(crate) use self::{
     close::{HealthCheck, Owned},
@@ -88,6 +88,10 @@ pub(crate) struct Inner {
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
     moving_suspects: TaskTracker,
+    /// Has a token for each consumer and requester that is resubscribing.
+    recoveries: TaskTracker,
+    /// See [`Connect::wait_for_broker`].
+    startup_deadline: Option<Instant>,
     last_suspect: crate::util::sync::Mutex<Option<Instant>>,
 }
 
@@ -205,14 +209,36 @@ impl Client {
         &self.0.consume_interceptors
     }
 
-    /// The consuming connection's live link, waited for within the connect timeout.
     pub(crate) async fn consuming_link(&self) -> Result<Arc<dyn Link>> {
-        self.0.consuming.link(Instant::now() + self.options().connect_timeout).await
+        self.link_of(&self.0.consuming).await
     }
 
-    /// The publishing connection's live link, waited for within the connect timeout.
     pub(crate) async fn publishing_link(&self) -> Result<Arc<dyn Link>> {
-        self.0.publishing.link(Instant::now() + self.options().connect_timeout).await
+        self.link_of(&self.0.publishing).await
+    }
+
+    /// Waits for a link, up to the connect timeout or the startup deadline.
+    async fn link_of(&self, connection: &LinkKeeper) -> Result<Arc<dyn Link>> {
+        let deadline = Instant::now() + self.options().connect_timeout;
+        if let Some(startup_deadline) = self.0.startup_deadline {
+            connection.wait_for_broker(startup_deadline).await;
+        }
+        connection.link(deadline).await
+    }
+
+    /// Marks the caller as resubscribing until the token is dropped.
+    pub(crate) fn recovering(&self) -> TaskTrackerToken {
+        self.0.recoveries.token()
+    }
+
+    /// Keeps a new subscription from taking the channel of one that is recovering.
+    pub(crate) async fn yield_to_recoveries(&self) -> Result<()> {
+        if self.consuming_link().await?.is_at_channel_limit() {
+            self.0.recoveries.close();
+            // One whose queue is gone may never finish.
+            let _ = timeout(self.options().connect_timeout, self.0.recoveries.wait()).await;
+        }
+        Ok(())
     }
 
     /// The headers of a message may not be larger than this, where it is known already.

@@ -16,7 +16,9 @@ use tokio::time::timeout;
 use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
-    handler::{COMMIT, Destination, HandlerContext, Received, Settle, Verdict, copies, count},
+    handler::{
+        COMMIT, Destination, HandlerContext, Received, Settle, Verdict, copies, count, priority,
+    },
     interceptor::Settlement,
     retry::Wait,
     runtime::GRACE,
@@ -65,6 +67,7 @@ impl<'t> AckToken<'t> {
                 }
                 return Settle::Done(self.ack(Settlement::Acknowledged));
             }
+            Verdict::Expired => return Settle::Done(self.ack(Settlement::Acknowledged)),
             Verdict::Duplicate => {
                 count(&cx.counters.duplicates);
                 return Settle::Done(self.ack(Settlement::Acknowledged));
@@ -84,7 +87,8 @@ impl<'t> AckToken<'t> {
             }
             Verdict::InProgress => Box::pin(async {
                 cx.sleep(cx.in_progress_wait).await;
-                let copy = copies::unchanged(received, &cx.queue);
+                let mut copy = copies::unchanged(received, &cx.queue);
+                priority::demote(&mut copy.properties);
                 self.replace(received, copy, "it was in progress elsewhere", Settlement::InProgress)
                     .await
             }),
@@ -161,7 +165,13 @@ impl<'t> AckToken<'t> {
         let waits = &self.consumer.retry_waits;
         let (copy, delay) =
             match waits.wait(cx, self.settings, attempt, delay, self.is_suspect).await {
-                Wait::InBroker(rung) => (copies::next_attempt(received, &rung.name), rung.wait),
+                Wait::InBroker(rung) => {
+                    let mut copy = copies::next_attempt(received, &rung.name);
+                    if rung.is_quorum {
+                        priority::suspend(&mut copy.properties);
+                    }
+                    (copy, rung.wait)
+                }
                 Wait::InConsumer(waited) => (copies::next_attempt(received, &cx.queue), waited),
             };
         let settlement = self.replace(received, copy, reason, Settlement::Retried).await;
@@ -185,10 +195,14 @@ impl<'t> AckToken<'t> {
     }
 
     /// Moves the message to the tail of its queue without using an attempt or a delivery. One that
-    /// `has_run` without a crash loses its crash count. Returns `false` if the copy failed.
+    /// `has_run` without a crash loses its crash count and its precedence. Returns `false` if the copy failed.
     pub(super) async fn move_to_tail(&self, received: &Received, has_run: bool) -> bool {
-        let (cx, copy) = (self.cx, copies::raw(received, &self.cx.queue));
-        let mut copy = if has_run { copy } else { copies::with_crashes(received, copy) };
+        let (cx, mut copy) = (self.cx, copies::raw(received, &self.cx.queue));
+        if has_run {
+            priority::demote(&mut copy.properties);
+        } else {
+            copy = copies::with_crashes(received, copy);
+        }
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, cx.client.frame_max());
         let is_aborted = cx.lifecycle.abort.is_cancelled();
@@ -276,7 +290,7 @@ impl<'t> AckToken<'t> {
                 queue = %cx.queue, target, %error,
                 "failed to publish a message's copy; trying again within {wait:?}"
             );
-            // No copy by this client can succeed, but another one may have a higher limit.
+            // The broker's limit was lowered, so no copy can succeed, not even one to the tail.
             if error.kind() == ErrorKind::TooLarge && !self.keeps_place {
                 cx.sleep(wait).await;
                 return self.requeue();

@@ -125,6 +125,7 @@ impl StartConsumer {
             cx.state.send_replace(desired.state());
             None
         } else {
+            settings.client.yield_to_recoveries().await?;
             Some(Subscribed::open(settings, &*self.processor, &desired, false).await?)
         };
         let shared = Arc::new(Shared {

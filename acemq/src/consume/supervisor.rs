@@ -5,6 +5,7 @@ use std::{
     pin::pin,
     sync::{Arc, atomic::Ordering},
     task::Poll,
+    time::Duration,
 };
 
 use futures_util::FutureExt as _;
@@ -36,6 +37,12 @@ enum Stop {
     Ended(ConsumeEnd),
 }
 
+/// The broker has cancelled the subscription.
+struct Cancelled {
+    /// Set if the cause may be the broker's `consumer_timeout`.
+    ack_timeout: Option<Duration>,
+}
+
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     /// Set while more suspects are expected.
@@ -51,7 +58,7 @@ impl Supervisor {
         let shared = Arc::clone(&self.shared);
         let Shared { cx, control, settings, .. } = &*shared;
         let mut changes = control.watch(settings);
-        let (started, mut was_cancelled) = (Instant::now(), false);
+        let (started, mut cancelled) = (Instant::now(), None);
         while !cx.lifecycle.is_closing() {
             let mut desired = changes.current();
             self.probation.take_if(|probation| probation.is_over());
@@ -72,7 +79,7 @@ impl Supervisor {
                 continue;
             }
             let Some(subscribed) = &mut open else {
-                open = self.recover(&mut changes, std::mem::take(&mut was_cancelled)).await;
+                open = self.recover(&mut changes, cancelled.take()).await;
                 continue;
             };
             cx.state.send_if_modified(|state| match state {
@@ -98,9 +105,11 @@ impl Supervisor {
                     }
                 }
             };
+            let mut ack_timeout = subscribed.channel.ack_timeout();
             open = None;
-            was_cancelled = end == ConsumeEnd::CancelledByBroker;
-            self.lost(&end);
+            cancelled = (end == ConsumeEnd::CancelledByBroker)
+                .then(|| Cancelled { ack_timeout: ack_timeout.take() });
+            self.lost(&end, ack_timeout);
         }
         self.drain(open).await;
     }
@@ -134,7 +143,7 @@ impl Supervisor {
             (false, false) => Ok(()),
         };
         if let Err(error) = applied {
-            self.lost(&ConsumeEnd::Lost(error.to_string()));
+            self.lost(&ConsumeEnd::Lost(error.to_string()), subscribed.channel.ack_timeout());
             return None;
         }
         Some(Subscribed { paused: desired.is_suspended(), prefetch, ..subscribed })
@@ -191,10 +200,12 @@ impl Supervisor {
         None
     }
 
-    fn lost(&self, end: &ConsumeEnd) {
+    fn lost(&self, end: &ConsumeEnd, ack_timeout: Option<Duration>) {
         let Shared { cx, dispatcher, crashes, .. } = &*self.shared;
         let reason = end.to_string();
-        cx.cancel_hung_handlers(end);
+        if let Some(timeout) = ack_timeout {
+            cx.cancel_handlers_after(timeout);
+        }
         crashes.note_requeue();
         dispatcher.clear();
         count(&cx.counters.losses);
@@ -203,8 +214,12 @@ impl Supervisor {
     }
 
     /// Resubscribes. Returns `None` if the consumer is closed or suspended first.
-    async fn recover(&self, changes: &mut Watcher<'_>, was_cancelled: bool) -> Option<Subscribed> {
-        let mut resubscribe = pin!(self.resubscribe(was_cancelled));
+    async fn recover(
+        &self,
+        changes: &mut Watcher<'_>,
+        cancelled: Option<Cancelled>,
+    ) -> Option<Subscribed> {
+        let mut resubscribe = pin!(self.resubscribe(cancelled));
         loop {
             tokio::select! {
                 biased;
@@ -224,13 +239,20 @@ impl Supervisor {
         }
     }
 
-    async fn resubscribe(&self, was_cancelled: bool) -> Subscribed {
+    async fn resubscribe(&self, cancelled: Option<Cancelled>) -> Subscribed {
         let Shared { cx, settings, processor, control, .. } = &*self.shared;
+        let _recovering = cx.client.recovering();
         let mut backoff = ResubscribeBackoff::new(&cx.client);
-        if was_cancelled {
-            // The queue is being deleted. Asking RabbitMQ 4.0.5 for a quorum queue at that moment
-            // closes the whole connection (541).
+        if let Some(Cancelled { ack_timeout }) = cancelled {
+            // Asking RabbitMQ 4.0.5 for a quorum queue during its deletion closes the whole
+            // connection (541).
             backoff.pause().await;
+            // The broker also cancels the consumers of a queue that is deleted or down.
+            if let Some(timeout) = ack_timeout
+                && self.is_queue_available().await
+            {
+                cx.cancel_handlers_after(timeout);
+            }
         }
         self.shared.retry_waits.delay_queues.forget().await;
         let mut attempt = 1_u32;
@@ -249,6 +271,15 @@ impl Supervisor {
             // `resume` reads the error from the state.
             control.applied(&desired);
             backoff.pause().await;
+        }
+    }
+
+    async fn is_queue_available(&self) -> bool {
+        let cx = &self.shared.cx;
+        match cx.client.inspect_queue(&cx.queue).await {
+            Ok(queue) => queue.is_some(),
+            // RabbitMQ 4.3.0 tells only users with the configure permission.
+            Err(error) => error.kind() == ErrorKind::Refused,
         }
     }
 

@@ -36,6 +36,7 @@ impl Bench {
             exchange: "".into(),
             routing_key: self.queue.clone().into(),
             mandatory: true,
+            is_copy: false,
             properties,
             body: Bytes::from_static(body),
         };

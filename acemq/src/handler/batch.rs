@@ -85,7 +85,7 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
         let Some(Member { job, .. }) = members.first() else { return };
         let cx = job.cx;
         let _in_flight: Vec<_> = members.iter().map(|_| InFlight::new(cx)).collect();
-        let mut span = MessageSpan::batch(&cx.queue, members.len());
+        let mut span = MessageSpan::batch(&cx.queue, cx.client.server(), members.len());
         let mut attempts = Vec::with_capacity(members.len());
         let verdict = {
             let stages = self.stages(job, members, &span, &mut attempts);

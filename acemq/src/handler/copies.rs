@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The longest reason on a copy, in characters.
-const MAX_REASON: usize = 1_000;
+pub(crate) const MAX_REASON: usize = 1_000;
 
 /// Bytes reserved for the reason on an oversized message.
 const MIN_REASON: usize = 80;
@@ -123,7 +123,14 @@ pub(crate) fn for_queue(
 }
 
 fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
-    Outgoing { exchange: "".into(), routing_key: queue.into(), mandatory: true, properties, body }
+    Outgoing {
+        exchange: "".into(),
+        routing_key: queue.into(),
+        mandatory: true,
+        is_copy: true,
+        properties,
+        body,
+    }
 }
 
 fn inherited(received: &Received, mut headers: HeaderTable) -> Properties {

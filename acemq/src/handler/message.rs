@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::destination::Destination;
+use super::{destination::Destination, priority};
 use crate::{
     envelope::{Envelope, HeaderTable, HeaderValue, Headers},
     transport::{Delivery, Properties, STREAM_OFFSET},
@@ -49,11 +49,12 @@ impl Received {
         }
     }
 
-    /// Parses the envelope and restores the original exchange and routing key.
+    /// Parses the envelope and restores the original exchange, routing key and priority.
     pub(crate) fn read(mut delivery: Delivery, queue: Arc<str>, clock: Clock) -> Self {
         if let Some(Destination { exchange, routing_key }) = Destination::of_copy(&delivery) {
             (delivery.exchange, delivery.routing_key) = (exchange.into(), routing_key.into());
         }
+        priority::restore(&mut delivery.properties);
         let mut envelope = delivery.properties.envelope(&delivery.exchange, &delivery.routing_key);
         // Copies carry this time, so a message of unknown age ages from now.
         envelope.first_seen.get_or_insert_with(|| clock.now());

@@ -26,6 +26,7 @@ mod middleware;
 mod on_failure;
 mod pacing;
 mod plain;
+pub(crate) mod priority;
 mod stages;
 mod state;
 mod store_outage;

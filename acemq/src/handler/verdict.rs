@@ -12,6 +12,8 @@ pub(crate) const REJECTED: &str = "the handler rejected it: ";
 pub(crate) enum Verdict {
     Accepted,
     Duplicate,
+    /// Acknowledge it unhandled: it is a request whose caller has timed out.
+    Expired,
     /// Another consumer holds the idempotency claim, or the transaction keeps losing to others.
     InProgress,
     /// A transient failure, to which the retry policy applies. The handler may have set the delay.
@@ -53,6 +55,7 @@ impl Verdict {
             | Self::ForwardFailed { reason, .. } => Some(reason),
             Self::Accepted
             | Self::Duplicate
+            | Self::Expired
             | Self::InProgress
             | Self::Returned
             | Self::CommitUnknown => None,

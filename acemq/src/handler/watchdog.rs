@@ -7,13 +7,10 @@ use tokio::time::{Instant, sleep};
 use super::{
     context::HandlerContext, counters::count, job::Job, message::Received, verdict::Verdict,
 };
-use crate::{runtime::Condition, transport::ConsumeEnd, util::counted};
+use crate::{runtime::Condition, util::counted};
 
 /// A handler without a timeout counts as stalled after this long.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-
-/// RabbitMQ advises against a shorter `consumer_timeout`.
-const SHORTEST_BROKER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Resolves when a running handler has to be cancelled.
 pub(super) async fn watch(job: &Job<'_>, received: &Received) -> Verdict {
@@ -25,9 +22,12 @@ pub(super) async fn watch(job: &Job<'_>, received: &Received) -> Verdict {
     };
     let mut timeouts = cx.broker_timeouts.subscribe();
     let broker_timeout = async {
-        // The delivery that timed out may only have waited in the prefetch. A handler that started
-        // recently is not at fault.
-        while timeouts.changed().await.is_ok() && started.elapsed() < *timeouts.borrow() / 2 {}
+        // Cannot fail: `cx` owns the sender.
+        let _ = timeouts.changed().await;
+        // The delivery that timed out may have spent its time in the prefetch. A handler is at fault
+        // only if it needs the whole timeout by itself.
+        let remaining = timeouts.borrow().saturating_sub(started.elapsed());
+        sleep(remaining).await;
         job.source.timed_out(received, job.attempts);
         Verdict::broker_timeout()
     };
@@ -57,11 +57,9 @@ impl Drop for Stalled<'_> {
 }
 
 impl HandlerContext {
-    /// Cancels hung handlers if the subscription ended because of the broker's `consumer_timeout`.
-    pub(crate) fn cancel_hung_handlers(&self, end: &ConsumeEnd) {
-        if let Some(timeout) = broker_timeout(end) {
-            self.broker_timeouts.send_replace(timeout);
-        }
+    /// Cancels each running handler once it has run for the broker's `consumer_timeout`.
+    pub(crate) fn cancel_handlers_after(&self, timeout: Duration) {
+        self.broker_timeouts.send_replace(timeout);
     }
 
     /// The health that the consumer's state, its stalled handlers and its deferred messages give.
@@ -76,17 +74,5 @@ impl HandlerContext {
             }
             (condition, _) => condition,
         }
-    }
-}
-
-fn broker_timeout(end: &ConsumeEnd) -> Option<Duration> {
-    match end {
-        // RabbitMQ 4.3 cancels the consumer, and says neither why nor after how long.
-        ConsumeEnd::CancelledByBroker => Some(SHORTEST_BROKER_TIMEOUT),
-        ConsumeEnd::Lost(reason) => {
-            let (_, rest) = reason.split_once("Timeout value used: ")?;
-            rest.split_once(" ms")?.0.parse().ok().map(Duration::from_millis)
-        }
-        ConsumeEnd::Cancelled => None,
     }
 }

@@ -295,6 +295,7 @@ impl OutboxRecord {
             exchange: self.exchange.into(),
             routing_key: self.routing_key.into(),
             mandatory,
+            is_copy: false,
             properties: Properties {
                 content_type: Some(self.content_type.into()),
                 delivery_mode: Some(Properties::PERSISTENT),

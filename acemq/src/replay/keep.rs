@@ -106,5 +106,12 @@ pub(super) fn republished(queue: &str, delivery: &Delivery, frame_max: Option<us
 }
 
 fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
-    Outgoing { exchange: "".into(), routing_key: queue.into(), mandatory: true, properties, body }
+    Outgoing {
+        exchange: "".into(),
+        routing_key: queue.into(),
+        mandatory: true,
+        is_copy: true,
+        properties,
+        body,
+    }
 }

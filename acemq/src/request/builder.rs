@@ -15,6 +15,7 @@ pub struct RequesterBuilder {
     client: Client,
     timeout: Duration,
     direct: bool,
+    skips_abandoned: bool,
 }
 
 impl Client {
@@ -30,7 +31,12 @@ impl Client {
     /// # Cancellation
     /// Dropping the future leaves nothing running.
     pub fn requester(&self) -> RequesterBuilder {
-        RequesterBuilder { client: self.clone(), timeout: DEFAULT_TIMEOUT, direct: false }
+        RequesterBuilder {
+            client: self.clone(),
+            timeout: DEFAULT_TIMEOUT,
+            direct: false,
+            skips_abandoned: false,
+        }
     }
 }
 
@@ -38,6 +44,18 @@ impl RequesterBuilder {
     /// Sets the default timeout for a request, including publishing it. Default 30 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self
+    }
+
+    /// Lets responders skip requests that have timed out, so that a backlog of them does not delay
+    /// new ones. By default, every request is handled.
+    ///
+    /// Each request carries its deadline. A responder acknowledges it unhandled from 5 seconds
+    /// later, which allows for clock skew, and counts it as
+    /// [`expired`](super::ResponderCounters::expired). A replayed request is always handled.
+    /// Responders in other languages ignore the deadline.
+    pub fn skip_abandoned(mut self) -> Self {
+        self.skips_abandoned = true;
         self
     }
 
@@ -54,7 +72,12 @@ impl RequesterBuilder {
     }
 
     async fn run(self) -> Result<Requester> {
-        let replies = Arc::new(Replies::new(self.client.clone(), self.timeout, self.direct)?);
+        let mut replies = Replies::new(self.client.clone(), self.timeout, self.direct)?;
+        replies.sends_deadlines = self.skips_abandoned;
+        let replies = Arc::new(replies);
+        if !self.direct {
+            self.client.yield_to_recoveries().await?;
+        }
         let source = replies.subscribe().await?;
         replies.start(source);
         let inner = Inner { replies };
@@ -79,6 +102,7 @@ impl fmt::Debug for RequesterBuilder {
         f.debug_struct("RequesterBuilder")
             .field("timeout", &self.timeout)
             .field("direct", &self.direct)
+            .field("skips_abandoned", &self.skips_abandoned)
             .finish_non_exhaustive()
     }
 }

@@ -65,6 +65,8 @@ pub(super) struct Replies {
     pub(super) counters: Counters,
     /// Whether replies come without a queue.
     pub(super) direct: bool,
+    /// Whether requests carry their deadline.
+    pub(super) sends_deadlines: bool,
     address: watch::Sender<Address>,
     name: Mutex<Arc<str>>,
     losses: AtomicU64,
@@ -126,6 +128,7 @@ impl Replies {
             address: watch::Sender::new(lost),
             name: Mutex::new(if direct { DIRECT_REPLY_TO.into() } else { new_name() }),
             direct,
+            sends_deadlines: false,
             losses: AtomicU64::new(0),
             lifecycle: Lifecycle::default(),
         })
@@ -254,6 +257,7 @@ impl Replies {
     }
 
     async fn subscribe_again(&self) -> Source {
+        let _recovering = self.client.recovering();
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             match self.subscribe().await {

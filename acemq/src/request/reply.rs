@@ -9,18 +9,23 @@ use std::{
 };
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 
 use crate::{
     codec::Encode,
     connection::Client,
-    envelope::{self, Envelope, REPLY_ERROR},
+    envelope::{self, DEADLINE, Envelope, REPLY_ERROR},
     error::{ErrorKind, HandlerError, Result, chain},
-    handler::{Invoke, Job, Message, REJECTED, Received, Verdict, copies::put_reason, invoke},
+    handler::{
+        Invoke, Job, Message, REJECTED, Received, Verdict,
+        copies::{MAX_REASON, put_reason},
+        invoke,
+    },
     retry::RetryPolicy,
     runtime::Backoff,
     telemetry::{MessageSpan, Operation},
     transport::{DIRECT_REPLY_TO, Outgoing},
-    util::BoxFuture,
+    util::{BoxFuture, clock::from_epoch_millis},
 };
 
 /// The message type of a reply. The default, its routing key, would be the reply queue's name.
@@ -28,6 +33,9 @@ const REPLY: &str = "reply";
 
 /// The prefix of the reason when a reply is unroutable.
 const UNDELIVERED: &str = "its reply reached no queue: ";
+
+/// How far a responder's clock may be ahead of the requester's without skipping a live request.
+const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -45,6 +53,9 @@ pub struct ResponderCounters {
     pub unanswerable: u64,
     /// Replies whose queue did not exist.
     pub undelivered: u64,
+    /// Requests that were [skipped](super::RequesterBuilder::skip_abandoned) because their caller
+    /// had timed out.
+    pub expired: u64,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +64,7 @@ pub(super) struct Counters {
     failed: AtomicU64,
     unanswerable: AtomicU64,
     undelivered: AtomicU64,
+    expired: AtomicU64,
 }
 
 impl Counters {
@@ -63,6 +75,7 @@ impl Counters {
             failed: read(&self.failed),
             unanswerable: read(&self.unanswerable),
             undelivered: read(&self.undelivered),
+            expired: read(&self.expired),
         }
     }
 }
@@ -130,6 +143,14 @@ where
             );
             return Verdict::Rejected(text);
         }
+        if is_abandoned(&received) {
+            self.counters.expired.fetch_add(1, Ordering::Relaxed);
+            tracing::debug!(
+                queue = %job.cx.queue, message_id = received.envelope.id(),
+                "skipping a request whose caller has timed out"
+            );
+            return Verdict::Expired;
+        }
         let handler = Arc::clone(&self.handler);
         let payload = match invoke(job, &received, async move { handler(message).await }).await {
             Ok(Ok(payload)) => payload,
@@ -164,6 +185,15 @@ where
     }
 }
 
+/// Whether the request's deadline has passed. An operator who replays it wants it handled anyway.
+fn is_abandoned(request: &Received) -> bool {
+    let deadline = envelope::integer(request.properties.headers.others(), DEADLINE);
+    deadline.and_then(from_epoch_millis).is_some_and(|deadline| {
+        let late = request.clock.time_of_day().duration_since(deadline);
+        late.is_ok_and(|late| late > CLOCK_SKEW) && request.envelope.replayed().count == 0
+    })
+}
+
 /// Why a request will get no reply; `None` while it may still get one.
 fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) -> Option<&'a str> {
     match verdict {
@@ -182,9 +212,8 @@ fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) 
 async fn send_error(job: &Job<'_>, received: &Received, reason: &str) {
     /// Bytes for `traceparent` and the longest `tracestate`, which are added when it is sent.
     const TRACE_HEADERS: usize = 640;
-    // JSON null, which every AceMQ library can decode.
-    let mut reply =
-        reply(&job.cx.client, received, "application/json", Bytes::from_static(b"null"));
+    let body = error_body(received, reason);
+    let mut reply = reply(&job.cx.client, received, "application/json", body);
     let room = job.cx.client.frame_max().map(|frame_max| frame_max.saturating_sub(TRACE_HEADERS));
     put_reason(&mut reply.properties, REPLY_ERROR, reason, room);
     let mut reply = Arc::new(reply);
@@ -197,6 +226,26 @@ async fn send_error(job: &Job<'_>, received: &Received, reason: &str) {
             queue = %job.cx.queue, message_id = received.envelope.id(), %error,
             "failed to send an error reply to the requester"
         );
+    }
+}
+
+/// JSON null, which every AceMQ library can decode. NestJS ignores headers and would take that for a
+/// result, so its requests get its own error packet.
+fn error_body(request: &Received, reason: &str) -> Bytes {
+    #[derive(serde::Deserialize)]
+    struct NestPacket {
+        id: String,
+        #[serde(rename = "pattern")]
+        _pattern: IgnoredAny,
+    }
+
+    match serde_json::from_slice(&request.body) {
+        Ok(NestPacket { id, .. }) if request.properties.correlation_id() == Some(&*id) => {
+            let message: String = reason.chars().take(MAX_REASON).collect();
+            let err = serde_json::json!({ "status": "error", "message": message });
+            serde_json::json!({ "id": id, "err": err, "isDisposed": true }).to_string().into()
+        }
+        _ => Bytes::from_static(b"null"),
     }
 }
 

@@ -18,13 +18,13 @@ use super::{
 };
 use crate::{
     connection::Patience,
-    envelope::{self, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, Usual},
+    envelope::{self, DEADLINE, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, Usual},
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
     publish::{Extras, SendMessage, property_options},
     telemetry::{Cause, RequestMeter, RequestOutcome},
     transport::{Delivery, Outgoing},
-    util::BoxFuture,
+    util::{BoxFuture, clock::epoch_millis},
 };
 
 /// As good as no timeout, and unlike `Duration::MAX` it can be added to the clock.
@@ -98,9 +98,9 @@ impl<'a, A> SendRequest<'a, A> {
         self.change(|message| message.priority(priority))
     }
 
-    /// Sets the request's TTL: see [`SendMessage::expiration`]. Set it to the timeout so that
-    /// responders skip most abandoned requests. Expired requests go to the dead-letter queue, if
-    /// there is one.
+    /// Sets the request's TTL: see [`SendMessage::expiration`]. Expired requests go to the
+    /// dead-letter queue, if there is one. To drop abandoned requests instead, use
+    /// [`skip_abandoned`](super::RequesterBuilder::skip_abandoned).
     pub fn expiration(self, after: Duration) -> Self {
         self.change(|message| message.expiration(after))
     }
@@ -124,7 +124,9 @@ impl<'a, A> SendRequest<'a, A> {
         let mut report = Report::new(replies, meter);
         let mut span = message.request_span();
         let mut progress = Progress::default();
-        let answered = ask(replies, message, &mut progress);
+        let deadline =
+            replies.sends_deadlines.then(|| replies.client.clock().time_of_day() + timeout);
+        let answered = ask(replies, message, deadline, &mut progress);
         let answered = async {
             let (what, reply) = answered.await?;
             span.link_to(reply.properties.headers.others());
@@ -169,6 +171,7 @@ struct Progress {
 async fn ask(
     replies: &Arc<Replies>,
     message: SendMessage<'_>,
+    deadline: Option<SystemTime>,
     progress: &mut Progress,
 ) -> Result<(String, Delivery)> {
     let Some((address, losses)) = replies.address().await else {
@@ -187,6 +190,9 @@ async fn ask(
     let prepared = prepared.change(|request| {
         // Plain AMQP responders return only the property.
         request.properties.correlation_id = Some(correlation_id.to_string());
+        if let Some(deadline) = deadline {
+            request.properties.headers.insert(DEADLINE.to_owned(), epoch_millis(deadline).into());
+        }
         Ok(())
     })?;
     let mut slot = match replies.waiting.add(&correlation_id) {

@@ -47,6 +47,7 @@ impl Bench {
             exchange: "".into(),
             routing_key: queue.into(),
             mandatory: true,
+            is_copy: false,
             properties: Properties { headers: headers.into(), ..properties },
             body: Bytes::from_static(body),
         };

@@ -4,7 +4,8 @@ use std::time::SystemTime;
 
 use crate::{
     envelope::{self, HeaderValue, Headers, TYPE, Usual},
-    handler::Received,
+    handler::{Received, priority},
+    topology::classic_fallback,
     transport::Outgoing,
     util::SmallString,
 };
@@ -108,6 +109,9 @@ pub(super) fn hop(received: &Received, rung: &Rung) -> Outgoing {
     let hop = Outgoing::new(to(rung), id, "".into(), headers, received.body.clone());
     let mut hop = carry_over(received, hop);
     hop.properties.content_type.clone_from(&arrived.content_type);
+    if classic_fallback(rung.queue).is_some() {
+        priority::suspend(&mut hop.properties);
+    }
     hop
 }
 
@@ -140,7 +144,7 @@ fn to(rung: &Rung) -> (SmallString, SmallString) {
 fn carry_over(received: &Received, mut message: Outgoing) -> Outgoing {
     received.carry_over(&mut message);
     message.properties.content_encoding.clone_from(&received.properties.content_encoding);
-    message
+    Outgoing { is_copy: true, ..message }
 }
 
 fn is_ours(name: &str) -> bool {

@@ -369,6 +369,7 @@ impl StartStreamConsumer {
         let needed = if filter.is_some() { Streams::Filtered } else { Streams::Known };
         let link = client.consuming_link().await?;
         require_streams(client, &*link, needed, "read", stream)?;
+        client.yield_to_recoveries().await?;
         let reader = Arc::new(self.into_reader());
         let subscribed = Subscribed::first(&reader).await?;
         let ended = Arc::clone(&reader);

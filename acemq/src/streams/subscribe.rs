@@ -55,6 +55,7 @@ impl Subscribed {
     /// Resubscribes until that succeeds.
     pub(super) async fn recover(reader: &Reader) -> Self {
         let cx = &reader.cx;
+        let _recovering = cx.client.recovering();
         let mut backoff = ResubscribeBackoff::new(&cx.client);
         let mut attempt = 1_u32;
         loop {

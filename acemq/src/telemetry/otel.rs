@@ -59,10 +59,12 @@ fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
         Operation::Create => ("create", "create", "producer"),
         Operation::Publish | Operation::Relay => ("publish", "send", "producer"),
         Operation::Request => ("request", "send", "client"),
-        Operation::Process { .. } => ("process", "process", "consumer"),
+        Operation::Process { .. } | Operation::ProcessBatch { .. } => {
+            ("process", "process", "consumer")
+        }
     };
     let destination = match (operation, subject.exchange, subject.routing_key) {
-        (Operation::Process { queue, .. }, _, _) => queue,
+        (Operation::Process { queue, .. } | Operation::ProcessBatch { queue, .. }, _, _) => queue,
         (_, "", "") => "amq.default",
         (_, "", routing_key) => routing_key,
         (_, exchange, _) => exchange,
@@ -93,6 +95,9 @@ fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
     if let Some((host, port)) = subject.server {
         span.set_attribute("server.address", host.to_owned());
         span.set_attribute("server.port", integer(port));
+    }
+    if let Operation::ProcessBatch { messages, .. } = operation {
+        span.set_attribute("messaging.batch.message_count", integer(messages));
     }
     if let Operation::Process { attempt, delivery_tag, offset, .. } = operation {
         span.set_attribute(ATTEMPT, integer(attempt));

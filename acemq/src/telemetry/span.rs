@@ -29,6 +29,10 @@ pub(crate) enum Operation<'a> {
         delivery_tag: u64,
         offset: Option<u64>,
     },
+    ProcessBatch {
+        queue: &'a str,
+        messages: usize,
+    },
 }
 
 /// The message that a span is about.
@@ -101,10 +105,17 @@ impl MessageSpan {
     }
 
     /// Begins the span that a batch handler runs in.
-    pub(crate) fn batch(queue: &str, messages: usize) -> Self {
-        Self(
-            tracing::info_span!(target: "acemq::message", "batch", %queue, messages, outcome = Empty),
-        )
+    pub(crate) fn batch(queue: &str, server: Option<(&str, u16)>, messages: usize) -> Self {
+        let headers = &Headers::new();
+        Self::of(Operation::ProcessBatch { queue, messages }, || Subject {
+            server,
+            exchange: "",
+            routing_key: "",
+            id: "",
+            correlation_id: "",
+            message_type: "",
+            headers,
+        })
     }
 
     /// Marks the making of an outbox record, and writes that span's context into its headers.
@@ -138,6 +149,7 @@ impl MessageSpan {
             Operation::Process { queue, attempt, offset, .. } => {
                 span!("consume", %queue, offset, message_id, message_type, attempt)
             }
+            Operation::ProcessBatch { queue, messages } => span!("batch", %queue, messages),
         };
         otel::begin(&span, operation, &subject);
         Self(span)

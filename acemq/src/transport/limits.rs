@@ -48,19 +48,19 @@ pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> R
             ),
         ));
     }
-    if message.body.len() > limits.body_max {
-        return Err(about(
-            message,
-            ErrorKind::TooLarge,
-            &format!(
-                "its body has {}, but the broker's limit is {}; raise both limits or use a claim \
-                 check",
-                counted(message.body.len(), "byte"),
-                limits.body_max
-            ),
-        ));
+    if message.body.len() > limits.body_max && !message.is_copy {
+        return Err(body_too_large(message, limits.body_max));
     }
     Ok(())
+}
+
+pub(super) fn body_too_large(message: &Outgoing, limit: usize) -> Error {
+    let why = format!(
+        "its body has {}, but the broker's limit is {limit}; use a claim check, or raise \
+         max_message_size on the broker and any largest_body of the client",
+        counted(message.body.len(), "byte")
+    );
+    about(message, ErrorKind::TooLarge, &why)
 }
 
 /// How many bytes the frame has in which these properties go.

@@ -12,6 +12,8 @@ pub(crate) struct Outgoing {
     pub(crate) exchange: SmallString,
     pub(crate) routing_key: SmallString,
     pub(crate) mandatory: bool,
+    /// Whether the broker has delivered this body, so that the client's size limit does not apply.
+    pub(crate) is_copy: bool,
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
 }
@@ -30,6 +32,7 @@ impl Outgoing {
             exchange,
             routing_key,
             mandatory: true,
+            is_copy: false,
             properties: Properties {
                 content_type: Some(content_type),
                 delivery_mode: Some(Properties::PERSISTENT),

@@ -59,7 +59,7 @@ pub(crate) struct DialOptions {
     pub(crate) connection_name: String,
     /// The bound of each step: dialling, opening a channel, declaring, starting to consume.
     pub(crate) step_timeout: Duration,
-    /// The largest body in bytes that is published, instead of what the broker's version takes.
+    /// The largest body in bytes that may be published, except in a [copy](Outgoing::is_copy).
     pub(crate) body_max: Option<usize>,
     /// Whether the connection publishes: it then has a confirm channel from the start.
     pub(crate) publishes: bool,
@@ -121,7 +121,7 @@ impl LinkState {
 pub(crate) struct Limits {
     /// The negotiated frame size in bytes; a header table must fit one frame.
     pub(crate) frame_max: usize,
-    /// The largest body in bytes that the broker's version takes by default.
+    /// The largest body in bytes, except in a [copy](Outgoing::is_copy). The broker may accept less.
     pub(crate) body_max: usize,
     pub(crate) streams: Streams,
 }
@@ -137,8 +137,8 @@ pub(crate) enum Streams {
 /// One live connection to a broker.
 ///
 /// Every method that waits is bounded by the link's `step_timeout` and may be dropped at any
-/// await. Declarations and questions run on throwaway channels, since a broker answers them by
-/// closing the channel.
+/// await. Declarations and questions never share a channel, because the broker refuses one by
+/// closing its channel.
 pub(crate) trait Link: Send + Sync + fmt::Debug {
     /// The state and its changes.
     fn state(&self) -> watch::Receiver<LinkState>;
@@ -153,6 +153,12 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
     /// How many more channels can be opened.
     fn free_channels(&self) -> usize {
         u16::MAX.into()
+    }
+
+    /// Whether the link opens fewer channels than it negotiated, because the broker recently
+    /// refused one.
+    fn is_at_channel_limit(&self) -> bool {
+        false
     }
 
     /// The broker's address, without a secret, for people.
@@ -300,6 +306,12 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
 
     /// A handle for settling deliveries from any task.
     fn settler(&self) -> Arc<dyn Settler>;
+
+    /// After `Ended`: the broker's `consumer_timeout`, if that may have ended the subscription. A
+    /// [`CancelledByBroker`](ConsumeEnd::CancelledByBroker) has other possible causes.
+    fn ack_timeout(&self) -> Option<Duration> {
+        None
+    }
 
     /// Stops new deliveries (basic.cancel) and waits for the broker's answer. What had arrived
     /// before still comes out of `poll_next`, then `Ended(Cancelled)`.

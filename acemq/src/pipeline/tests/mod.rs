@@ -54,6 +54,7 @@ impl Bench {
             exchange: self.name.clone().into(),
             routing_key: step.into(),
             mandatory: true,
+            is_copy: false,
             properties,
             body: Bytes::from_static(body.as_bytes()),
         };

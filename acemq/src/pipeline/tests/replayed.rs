@@ -26,6 +26,7 @@ async fn replay(mq: &Client, queue: &str, dead: Delivery) {
         exchange: "".into(),
         routing_key: queue.into(),
         mandatory: true,
+        is_copy: false,
         properties,
         body: dead.body,
     };

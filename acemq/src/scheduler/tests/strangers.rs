@@ -44,6 +44,7 @@ impl Bench {
             exchange: "".into(),
             routing_key: queue.into(),
             mandatory: true,
+            is_copy: false,
             properties,
             body: Bytes::from_static(b"\xff\x00 as it came"),
         };

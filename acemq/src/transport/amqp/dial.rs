@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::{
     address::Address,
     connection::{
+        channel_limit::ChannelLimit,
         handle::Connection,
         handshake::{self, Negotiated},
         socket,
@@ -20,7 +21,7 @@ use super::{
         token,
     },
     error,
-    limits::limits,
+    limits::{Quirks, limits},
     link::{AmqpLink, NodeCursor},
 };
 use crate::{
@@ -36,6 +37,8 @@ pub(super) struct Target {
     credentials: Option<CredentialsProvider>,
     /// The node to try first: the last that worked, or its successor after a lost connection.
     first: Arc<AtomicUsize>,
+    /// For the consuming and the publishing connection.
+    channel_limits: [Arc<ChannelLimit>; 2],
 }
 
 #[derive(Debug)]
@@ -76,7 +79,7 @@ impl Target {
         if nodes.is_empty() {
             return Err(invalid_config("no broker URL was given"));
         }
-        Ok(Self { nodes, credentials, first: Arc::default() })
+        Ok(Self { nodes, credentials, first: Arc::default(), channel_limits: Default::default() })
     }
 
     /// `None` for a cluster.
@@ -188,9 +191,19 @@ async fn connect(
     let limits = limits(version.as_deref(), tuning.frame_max, options.body_max);
     let token_expiry = token::expiry(&address.password);
     let user = address.user().filter(|_| token_expiry.is_none());
-    let connection = Connection::new(limits, tuning.channel_max, user, options.step_timeout);
+    let channel_limit = Arc::clone(&target.channel_limits[usize::from(options.publishes)]);
+    let quirks = Quirks::of(version.as_deref());
+    let connection = Connection::new(
+        limits,
+        quirks,
+        tuning.channel_max,
+        channel_limit,
+        user,
+        options.step_timeout,
+    );
     let heartbeat = Duration::from_secs(tuning.heartbeat.into());
     let driver = DriverHandle::spawn(socket, &connection, heartbeat).map_err(|cause| {
+        connection.end("it has no driver");
         let text = format!("connect to {address}: cannot start the watchdog thread");
         Error::new(ErrorKind::Connect, text).with_source(cause)
     })?;

@@ -2,14 +2,17 @@
 
 mod tls;
 
-use std::io;
+use std::{io, time::Duration};
 
 pub(super) use self::tls::of_tls;
 use super::address::Address;
 use crate::{
-    error::{Conflict, Error, ErrorKind},
+    error::{Conflict, Error, ErrorKind, Result},
     security::Tls,
 };
+
+/// With the client properties, a longer password may not fit the first frame of 4,096 bytes.
+const LONG_PASSWORD: usize = 3_500;
 
 /// Why the AMQP handshake failed.
 #[derive(Debug)]
@@ -135,6 +138,13 @@ pub(super) fn of_handshake(address: &Address, tls: Option<&Tls>, error: Handshak
                 Some(tls) if tls::is_of_tls(&cause) => {
                     return of_tls(&address.to_string(), tls.name_for(&address.host), &cause);
                 }
+                _ if address.password.len() > LONG_PASSWORD => {
+                    let why = format!(
+                        "the peer closed the connection during the handshake; the password or token has {} bytes, which may exceed the broker's initial_frame_max (8192 by default, 4096 in older versions); raise that, or use a smaller token",
+                        address.password.len()
+                    );
+                    return failed(ErrorKind::Connect, &why).with_source(cause);
+                }
                 _ if address.tuning.frame_max < 8192 => {
                     "RabbitMQ 4.2 also does this if frame_max is below 8192"
                 }
@@ -178,9 +188,7 @@ fn says_limit(text: &str) -> bool {
 
 /// Describes why the broker closed a channel.
 pub(super) fn of_close(code: u16, text: &str) -> String {
-    // RabbitMQ changed the wording after 3.8.
-    let times_out = ["consumer ack timed out", "delivery acknowledgement on channel"];
-    let advice = match times_out.iter().any(|words| text.contains(words)) {
+    let advice = match is_ack_timeout(text) {
         true => {
             "; a message was not settled within the broker's consumer_timeout: set handler_timeout, or lower the prefetch if messages wait that long for a handler"
         }
@@ -189,12 +197,45 @@ pub(super) fn of_close(code: u16, text: &str) -> String {
     format!("{text} ({code}){advice}")
 }
 
+/// Whether a `channel.close` reports the broker's `consumer_timeout`.
+pub(super) fn is_ack_timeout(text: &str) -> bool {
+    // RabbitMQ changed the wording after 3.8.
+    let wordings = ["consumer ack timed out", "delivery acknowledgement on channel"];
+    wordings.iter().any(|words| text.contains(words))
+}
+
+/// The `consumer_timeout` that such a text states. RabbitMQ 4.3 may write `-1 ms`.
+pub(super) fn stated_ack_timeout(text: &str) -> Option<Duration> {
+    let (_, rest) = text.split_once("Timeout value used: ")?;
+    rest.split_once(" ms")?.0.parse().ok().map(Duration::from_millis)
+}
+
+/// Reads the limit in `message size 600000 is larger than configured max size 524288`.
+pub(super) fn stated_max_message_size(text: &str) -> Option<usize> {
+    let rest = text.strip_prefix("PRECONDITION_FAILED - message size ")?;
+    rest.rsplit_once("max size ")?.1.parse().ok()
+}
+
+/// Whether a `connection.close` reports a limit on channels.
+pub(super) fn is_channel_limit(text: &str) -> bool {
+    text.starts_with("NOT_ALLOWED - number of channels opened")
+}
+
+/// Refuses the empty queue name, which AMQP replaces by the last queue declared on the channel.
+pub(super) fn require_queue_name(action: &str, queue: &str) -> Result<()> {
+    match queue {
+        "" => Err(Error::new(ErrorKind::NotFound, format!("{action}: the queue name is empty"))),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn lost(action: &str, reason: &str) -> Error {
-    Error::new(ErrorKind::Lost, format!("{action}: the connection was lost: {reason}"))
+    let kind = if is_channel_limit(reason) { ErrorKind::LimitReached } else { ErrorKind::Lost };
+    Error::new(kind, format!("{action}: the connection was lost: {reason}"))
 }
 
 /// No channel number became free in time.
-pub(super) fn no_channel(action: &str, after: std::time::Duration) -> Error {
+pub(super) fn no_channel(action: &str, after: Duration) -> Error {
     Error::new(
         ErrorKind::LimitReached,
         format!(
@@ -203,7 +244,7 @@ pub(super) fn no_channel(action: &str, after: std::time::Duration) -> Error {
     )
 }
 
-pub(super) fn timed_out(action: &str, after: std::time::Duration) -> Error {
+pub(super) fn timed_out(action: &str, after: Duration) -> Error {
     Error::new(ErrorKind::Timeout, format!("{action}: no answer within {after:?}"))
 }
 
@@ -255,6 +296,17 @@ mod tests {
         assert!(says_limit(reached));
         let named = "NOT_ALLOWED - access to vhost 'rate-limits' refused for user 'ada'";
         assert!(!says_limit(named));
+    }
+
+    #[test]
+    fn channel_limit_of_node_or_user_is_limit_reached() {
+        for limit in [
+            "on node 'rabbit@a' has reached the maximum allowed limit of (500)",
+            "for user 'rabbit@a' has reached the maximum allowed user limit of (14)",
+        ] {
+            let reason = format!("NOT_ALLOWED - number of channels opened {limit} (530)");
+            assert_eq!(lost("consume", &reason).kind(), ErrorKind::LimitReached);
+        }
     }
 
     #[test]

@@ -105,7 +105,8 @@ fn properties_of(content_header: &[u8]) -> Option<Properties> {
 fn written(properties: Properties) -> Vec<u8> {
     let (exchange, routing_key) = Default::default();
     let body = Bytes::new();
-    let message = Outgoing { exchange, routing_key, mandatory: true, properties, body };
+    let message =
+        Outgoing { exchange, routing_key, mandatory: true, is_copy: false, properties, body };
     check_texts(&message).expect("what came in a frame fits one");
     let mut out = WriteBuffer::default();
     encode::publish(&mut out, 1, &message, 4096);

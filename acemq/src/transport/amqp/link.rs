@@ -88,6 +88,10 @@ impl Link for AmqpLink {
         self.connection.ids.free()
     }
 
+    fn is_at_channel_limit(&self) -> bool {
+        self.connection.ids.is_restricted()
+    }
+
     fn limits(&self) -> Limits {
         self.connection.limits
     }

@@ -254,6 +254,7 @@ pub(super) fn message(exchange: &str, routing_key: &str, body: &str) -> Outgoing
         exchange: exchange.into(),
         routing_key: routing_key.into(),
         mandatory: true,
+        is_copy: false,
         properties: Properties {
             delivery_mode: Some(Properties::PERSISTENT),
             message_id: Some(testkit::unique("m").into()),

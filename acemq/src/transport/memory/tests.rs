@@ -49,6 +49,7 @@ fn to(queue: &str, body: &str) -> Outgoing {
         exchange: "".into(),
         routing_key: queue.into(),
         mandatory: true,
+        is_copy: false,
         properties: Properties {
             delivery_mode: Some(Properties::PERSISTENT),
             ..Properties::default()

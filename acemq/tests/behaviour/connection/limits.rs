@@ -163,10 +163,10 @@ on_every_rabbitmq! {
             assert_eq!(error.kind(), ErrorKind::LimitReached, "{error}");
             assert!(error.to_string().contains("channel_max allows 4"), "{error}");
         }
-        // A connection whose channels are all in use works, though nothing can be asked on it.
+        // The probe borrows a consumer's channel.
         let health = mq.health().await;
         assert_eq!(health.status, HealthStatus::Up, "{health}");
-        assert!(health.to_string().contains("all channels are in use"), "{health}");
+        assert!(!health.to_string().contains("probe skipped"), "{health}");
         // Publishing has channels of its own, and those that consume go on.
         let events = broker.exchange("events");
         bench.mq.declare(&Exchange::topic(&*events).into()).await.unwrap();

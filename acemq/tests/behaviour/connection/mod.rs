@@ -6,6 +6,7 @@ mod certificates;
 mod connecting;
 mod events;
 mod in_flight;
+mod late_broker;
 #[cfg(target_os = "linux")]
 mod leftovers;
 mod limits;
@@ -13,6 +14,7 @@ mod login;
 mod names;
 #[cfg(feature = "encryption")]
 mod oauth;
+mod quotas;
 mod recovering;
 mod settings;
 #[cfg(unix)]

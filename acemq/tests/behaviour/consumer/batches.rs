@@ -407,16 +407,20 @@ async fn metrics_count_each_message_once_and_each_batch() {
 #[cfg(feature = "opentelemetry")]
 #[tokio::test]
 async fn each_message_continues_its_trace_and_the_batch_links_to_them() {
-    use testkit::traces::{Traces, assert_chain};
+    use testkit::traces::{Traces, assert_chain, attribute};
 
     let traces = Traces::of_this_thread();
     let (bench, calls) = in_memory("a b").await;
     let _running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
-    let [batch] = traces.named("batch").await;
+    let [batch, members @ ..] = traces.named::<3>(&format!("{} process", bench.queue)).await;
+    assert_eq!(batch.span_kind, opentelemetry::trace::SpanKind::Consumer);
+    for (key, value) in [("messaging.batch.message_count", "2"), ("messaging.system", "rabbitmq")] {
+        assert_eq!(attribute(&batch.attributes, key).as_deref(), Some(value));
+    }
     let spans = traces.ended();
     let named = |end| spans.iter().filter(move |span| span.name.ends_with(end));
-    assert_eq!((named(" process").count(), batch.links.len()), (2, 2));
-    for (publish, process) in named(" publish").zip(named(" process")) {
+    assert_eq!(batch.links.len(), 2);
+    for (publish, process) in named(" publish").zip(&members) {
         assert_chain(&[publish, process]);
         let id = process.span_context.span_id();
         assert!(batch.links.iter().any(|link| link.span_context.span_id() == id));

@@ -24,6 +24,7 @@ mod many;
 mod nesting;
 mod own_store;
 mod pausing;
+mod priorities;
 mod quorum_waits;
 pub(crate) mod recovering;
 mod retrying;

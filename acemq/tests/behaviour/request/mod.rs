@@ -1,5 +1,6 @@
 //! What requests and replies promise, on every broker.
 
+mod abandoned;
 mod answering;
 mod asking;
 mod bench;

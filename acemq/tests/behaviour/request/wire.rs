@@ -1,6 +1,7 @@
 //! Requests and replies as they stand on the wire.
 
 use acemq::{HandlerError, Message, Queue};
+use serde_json::{Value, json};
 use testkit::eventually;
 
 use crate::{consumer::bench::SOON, on_every_broker, request::bench::Bench, support::wire};
@@ -79,4 +80,25 @@ on_every_broker! {
             || fails.headers["acemq-error"].contains("\"no such article\""));
         bench.mq.close().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn error_reply_to_a_nestjs_request_is_its_error_packet() {
+    let broker = crate::support::Broker::memory();
+    let bench = Bench::new(&broker).await;
+    let fails = async |_: Message<Value>| Err::<(), _>(HandlerError::fatal("no such article"));
+    let _responder = bench.mq.consumer::<Value>(&*bench.queue).respond(fails).await.unwrap();
+    bench.mq.declare_queue(&Queue::new("replies")).await.unwrap();
+    for id in ["c-1", "not the correlation id"] {
+        let packet = json!({"pattern": "price", "data": "dragon", "id": id});
+        let request = bench.mq.send_to_queue(&bench.queue, &packet).correlation_id_property("c-1");
+        request.reply_to("replies").await.unwrap();
+    }
+    eventually("both are answered", SOON, async || bench.ready("replies").await == 2).await;
+    let replies = wire::take(&broker, "replies").await;
+    let bodies: Vec<Value> =
+        replies.iter().map(|reply| serde_json::from_slice(&reply.body).unwrap()).collect();
+    let err = json!({"status": "error", "message": "no such article"});
+    assert_eq!(bodies, [json!({"id": "c-1", "err": err, "isDisposed": true}), Value::Null]);
+    bench.mq.close().await.unwrap();
 }

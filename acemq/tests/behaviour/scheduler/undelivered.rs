@@ -131,9 +131,8 @@ async fn while_the_broker_takes_nothing_it_is_not_the_messages_fault() {
     bench.mq.close().await.unwrap();
 }
 
-// This client's own limit, which another scheduler may not have.
 #[tokio::test(start_paused = true)]
-async fn what_only_another_scheduler_can_publish_stays_and_holds_nobody_up() {
+async fn scheduler_forwards_messages_over_its_largest_body() {
     let broker = Broker::memory();
     let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
     let small = mq.scheduler().await.unwrap();
@@ -142,19 +141,9 @@ async fn what_only_another_scheduler_can_publish_stays_and_holds_nobody_up() {
     other.declare_queue(&Queue::new("later").dead_letters()).await.unwrap();
     let mut arrivals = Arrivals::at(&other, "later").await;
     let large = "x".repeat(2_000);
-    scheduling.after(MOMENT, "", "later", &*large).await.unwrap();
-    for number in 0..100 {
-        scheduling.after(2 * MOMENT, "", "later", &*number.to_string()).await.unwrap();
-    }
-    for number in 0..100 {
-        assert_eq!(*arrivals.whenever().await.payload(), number.to_string());
-    }
-    tokio::time::sleep(Duration::from_secs(600)).await;
-    assert_eq!(small.counters().delivered, 100);
-
-    let large_enough = other.scheduler().await.unwrap();
+    scheduling.after(Duration::from_secs(12), "", "later", &*large).await.unwrap();
     assert_eq!(arrivals.whenever().await.payload().len(), 2_000);
-    eventually("it says so", SOON, async || large_enough.counters().delivered == 1).await;
+    eventually("it says so", SOON, async || small.counters().delivered == 1).await;
     mq.close().await.unwrap();
     other.close().await.unwrap();
 }

@@ -10,12 +10,13 @@ use std::{
     fmt,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use self::channel::SubscriptionChannel;
 use super::close_reason::CloseReason;
 use crate::{
-    error::Result,
+    error::{ErrorKind, Result},
     transport::{
         ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Settler, Subscription,
         amqp::{
@@ -37,6 +38,7 @@ pub(crate) async fn subscribe(
     let (owner, what) = (Arc::clone(connection), action.clone());
     connection
         .complete(action, async move {
+            error::require_queue_name(&what, &subscription.queue)?;
             let id = owner.allocate_channel(Lifetime::Long, &what).await?;
             let prefetch = subscription.prefetch;
             let inner = SubscriptionChannel::start(&owner, id, subscription);
@@ -92,6 +94,10 @@ impl ConsumeChannel for AmqpConsume {
         Arc::clone(&self.inner) as Arc<dyn Settler>
     }
 
+    fn ack_timeout(&self) -> Option<Duration> {
+        self.inner.lock().ack_timeout
+    }
+
     fn cancel(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async {
             if self.inner.lock().drain.is_some() {
@@ -143,7 +149,11 @@ impl AmqpConsume {
         let action = format!("close the channel of queue {:?}", self.inner.subscription.queue);
         let bound = self.inner.connection.step_timeout;
         let closed = timeout(bound, take).await.map_err(|_| error::timed_out(&action, bound))?;
-        closed.map_err(|reason| reason.error(&action))
+        match closed.map_err(|reason| reason.error(&action)) {
+            // A deleted queue redelivers nothing.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            closed => closed,
+        }
     }
 
     /// Runs `work` to completion even if the caller is cancelled.

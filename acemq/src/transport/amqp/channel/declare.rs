@@ -10,10 +10,11 @@ use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     transport::{
-        BindingSpec, ExchangeSpec, QueueInfo, QueueSpec, QueueType, STREAM_OFFSET, Streams,
-        Subscription,
+        BindTarget, BindingSpec, ExchangeSpec, QueueInfo, QueueSpec, QueueType, STREAM_OFFSET,
+        Streams, Subscription,
         amqp::{
             connection::handle::Connection,
+            error::require_queue_name,
             frame::{NOT_AMQP, request::Request},
             limits::{
                 check_binding, check_exchange, check_exchange_name, check_queue, check_queue_name,
@@ -38,25 +39,39 @@ pub(crate) async fn queue(connection: &Arc<Connection>, spec: &QueueSpec) -> Res
 
 pub(crate) async fn bind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
     check_binding("bind", spec, connection.limits)?;
-    done_to_binding(
-        spec,
-        call(connection, of_binding("bind", "to", spec), Request::bind(spec)).await,
-    )
+    call_on_binding(connection, spec, ("bind", "to"), Request::bind(spec)).await
 }
 
 pub(crate) async fn unbind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
     check_binding("unbind", spec, connection.limits)?;
-    let action = of_binding("unbind", "from", spec);
-    done_to_binding(spec, call(connection, action, Request::unbind(spec)).await)
+    call_on_binding(connection, spec, ("unbind", "from"), Request::unbind(spec)).await
 }
 
-fn of_binding(verb: &str, preposition: &str, spec: &BindingSpec) -> String {
+async fn call_on_binding(
+    connection: &Arc<Connection>,
+    spec: &BindingSpec,
+    (verb, preposition): (&str, &str),
+    request: Request,
+) -> Result<()> {
     let BindingSpec { target, exchange, routing_key, .. } = spec;
-    format!("{verb} {target} {preposition} exchange {exchange:?} with routing key {routing_key:?}")
+    let action = format!(
+        "{verb} {target} {preposition} exchange {exchange:?} with routing key {routing_key:?}"
+    );
+    let reply = match target {
+        BindTarget::Queue(queue) => call_on_queue(connection, queue, action, request).await,
+        BindTarget::Exchange(_) => call(connection, action, request).await,
+    };
+    reply.map(drop).map_err(|error| spec.annotate(error))
 }
 
-fn done_to_binding(spec: &BindingSpec, reply: Result<Reply>) -> Result<()> {
-    reply.map(drop).map_err(|error| spec.annotate(error))
+async fn call_on_queue(
+    connection: &Arc<Connection>,
+    queue: &str,
+    action: String,
+    request: Request,
+) -> Result<Reply> {
+    require_queue_name(&action, queue)?;
+    call(connection, action, request).await
 }
 
 pub(crate) async fn inspect(connection: &Arc<Connection>, name: &str) -> Result<Option<QueueInfo>> {
@@ -105,14 +120,27 @@ pub(crate) async fn exchange_exists(connection: &Arc<Connection>, name: String) 
     found(reply).map(|found| found.is_some()).map_err(|error| error.with_exchange(name))
 }
 
+/// Prefers an open channel: at a channel limit, opening another would cost the connection.
 pub(crate) async fn ping(connection: &Arc<Connection>) -> Result<()> {
-    call(connection, "ping the broker".to_owned(), Request::ping()).await.map(drop)
+    const ACTION: &str = "ping the broker";
+    let owner = Arc::clone(connection);
+    let borrowed = async move {
+        let _probing = owner.probing.lock().await;
+        Ok(match owner.registry.ping() {
+            Some(pong) => pong.await.is_ok(),
+            None => false,
+        })
+    };
+    if !connection.complete(ACTION.to_owned(), borrowed).await? {
+        call(connection, ACTION.to_owned(), Request::ping()).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn delete_queue(connection: &Arc<Connection>, name: &str) -> Result<()> {
     check_queue_name("delete", name)?;
-    let reply =
-        call(connection, format!("delete queue {name:?}"), Request::delete_queue(name)).await;
+    let action = format!("delete queue {name:?}");
+    let reply = call_on_queue(connection, name, action, Request::delete_queue(name)).await;
     found(reply).map(drop).map_err(|error| error.with_queue(name))
 }
 
@@ -125,7 +153,9 @@ pub(crate) async fn delete_exchange(connection: &Arc<Connection>, name: &str) ->
 
 pub(crate) async fn purge(connection: &Arc<Connection>, name: &str) -> Result<u64> {
     check_queue_name("purge", name)?;
-    let reply = call(connection, format!("purge queue {name:?}"), Request::purge(name)).await;
+    let reply =
+        call_on_queue(connection, name, format!("purge queue {name:?}"), Request::purge(name))
+            .await;
     let purged = reply.and_then(|reply| match reply {
         Reply::Purged(messages) => Ok(messages),
         Reply::Done | Reply::Queue(_) => Err(unexpected_reply()),

@@ -5,8 +5,9 @@
 //! ending the connection completes every publish.
 //!
 //! A broker that closes the channel does not name the offending message. After a 404, all exchanges
-//! are checked again. Otherwise the unconfirmed messages are republished one at a time, and only
-//! the one that closes the channel again fails.
+//! are checked again. After a size refusal, the messages over the stated limit fail. Otherwise the
+//! unconfirmed messages are republished one at a time, and only the one that closes the channel
+//! again fails.
 
 mod confirms;
 mod direct_reply;
@@ -72,6 +73,10 @@ struct State {
     /// Whether exchanges were checked again since the last confirm.
     rechecked: bool,
     idle_closes: u32,
+    /// The broker's `max_message_size`, once a refusal has stated it.
+    body_max: usize,
+    /// The caller of a `basic.qos` round trip.
+    pong: Option<oneshot::Sender<()>>,
     exchanges: Exchanges,
     /// A return whose properties have not come yet.
     returned: Option<Return>,
@@ -127,6 +132,8 @@ impl Publisher {
                 isolated: None,
                 rechecked: false,
                 idle_closes: 0,
+                body_max: usize::MAX,
+                pong: None,
                 exchanges: Exchanges::default(),
                 returned: None,
                 ready: Some(ready),
@@ -205,7 +212,7 @@ impl Publisher {
     fn exchange_checked(self: &Arc<Self>, exchange: String, answer: Result<bool>) {
         self.update(|state, effects| {
             for publish in state.exchanges.decide(exchange, answer, &mut effects.settled) {
-                state.accept_known(publish, self);
+                state.accept_known(publish, self, effects);
             }
         });
     }
@@ -231,8 +238,9 @@ impl Publisher {
         for exchange in effects.check {
             let publisher = Arc::clone(self);
             self.connection.spawn(async move {
-                let answer =
-                    declare::exchange_exists(&publisher.connection, exchange.clone()).await;
+                let connection = &publisher.connection;
+                let _probing = connection.probing.lock().await;
+                let answer = declare::exchange_exists(connection, exchange.clone()).await;
                 publisher.exchange_checked(exchange, answer);
             });
         }
@@ -279,21 +287,25 @@ impl State {
 
     fn route(&mut self, publish: Publish, publisher: &Publisher, effects: &mut Effects) {
         match self.exchanges.route(publish) {
-            Route::Write(publish) => self.write(publish, publisher),
+            Route::Write(publish) => self.write(publish, publisher, effects),
             Route::Held => {}
             Route::Check(exchange) => effects.check.push(exchange),
         }
     }
 
     /// Accepts a message that has passed its exchange check.
-    fn accept_known(&mut self, publish: Publish, publisher: &Publisher) {
+    fn accept_known(&mut self, publish: Publish, publisher: &Publisher, effects: &mut Effects) {
         match &self.phase {
-            Phase::Open(_) if self.isolated.is_none() => self.write(publish, publisher),
+            Phase::Open(_) if self.isolated.is_none() => self.write(publish, publisher, effects),
             _ => self.waiting.push_back(publish),
         }
     }
 
-    fn write(&mut self, publish: Publish, publisher: &Publisher) {
+    fn write(&mut self, publish: Publish, publisher: &Publisher, effects: &mut Effects) {
+        if publish.message.body.len() > self.body_max {
+            let error = limits::body_too_large(&publish.message, self.body_max);
+            return effects.settled.push((publish.answer, Err(PublishFailure::Refused(error))));
+        }
         let frame_max = publisher.connection.limits.frame_max;
         encode::publish(&mut self.out, publisher.number, &publish.message, frame_max);
         self.window.push(publish);
@@ -323,6 +335,11 @@ impl State {
                 });
             }
             Method::Close { code, text } => self.closed(code, &text, publisher, effects),
+            Method::QosOk => {
+                if let Some(pong) = self.pong.take() {
+                    let _ = pong.send(());
+                }
+            }
             Method::ConsumeOk => {
                 if let Some(listener) = &mut self.listener {
                     listener.begun();
@@ -380,11 +397,14 @@ impl State {
 
     /// Publishes the next suspect, or all waiting messages if there is none.
     fn resume(&mut self, publisher: &Publisher, effects: &mut Effects) {
-        let suspect = self.suspects.pop_front();
-        self.isolated = suspect.as_ref().map(|suspect| suspect.written);
-        if let Some(suspect) = suspect {
-            return self.write(suspect, publisher);
+        while let Some(suspect) = self.suspects.pop_front() {
+            self.isolated = Some(suspect.written);
+            self.write(suspect, publisher, effects);
+            if !self.window.is_empty() {
+                return;
+            }
         }
+        self.isolated = None;
         for publish in std::mem::take(&mut self.waiting) {
             self.route(publish, publisher, effects);
         }
@@ -399,7 +419,8 @@ impl State {
         self.out.clear();
         encode::channel_close_ok(&mut self.out.tail, publisher.number);
         publisher.open(&mut self.out.tail);
-        self.returned = None;
+        (self.returned, self.pong) = (None, None);
+        self.body_max = error::stated_max_message_size(text).unwrap_or(self.body_max);
         self.end_replies(ConsumeEnd::Lost(format!("{text} ({code})")));
         self.exchanges.forget();
         let mut unanswered = self.window.take();
@@ -411,8 +432,9 @@ impl State {
         } else if let Some(written) = self.isolated.take() {
             let suspects = unanswered.drain(..).map(|suspect| Publish { written, ..suspect });
             effects.settled.extend(suspects.map(|suspect| refuse_suspect(suspect, code, text)));
-        } else if code == NOT_FOUND && !self.rechecked {
-            self.rechecked = true;
+        } else if code == NOT_FOUND && !std::mem::replace(&mut self.rechecked, true)
+            || unanswered.iter().any(|publish| publish.message.body.len() > self.body_max)
+        {
             unanswered.extend(self.waiting.drain(..));
             self.waiting = unanswered.into();
         } else {
@@ -450,13 +472,25 @@ impl Channel for Publisher {
         self.update(|state, effects| {
             state.phase = Phase::Ended(reason.to_owned());
             state.out.clear();
-            state.ready = None;
+            (state.ready, state.pong) = (None, None);
             state.end_replies(ConsumeEnd::Lost(reason.to_owned()));
             let left = state.window.take().into_iter();
             let left = left.chain(state.suspects.drain(..)).chain(state.waiting.drain(..));
             let left = left.chain(state.exchanges.take_held());
             effects.settled.extend(left.map(|publish| lose(publish, reason)));
         });
+    }
+
+    fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
+        let mut answer = None;
+        self.update(|state, _| {
+            if matches!(state.phase, Phase::Open(_)) && state.pong.is_none() {
+                let (sender, receiver) = oneshot::channel();
+                encode::basic_qos(&mut state.out.tail, self.number, 0);
+                (state.pong, answer) = (Some(sender), Some(receiver));
+            }
+        });
+        answer
     }
 }
 

@@ -1,9 +1,9 @@
-//! Synchronous requests. Each gets its own channel, because a refusal closes the channel.
+//! Synchronous requests. Each has a channel to itself, because a refusal closes the channel.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::timeout};
 
 use super::close_reason::CloseReason;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
         amqp::{
             connection::{
                 handle::Connection,
-                ids::{ChannelId, Lifetime},
+                ids::{ChannelId, IDLE_TIMEOUT, Lifetime},
                 registry::Channel,
             },
             frame::{
@@ -51,6 +51,17 @@ pub(super) async fn call(
         .await
 }
 
+/// Closes a channel that nobody has reused in time.
+async fn close_idle(connection: Arc<Connection>) {
+    if timeout(IDLE_TIMEOUT, connection.ended()).await.is_err()
+        && let Some(id) = connection.ids.take_expired()
+    {
+        let mut out = BytesMut::new();
+        encode::channel_close(&mut out, id.number());
+        RpcChannel::register(&connection, id, State { out, stage: Stage::Closing(false) });
+    }
+}
+
 /// Closes the channel if the request times out.
 struct CloseOnDrop(Arc<RpcChannel>);
 
@@ -70,7 +81,8 @@ enum Stage {
     Pending(oneshot::Sender<Result<Reply, CloseReason>>),
     /// `true` once the driver has taken the `channel.close`.
     Closing(bool),
-    Closed,
+    /// The number was released.
+    Done,
 }
 
 impl CloseOnDrop {
@@ -80,37 +92,47 @@ impl CloseOnDrop {
         request: &Request,
     ) -> (Self, oneshot::Receiver<Result<Reply, CloseReason>>) {
         let (sender, reply) = oneshot::channel();
-        let number = id.number();
         let mut out = BytesMut::new();
-        encode::channel_open(&mut out, number);
-        request.write(&mut out, number);
-        let channel = Arc::new(RpcChannel {
-            connection: Arc::clone(connection),
-            number,
-            state: Mutex::new(State { out, stage: Stage::Pending(sender) }),
-        });
-        connection.registry.register(id, Arc::clone(&channel) as Arc<dyn Channel>);
-        connection.registry.announce(number);
-        (Self(channel), reply)
+        if !id.is_open {
+            encode::channel_open(&mut out, id.number());
+        }
+        request.write(&mut out, id.number());
+        let state = State { out, stage: Stage::Pending(sender) };
+        (Self(RpcChannel::register(connection, id, state)), reply)
     }
 }
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        self.0.settle(Err(CloseReason::Closed));
+        let channel = &self.0;
+        {
+            let mut state = channel.lock();
+            let Stage::Pending(_) = state.stage else { return };
+            state.stage = Stage::Closing(false);
+            encode::channel_close(&mut state.out, channel.number);
+        }
+        channel.connection.registry.announce(channel.number);
     }
 }
 
 impl RpcChannel {
-    /// Completes the request and closes the channel, at most once.
-    fn settle(&self, reply: Result<Reply, CloseReason>) {
-        {
-            let mut state = self.lock();
-            let Stage::Pending(_) = state.stage else { return };
-            state.reply(Stage::Closing(false), reply);
-            encode::channel_close(&mut state.out, self.number);
-        }
-        self.connection.registry.announce(self.number);
+    fn register(connection: &Arc<Connection>, id: ChannelId, state: State) -> Arc<Self> {
+        let (number, state) = (id.number(), Mutex::new(state));
+        let channel = Arc::new(Self { connection: Arc::clone(connection), number, state });
+        connection.registry.register(id, Arc::clone(&channel) as Arc<dyn Channel>);
+        connection.registry.announce(number);
+        channel
+    }
+
+    /// Completes the request, unless it has timed out, and leaves the channel open for reuse.
+    fn succeed(&self, reply: Reply) {
+        let mut state = self.lock();
+        let Stage::Pending(_) = state.stage else { return };
+        // Before waking the caller, whose next request would otherwise open a second channel.
+        self.connection.registry.release_open(self.number);
+        state.reply(Stage::Done, Ok(reply));
+        drop(state);
+        self.connection.spawn(close_idle(Arc::clone(&self.connection)));
     }
 
     fn closed(self: &Arc<Self>, code: u16, text: String) {
@@ -119,7 +141,7 @@ impl RpcChannel {
         if !crossed {
             // Unsent frames belong to the closed channel.
             state.out.clear();
-            state.reply(Stage::Closed, Err(CloseReason::ClosedByBroker { code, text }));
+            state.reply(Stage::Done, Err(CloseReason::ClosedByBroker { code, text }));
         }
         encode::channel_close_ok(&mut state.out, self.number);
         drop(state);
@@ -137,10 +159,10 @@ impl RpcChannel {
         {
             let mut state = self.lock();
             // The number may already belong to another channel.
-            if let Stage::Closed = state.stage {
+            if let Stage::Done = state.stage {
                 return;
             }
-            state.reply(Stage::Closed, Err(reason));
+            state.reply(Stage::Done, Err(reason));
         }
         self.connection.registry.unregister(self.number);
     }
@@ -171,13 +193,13 @@ impl Channel for RpcChannel {
 
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]) {
         match decode::read(kind, payload) {
-            Some(Payload::Method(Method::Done | Method::QosOk)) => self.settle(Ok(Reply::Done)),
+            Some(Payload::Method(Method::Done | Method::QosOk)) => self.succeed(Reply::Done),
             Some(Payload::Method(Method::Queue { name, messages, consumers })) => {
                 let (name, messages) = (name.into_owned(), messages.into());
-                self.settle(Ok(Reply::Queue(QueueInfo { name, messages, consumers })));
+                self.succeed(Reply::Queue(QueueInfo { name, messages, consumers }));
             }
             Some(Payload::Method(Method::Purged { messages })) => {
-                self.settle(Ok(Reply::Purged(messages.into())));
+                self.succeed(Reply::Purged(messages.into()));
             }
             Some(Payload::Method(Method::Close { code, text })) => {
                 self.closed(code, text.into_owned());

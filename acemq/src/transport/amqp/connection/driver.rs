@@ -231,6 +231,8 @@ fn route(frame: Frame<'_>, connection: &Connection, out: &mut BytesMut) {
     } else if frame.kind == METHOD && decode::reports_expired_token(frame.payload) {
         // Before 4.2.6 RabbitMQ keeps such a connection open and refuses every operation.
         connection.end("the OAuth 2 token has expired");
+    } else if frame.kind == METHOD && decode::is_channel_open_ok(frame.payload) {
+        connection.registry.mark_open(frame.channel);
     } else if let Some(channel) = connection.registry.get(frame.channel) {
         channel.incoming(frame.kind, frame.payload);
     }
@@ -243,7 +245,7 @@ fn on_control(frame: Frame<'_>, connection: &Connection, out: &mut BytesMut) {
         Some(Control::Unblocked) => connection.set_state(LinkState::Open),
         Some(Control::Close { code, text }) => {
             control::close_ok(out);
-            connection.end(&format!("{text} ({code})"));
+            connection.closed_by_broker(code, &text);
         }
         Some(Control::CloseOk) => connection.end(CLOSED),
         _ => connection.end(NOT_AMQP),

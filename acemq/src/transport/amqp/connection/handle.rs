@@ -7,17 +7,23 @@ use std::{
 
 use tokio::{
     runtime::Handle,
-    sync::{oneshot, watch},
+    sync::{Mutex, oneshot, watch},
+    time::timeout_at,
 };
 use tokio_util::task::TaskTracker;
 
 use super::{
+    channel_limit::ChannelLimit,
     ids::{ChannelId, ChannelIds, Lifetime},
     registry::ChannelRegistry,
 };
 use crate::{
     error::Result,
-    transport::{Limits, LinkState, amqp::error, stall::timeout},
+    transport::{
+        Limits, LinkState,
+        amqp::{error, limits::Quirks},
+        stall::timeout,
+    },
 };
 
 /// How long to wait for `channel.close-ok` after both sides closed a channel at once.
@@ -27,10 +33,14 @@ pub(crate) struct Connection {
     pub(crate) step_timeout: Duration,
     pub(crate) state: watch::Sender<LinkState>,
     pub(crate) limits: Limits,
+    pub(crate) quirks: Quirks,
     /// `None` if the broker derives the user from a certificate or token.
     pub(crate) user: Option<String>,
     pub(crate) registry: ChannelRegistry,
     pub(crate) ids: Arc<ChannelIds>,
+    channel_limit: Arc<ChannelLimit>,
+    /// Held during a ping or an exchange check, so that concurrent ones share a channel.
+    pub(crate) probing: Mutex<()>,
     end_reason: OnceLock<String>,
     runtime: Handle,
     tasks: TaskTracker,
@@ -39,21 +49,51 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(
         limits: Limits,
+        quirks: Quirks,
         channel_max: u16,
+        channel_limit: Arc<ChannelLimit>,
         user: Option<&str>,
         step_timeout: Duration,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let connection = Arc::new(Self {
             step_timeout,
             state: watch::Sender::new(LinkState::Open),
             limits,
+            quirks,
             user: user.map(str::to_owned),
             registry: ChannelRegistry::default(),
             ids: ChannelIds::new(channel_max),
+            channel_limit,
+            probing: Mutex::new(()),
             end_reason: OnceLock::new(),
             runtime: Handle::current(),
             tasks: TaskTracker::new(),
-        })
+        });
+        connection.apply_channel_limit();
+        connection
+    }
+
+    /// Stays within the channels that the broker allowed an earlier connection.
+    fn apply_channel_limit(self: &Arc<Self>) {
+        let Some((limit, until)) = self.channel_limit.current() else { return };
+        let (withheld, connection) = (self.ids.restrict(limit), Arc::clone(self));
+        self.spawn(async move {
+            let _ = timeout_at(until, connection.ended()).await;
+            drop(withheld);
+        });
+    }
+
+    /// Handles the broker's `connection.close`.
+    pub(super) fn closed_by_broker(&self, code: u16, text: &str) {
+        let mut reason = format!("{text} ({code})");
+        if error::is_channel_limit(text) {
+            // The broker has answered every accepted `channel.open` by now.
+            let open = self.registry.count_open() + self.ids.idle();
+            self.channel_limit.refused(u16::try_from(open).unwrap_or(u16::MAX));
+            reason +=
+                "; close some consumers, or raise channel_max_per_node or the user's max-channels";
+        }
+        self.end(&reason);
     }
 
     /// Changes the state, unless it is `Ended`.

@@ -9,7 +9,7 @@ use crate::{
         address::Address,
         error::HandshakeError,
         frame::{
-            FRAME_MIN, PREFIX,
+            FRAME_LIMIT, FRAME_MIN, PREFIX,
             control::{self, Control, Tuning},
             split::{self, Frame},
         },
@@ -108,7 +108,8 @@ async fn round_trip(
         if bytes.starts_with(&TLS_ALERT) {
             return Err(HandshakeError::ExpectsTls);
         }
-        bytes.resize(split::length(&bytes).map_err(|_| HandshakeError::NotAmqp)?, 0);
+        let length = split::length(&bytes).ok().filter(|length| *length <= FRAME_LIMIT as usize);
+        bytes.resize(length.ok_or(HandshakeError::NotAmqp)?, 0);
         socket.read_exact(&mut bytes[PREFIX..]).await.map_err(HandshakeError::Io)?;
         match Frame::parse(&bytes).ok().and_then(control::read).ok_or(HandshakeError::NotAmqp)? {
             Control::Heartbeat => {}

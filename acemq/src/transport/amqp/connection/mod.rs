@@ -1,5 +1,6 @@
 //! One AMQP connection: its socket, handshake, driver and channel table.
 
+pub(super) mod channel_limit;
 pub(super) mod driver;
 pub(super) mod handle;
 pub(super) mod handshake;

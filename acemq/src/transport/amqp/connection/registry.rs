@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::task::AtomicWaker;
+use tokio::sync::oneshot;
 
 use super::ids::ChannelId;
 use crate::transport::amqp::frame::buffer::WriteBuffer;
@@ -21,6 +22,11 @@ pub(crate) trait Channel: Send + Sync {
     fn incoming(self: Arc<Self>, kind: u8, payload: &[u8]);
 
     fn end(self: Arc<Self>, reason: &str);
+
+    /// Starts a round trip, if the channel can make one now. The receiver fails if it closes first.
+    fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
+        None
+    }
 }
 
 /// The open channels of one connection.
@@ -72,6 +78,33 @@ impl ChannelRegistry {
             reason
         };
         channel.end(&reason);
+    }
+
+    /// Records the broker's `channel.open-ok`.
+    pub(super) fn mark_open(&self, number: u16) {
+        if let Some(registered) = self.lock().registered.get_mut(&number) {
+            registered.id.is_open = true;
+        }
+    }
+
+    /// The number of registered channels that the broker has opened.
+    pub(super) fn count_open(&self) -> usize {
+        self.lock().registered.values().filter(|it| it.id.is_open && !it.closed).count()
+    }
+
+    /// Removes a channel that has no pending frames, and leaves it open for the next user.
+    pub(crate) fn release_open(&self, number: u16) {
+        let registered = self.lock().registered.remove(&number);
+        if let Some(registered) = registered {
+            registered.id.release_open();
+        }
+    }
+
+    /// Starts a round trip on the first channel that can make one.
+    pub(crate) fn ping(&self) -> Option<oneshot::Receiver<()>> {
+        let channels: Vec<_> =
+            self.lock().registered.values().map(|it| Arc::clone(&it.channel)).collect();
+        channels.into_iter().find_map(Channel::ping)
     }
 
     /// See [`ChannelId::mark_closing`].

@@ -88,6 +88,11 @@ pub(crate) fn read(kind: u8, payload: &[u8]) -> Option<Payload<'_>> {
     })
 }
 
+/// Whether a method is `channel.open-ok`.
+pub(crate) fn is_channel_open_ok(method: &[u8]) -> bool {
+    matches!(method, [0, 20, 0, 11, ..])
+}
+
 /// Whether a method is a `channel.close` caused by an expired OAuth 2 token.
 pub(crate) fn reports_expired_token(method: &[u8]) -> bool {
     let [0, 20, 0, 40, arguments @ ..] = method else { return false };

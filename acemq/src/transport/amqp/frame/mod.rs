@@ -22,7 +22,9 @@ const OVERHEAD: usize = PREFIX + 1;
 
 /// The smallest `frame_max` that the protocol allows.
 pub(super) const FRAME_MIN: u32 = 4096;
-/// The largest frame accepted, which bounds what a peer can make the client buffer.
+/// The largest frame accepted, except for a content header.
 pub(super) const FRAME_LIMIT: u32 = 1024 * 1024;
+/// The highest `max_message_size` that RabbitMQ can be given.
+pub(super) const MESSAGE_LIMIT: usize = 512 * 1024 * 1024;
 
 pub(super) const NOT_AMQP: &str = "the broker sent data that is not AMQP 0-9-1";

@@ -1,6 +1,6 @@
 //! Splits a byte stream into frames.
 
-use super::{BODY, END, FRAME_LIMIT, HEADER, HEARTBEAT, METHOD, OVERHEAD};
+use super::{BODY, END, FRAME_LIMIT, HEADER, HEARTBEAT, MESSAGE_LIMIT, METHOD, OVERHEAD};
 
 /// A frame has an unknown type, is too long, or lacks its end marker.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,8 +26,13 @@ impl<'a> Frame<'a> {
 pub(crate) fn length(bytes: &[u8]) -> Result<usize, Malformed> {
     let [kind, _, _, a, b, c, d, ..] = *bytes else { return Ok(OVERHEAD) };
     let length = (u32::from_be_bytes([a, b, c, d]) as usize).saturating_add(OVERHEAD);
-    let is_known = matches!(kind, METHOD | HEADER | BODY | HEARTBEAT);
-    if is_known && length <= FRAME_LIMIT as usize { Ok(length) } else { Err(Malformed) }
+    let limit = match kind {
+        METHOD | BODY | HEARTBEAT => FRAME_LIMIT as usize,
+        // RabbitMQ never splits a content header, and other protocols can publish large ones.
+        HEADER => MESSAGE_LIMIT,
+        _ => return Err(Malformed),
+    };
+    if length <= limit { Ok(length) } else { Err(Malformed) }
 }
 
 #[derive(Default)]
@@ -57,6 +62,7 @@ impl Splitter {
             if self.partial.len() == length(&self.partial)? {
                 on_frame(Frame::parse(&self.partial)?);
                 self.partial.clear();
+                self.partial.shrink_to(FRAME_LIMIT as usize);
             }
         }
         Ok(())

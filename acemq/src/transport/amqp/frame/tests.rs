@@ -493,8 +493,14 @@ fn message(arguments: &Arguments, properties: Properties, body: &[u8]) {
         frames.push(frame);
     }
     let body = body.to_vec().into();
-    let message =
-        Outgoing { exchange: a.into(), routing_key: b.into(), mandatory: flag, properties, body };
+    let message = Outgoing {
+        exchange: a.into(),
+        routing_key: b.into(),
+        mandatory: flag,
+        is_copy: false,
+        properties,
+        body,
+    };
     let expected: Vec<u8> = frames.iter().flat_map(reference).collect();
     let mut out = super::buffer::WriteBuffer::default();
     encode::publish(&mut out, channel, &message, 128);

@@ -128,16 +128,31 @@ async fn zero_is_no_limit() {
     link.close().await;
 }
 
-/// The only channel is for publishing, so an exchange cannot be asked for.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_publish_for_which_no_question_is_possible_says_so_and_others_go_out() {
+async fn publish_without_a_channel_for_the_exchange_check_is_sent_unchecked() {
     let Some(url) = testkit::amqp_url() else { return };
     let link = dial(&format!("{url}?channel_max=1")).await;
-    let failure = verdict(send(&link, message("amq.topic", "key", "m-1"))).await.unwrap_err();
-    let PublishFailure::Refused(error) = failure else { panic!("{failure:?}") };
-    refused::<()>(Err(error), "allows 1);");
-    let failure = verdict(send(&link, message("", "no such queue", "m-2"))).await.unwrap_err();
+    let key = testkit::unique("key");
+    let failure = verdict(send(&link, message("amq.direct", &key, "m-1"))).await.unwrap_err();
     assert!(matches!(failure, PublishFailure::Unroutable { .. }), "{failure:?}");
+    let missing = testkit::unique("missing");
+    let failure = verdict(send(&link, message(&missing, "key", "m-2"))).await.unwrap_err();
+    let PublishFailure::Refused(error) = failure else { panic!("{failure:?}") };
+    assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
+    link.ping().await.unwrap();
+    link.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_queue_name_on_a_reused_channel_names_no_queue() {
+    let Some(url) = testkit::amqp4_url() else { return };
+    let link = dial(&url).await;
+    let queue = declare(&link, Headers::new()).await;
+    link.delete_queue("").await.unwrap();
+    assert_eq!(link.purge_queue("").await.unwrap_err().kind(), ErrorKind::NotFound);
+    assert_eq!(link.subscribe(of("")).await.unwrap_err().kind(), ErrorKind::NotFound);
+    assert!(link.inspect_queue(&queue).await.unwrap().is_some());
+    link.delete_queue(&queue).await.unwrap();
     link.close().await;
 }
 

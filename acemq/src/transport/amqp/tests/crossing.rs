@@ -130,8 +130,7 @@ async fn a_message_that_was_written_before_it_was_refused_may_have_been_publishe
     peer.say(&close(1, 404, "NOT_FOUND")).await;
     peer.hear(CLOSE_OK).await;
     peer.open_again().await;
-    let asked = peer.open_channel().await;
-    peer.hear(DECLARE).await;
+    let asked = peer.hear(DECLARE).await.channel;
     peer.say(&close(asked, 404, "NOT_FOUND")).await;
     let PublishFailure::Refused(error) = verdict(sent).await.unwrap_err() else { panic!() };
     assert!(error.may_have_been_published(), "{error:?}");

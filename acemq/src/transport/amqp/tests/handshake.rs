@@ -3,7 +3,10 @@
 use super::peer::method;
 use crate::{
     error::{ErrorKind, Result},
-    transport::amqp::{address::Address, connection::handshake, error},
+    transport::{
+        Transport as _,
+        amqp::{address::Address, connection::handshake, error},
+    },
 };
 
 fn start(mechanisms: &str) -> Vec<u8> {
@@ -54,6 +57,17 @@ async fn a_failed_handshake_names_its_cause() {
     }
     let error = negotiate("frame_max=4096", &start("PLAIN")).await.unwrap_err();
     assert!(error.to_string().contains("frame_max is below 8192"), "{error}");
+}
+
+#[tokio::test]
+async fn oversized_token_names_initial_frame_max() {
+    let token = "t".repeat(9_000);
+    for (_, url) in testkit::brokers() {
+        let (_, host) = url.rsplit_once('@').unwrap();
+        let transport = super::AmqpTransport::new(&format!("amqp://ada:{token}@{host}")).unwrap();
+        let error = transport.dial(super::options()).await.unwrap_err().to_string();
+        assert!(error.contains("initial_frame_max") && !error.contains("tttt"), "{error}");
+    }
 }
 
 #[cfg(feature = "management")]

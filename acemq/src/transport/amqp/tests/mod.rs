@@ -1,5 +1,6 @@
 //! What only a real broker can show.
 
+mod ack_timeout;
 mod channels;
 mod consuming;
 mod crossing;
@@ -63,6 +64,7 @@ fn message(exchange: &str, routing_key: &str, id: &str) -> Outgoing {
         exchange: exchange.into(),
         routing_key: routing_key.into(),
         mandatory: true,
+        is_copy: false,
         properties: Properties {
             message_id: Some(id.into()),
             delivery_mode: Some(Properties::PERSISTENT),

@@ -63,8 +63,7 @@ impl Peer {
         let url = format!("amqp://{}", listener.local_addr().unwrap());
         let transport = AmqpTransport::new(&url).unwrap();
         let greet = async {
-            let mut peer = Self { socket: listener.accept().await.unwrap().0 };
-            peer.greet().await;
+            let mut peer = Self::accept(&listener, "4.2.5").await;
             if publishes {
                 peer.open_again().await;
             }
@@ -74,10 +73,21 @@ impl Peer {
         (link.unwrap(), peer)
     }
 
-    async fn greet(&mut self) {
+    /// Accepts a connection as this version of RabbitMQ.
+    pub(super) async fn accept(listener: &TcpListener, version: &str) -> Self {
+        let mut peer = Self { socket: listener.accept().await.unwrap().0 };
+        peer.greet(version).await;
+        peer
+    }
+
+    async fn greet(&mut self, version: &str) {
         let mut header = [0; 8];
         self.socket.read_exact(&mut header).await.unwrap();
-        let mut start = vec![0, 9, 0, 0, 0, 0];
+        let mut start = vec![0, 9];
+        start.put_u32(13 + version.len() as u32);
+        start.put_slice(b"\x07versionS");
+        start.put_u32(version.len() as u32);
+        start.put_slice(version.as_bytes());
         for text in ["PLAIN", "en_US"] {
             start.put_u32(text.len() as u32);
             start.put_slice(text.as_bytes());
@@ -111,13 +121,17 @@ impl Peer {
         asked
     }
 
-    /// The next method, which has to be this one. Channels that close meanwhile do so.
+    /// The next method, which has to be this one. Channels that open or close meanwhile do so.
     pub(super) async fn hear(&mut self, name: Name) -> Frame {
         loop {
             let frame = tokio::time::timeout(BOUND, self.frame()).await.expect("a frame in time");
             match frame.name() {
                 Some(CLOSE) if name != CLOSE => {
                     self.say(&method(frame.channel, CLOSE_OK, &[])).await;
+                }
+                // Whether a request needs a new channel depends on the time since the last one.
+                Some(OPEN) if name != OPEN => {
+                    self.say(&method(frame.channel, (20, 11), &[0; 4])).await;
                 }
                 Some(heard) => {
                     assert_eq!(heard, name);
@@ -153,6 +167,24 @@ pub(super) fn method(channel: u16, (class, name): Name, arguments: &[u8]) -> Vec
     frame.put_slice(arguments);
     frame.put_u8(0xCE);
     frame
+}
+
+/// A delivery of the JSON string `"job"`, with a text header of `padding` bytes.
+pub(super) fn deliver(channel: u16, tag: u8, padding: usize) -> Vec<u8> {
+    let mut frames = method(channel, (60, 60), &[0, 0, 0, 0, 0, 0, 0, 0, tag, 0, 0, 0]);
+    let mut header = vec![0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0x20, 0];
+    header.put_u32(7 + padding as u32);
+    header.put_slice(b"\x01pS");
+    header.put_u32(padding as u32);
+    header.put_bytes(b'p', padding);
+    for (kind, payload) in [(2, &header[..]), (3, b"\"job\"")] {
+        frames.put_u8(kind);
+        frames.put_u16(channel);
+        frames.put_u32(payload.len() as u32);
+        frames.put_slice(payload);
+        frames.put_u8(0xCE);
+    }
+    frames
 }
 
 /// The peer closes a channel.

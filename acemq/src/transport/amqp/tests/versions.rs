@@ -2,7 +2,7 @@
 
 use super::{
     crossing::consume,
-    peer::{CANCEL, CLOSE_OK, DECLARE, PUBLISH, Peer, QOS, ack, close, method},
+    peer::{CANCEL, CLOSE_OK, DECLARE, PUBLISH, Peer, QOS, ack, close, deliver, method},
     *,
 };
 use crate::{error::ErrorKind, transport::ConsumeEnd};
@@ -91,4 +91,13 @@ async fn an_unavailable_queue_is_not_reported_as_missing() {
         let expected = if exists { Err(ErrorKind::Lost) } else { Ok(None) };
         assert_eq!(result.map_err(|error| error.kind()), expected, "{text}");
     }
+}
+
+#[tokio::test]
+async fn content_header_larger_than_frame_max_is_delivered() {
+    let (link, mut peer) = Peer::dialled(false).await;
+    let (mut channel, number) = consume(&link, &mut peer).await;
+    peer.say(&deliver(number, 1, 1_100_000)).await;
+    let ConsumeEvent::Delivery(delivery) = next(&mut channel).await else { panic!() };
+    assert_eq!(delivery.properties.headers.get("p").unwrap().as_str().unwrap().len(), 1_100_000);
 }

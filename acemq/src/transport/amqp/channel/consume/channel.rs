@@ -20,6 +20,7 @@ use crate::transport::{
     amqp::{
         channel::close_reason::CloseReason,
         connection::{handle::Connection, ids::ChannelId, registry::Channel},
+        error,
         frame::{
             NOT_AMQP,
             assembly::Assembly,
@@ -65,6 +66,10 @@ pub(super) struct State {
     pub(super) credit: u64,
     /// Set once a cancel has completed.
     pub(super) drain: Option<Drain>,
+    /// The number of consumers in the last `queue.declare-ok`.
+    pub(super) queue_consumers: u32,
+    /// See [`ConsumeChannel::ack_timeout`](crate::transport::ConsumeChannel::ack_timeout).
+    pub(super) ack_timeout: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +97,9 @@ impl SubscriptionChannel {
             open: AtomicBool::new(true),
             state: Mutex::new(State { ledger: Ledger::new(id.number()), ..State::default() }),
         });
-        encode::channel_open(&mut inner.lock().out, inner.number);
+        if !id.is_open {
+            encode::channel_open(&mut inner.lock().out, inner.number);
+        }
         connection.registry.register(id, Arc::clone(&inner) as Arc<dyn Channel>);
         inner
     }
@@ -121,6 +128,11 @@ impl SubscriptionChannel {
             request(state, number);
         })?;
         Ok(Pending(answer))
+    }
+
+    /// Queues a `basic.qos` that changes nothing.
+    pub(super) fn request_qos(&self) -> Result<Pending, CloseReason> {
+        self.request(|state, number| encode::basic_qos(&mut state.out, number, state.prefetch))
     }
 
     pub(super) async fn reply(&self, Pending(answer): Pending) -> Result<(), CloseReason> {
@@ -174,6 +186,11 @@ impl SubscriptionChannel {
                 state.partial.begin(method);
             }
             Method::QosOk | Method::ConsumeOk => self.lock().answer(),
+            Method::Queue { consumers, .. } => {
+                let mut state = self.lock();
+                state.queue_consumers = consumers;
+                state.answer();
+            }
             Method::CloseOk => {
                 self.lock().answer();
                 // Keeps `out`, which may hold the reply to a crossed close.
@@ -191,6 +208,9 @@ impl SubscriptionChannel {
             Method::Cancel => {
                 let mut state = self.lock();
                 state.cancelled.get_or_insert(ConsumeEnd::CancelledByBroker);
+                if self.connection.quirks.cancels_on_ack_timeout {
+                    state.ack_timeout = state.ledger.oldest_age();
+                }
                 state.wake();
             }
             Method::Close { code, text } => self.closed(code, text.into_owned()),
@@ -212,6 +232,9 @@ impl SubscriptionChannel {
             return self
                 .connection
                 .after_crossed_close(move || channel.finish(CloseReason::Closed, |_| {}));
+        }
+        if error::is_ack_timeout(&text) {
+            state.ack_timeout = error::stated_ack_timeout(&text).or(state.ledger.oldest_age());
         }
         drop(state);
         let closed = CloseReason::ClosedByBroker { code, text };
@@ -314,6 +337,12 @@ impl Channel for SubscriptionChannel {
 
     fn end(self: Arc<Self>, reason: &str) {
         self.finish(CloseReason::Link(reason.to_owned()), BytesMut::clear);
+    }
+
+    fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
+        // An earlier request may be waiting for an unavailable queue.
+        let is_free = self.lock().pending.is_empty();
+        is_free.then(|| self.request_qos().ok())?.map(|Pending(answer)| answer)
     }
 }
 

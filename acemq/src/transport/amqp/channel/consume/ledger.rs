@@ -4,9 +4,10 @@
 //! `multiple` flag also acknowledges every earlier delivery, so it may only cover tags below the
 //! oldest unsettled one.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use bytes::BytesMut;
+use tokio::time::Instant;
 
 use crate::transport::amqp::frame::encode;
 
@@ -16,8 +17,8 @@ const MAX_DEFERRED: u16 = 32;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     channel: u16,
-    /// In ascending order.
-    unsettled: VecDeque<u64>,
+    /// Tags in ascending order, with their time of arrival.
+    unsettled: VecDeque<(u64, Instant)>,
     /// Acks that are not encoded yet.
     acks: Vec<u64>,
     /// The number of ack and nack frames encoded.
@@ -30,7 +31,12 @@ impl Ledger {
     }
 
     pub(super) fn delivered(&mut self, tag: u64) {
-        self.unsettled.push_back(tag);
+        self.unsettled.push_back((tag, Instant::now()));
+    }
+
+    /// How long ago the oldest unsettled delivery arrived.
+    pub(super) fn oldest_age(&self) -> Option<Duration> {
+        self.unsettled.front().map(|(_, arrived)| arrived.elapsed())
     }
 
     /// Keeps the ack for [`encode_acks`](Self::encode_acks).
@@ -61,7 +67,7 @@ impl Ledger {
 
     /// Encodes the kept acks. Returns the number of ack and nack frames encoded so far.
     pub(super) fn encode_acks(&mut self, out: &mut BytesMut) -> u64 {
-        let oldest = self.unsettled.front().copied().unwrap_or(u64::MAX);
+        let oldest = self.unsettled.front().map_or(u64::MAX, |(tag, _)| *tag);
         let (mut covered, mut highest) = (0, 0);
         let mut acks = std::mem::take(&mut self.acks);
         for tag in acks.drain(..) {
@@ -84,10 +90,11 @@ impl Ledger {
     }
 
     fn remove(&mut self, tag: u64) -> bool {
-        if self.unsettled.front() == Some(&tag) {
+        if self.unsettled.front().is_some_and(|(oldest, _)| *oldest == tag) {
             return self.unsettled.pop_front().is_some();
         }
-        self.unsettled.binary_search(&tag).is_ok_and(|index| self.unsettled.remove(index).is_some())
+        let found = self.unsettled.binary_search_by_key(&tag, |(tag, _)| *tag);
+        found.is_ok_and(|index| self.unsettled.remove(index).is_some())
     }
 
     fn encode_ack(&mut self, out: &mut BytesMut, tag: u64, multiple: bool) {

@@ -7,13 +7,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::channel::{Drain, State, SubscriptionChannel};
+use super::channel::{Drain, SubscriptionChannel};
 use crate::transport::{
     Settler,
-    amqp::{
-        channel::{close_reason::CloseReason, declare},
-        frame::encode,
-    },
+    amqp::{channel::close_reason::CloseReason, frame::request::Request},
 };
 
 impl SubscriptionChannel {
@@ -50,7 +47,7 @@ impl SubscriptionChannel {
         if credit <= Self::PASSED_ON {
             return self.round_trip().await;
         }
-        if is_cancelled || !is_single_active && self.is_only_consumer().await {
+        if is_cancelled || !is_single_active && self.is_only_consumer().await? {
             return self.flush().await;
         }
         // A cancel would activate a standby. Adding a consumer waits for a commit too. It receives
@@ -59,11 +56,18 @@ impl SubscriptionChannel {
         self.round_trip().await
     }
 
-    async fn is_only_consumer(&self) -> bool {
-        let queue = declare::inspect(&self.connection, &self.subscription.queue);
-        // A missing queue or an exclusive consumer would refuse a second consumer.
-        self.subscription.exclusive
-            || queue.await.is_ok_and(|queue| queue.is_none_or(|queue| queue.consumers <= 1))
+    /// Asks on this channel: at a channel limit, opening another would cost the connection.
+    async fn is_only_consumer(&self) -> Result<bool, CloseReason> {
+        if self.subscription.exclusive {
+            return Ok(true);
+        }
+        // A refusal would close the channel before it is flushed.
+        if self.connection.quirks.inspect_needs_configure {
+            return Ok(false);
+        }
+        let inspect = Request::find_queue(&self.subscription.queue);
+        self.reply(self.request(|state, number| inspect.write(&mut state.out, number))?).await?;
+        Ok(self.lock().queue_consumers <= 1)
     }
 
     /// Waits several commit times. This is best effort: a lost ack causes a redelivery.
@@ -77,9 +81,7 @@ impl SubscriptionChannel {
 
     /// Returns once all earlier frames have reached the channel process.
     async fn round_trip(&self) -> Result<(), CloseReason> {
-        let qos =
-            |state: &mut State, number| encode::basic_qos(&mut state.out, number, state.prefetch);
-        self.reply(self.request(qos)?).await
+        self.reply(self.request_qos()?).await
     }
 }
 

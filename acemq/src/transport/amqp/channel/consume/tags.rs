@@ -27,13 +27,12 @@ impl SubscriptionChannel {
     }
 
     fn send_consume(&self, prefetch: u16) -> Result<Vec<Pending>, CloseReason> {
-        let qos =
-            self.request(|state, number| encode::basic_qos(&mut state.out, number, prefetch))?;
+        self.lock().prefetch = prefetch;
+        let qos = self.request_qos()?;
         let consume = self.request(|state, number| {
             let tag = format!("acemq-{}", uuid::Uuid::new_v4());
             encode::basic_consume(&mut state.out, number, &tag, &self.subscription);
             state.consumers.push(tag);
-            state.prefetch = prefetch;
             state.credit += u64::from(prefetch);
             state.cancelled = None;
             state.drain = None;

@@ -56,8 +56,11 @@ impl Exchanges {
         settled: &mut Vec<Settled>,
     ) -> VecDeque<Publish> {
         let held = self.held.remove(&name).unwrap_or_default();
-        // Since RabbitMQ 4.2.6 a passive declare can be refused to a user who may publish.
-        let is_refused = answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused);
+        // Since RabbitMQ 4.2.6 a passive declare can be refused to a user who may publish. A channel
+        // limit must not stop publishing either.
+        let is_refused = answer.as_ref().is_err_and(|error| {
+            matches!(error.kind(), ErrorKind::Refused | ErrorKind::LimitReached)
+        });
         match if is_refused { Ok(true) } else { answer } {
             // The connection may be blocked. The publish itself will reveal a missing exchange.
             Err(error) if error.kind() == ErrorKind::Timeout => return held,

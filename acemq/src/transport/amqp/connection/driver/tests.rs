@@ -14,7 +14,7 @@ use crate::transport::amqp::{
         registry::{Channel, ChannelRegistry},
         tasks::DriverHandle,
     },
-    limits::limits,
+    limits::{Quirks, limits},
 };
 
 /// A channel that keeps what it is given, and always has something to write.
@@ -57,7 +57,14 @@ impl Socket for Broken {
 
 /// A connection with a channel numbered 2.
 fn connection(step_timeout: Duration) -> (Arc<Connection>, Arc<Kept>) {
-    let connection = Connection::new(limits(None, 4096, None), 2, None, step_timeout);
+    let connection = Connection::new(
+        limits(None, 4096, None),
+        Quirks::of(None),
+        2,
+        Arc::default(),
+        None,
+        step_timeout,
+    );
     let channel = Arc::default();
     connect(&connection.registry, 2, &channel);
     (connection, channel)

@@ -1,0 +1,57 @@
+//! Queues that are not first in, first out.
+
+use std::time::Duration;
+
+use acemq::{HandlerError, Message, Queue, RetryPolicy};
+
+use super::bench::{Bench, next, recorder};
+use crate::{on_every_rabbitmq, support::wire};
+
+on_every_rabbitmq! {
+    // A classic priority queue is strict on every version, like a quorum queue on RabbitMQ 4.3.
+    async fn failing_high_priority_message_does_not_keep_the_circuit_open(broker: Broker) {
+        let (mq, queue) = (broker.client().await, broker.name("orders"));
+        let strict = Queue::new(&*queue).classic().dead_letters().argument("x-max-priority", 9);
+        mq.declare_queue(&strict).await.unwrap();
+        mq.send_to_queue(&queue, "fails").priority(9).await.unwrap();
+        mq.send_to_queue(&queue, "works").priority(1).await.unwrap();
+        let (record, mut seen) = recorder::<String>();
+        let handler = move |message: Message<String>| {
+            let fails = message.payload() == "fails";
+            let recorded = record(message);
+            async move { if fails { Err(HandlerError::transient("on purpose")) } else { recorded.await } }
+        };
+        let builder = mq.consumer::<String>(&*queue).prefetch(1);
+        let builder = builder.circuit_breaker(1, Duration::from_millis(200));
+        let _consumer = builder.start(handler).await.unwrap();
+        for (payload, priority) in [("fails", 9), ("works", 1), ("fails", 9)] {
+            let message = next(&mut seen).await;
+            assert_eq!((&**message.payload(), message.properties().priority()), (payload, Some(priority)));
+        }
+        mq.close().await.unwrap();
+    }
+
+    async fn quorum_delay_queue_holds_no_priorities_and_the_dead_letter_has_its_own(broker: Broker) {
+        let bench = Bench::new(&broker).await;
+        let waits = |suffix: &str| format!("{}.retry.quorum.{suffix}", bench.queue);
+        let fails = async |message: Message<String>| {
+            let delay = Duration::from_secs(if message.payload() == "waits" { 60 } else { 1 });
+            Err::<(), _>(HandlerError::transient("on purpose").retry_after(delay))
+        };
+        ["1s", "1m"].map(waits).into_iter().for_each(|queue| broker.leaves(queue));
+        let second = Duration::from_secs(1);
+        let policy = RetryPolicy::fixed(2, second).wait_in_broker_from(second);
+        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let _consumer = builder.start(fails).await.unwrap();
+        for payload in ["waits", "returns"] {
+            bench.mq.send_to_queue(&bench.queue, payload).priority(9).await.unwrap();
+        }
+        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        let dead = wire::take_one(&broker, &bench.dead_letters()).await;
+        assert_eq!(dead.properties["priority"], "9");
+        assert!(!dead.headers.contains_key("x-acemq-priority"), "{dead:?}");
+        let waiting = wire::take_one(&broker, &waits("1m")).await;
+        assert!(!waiting.properties.contains_key("priority"), "{waiting:?}");
+        bench.mq.close().await.unwrap();
+    }
+}
