@@ -1,6 +1,6 @@
-//! Closing in order: relays, then consumers, then requesters, then the connections.
+//! Graceful shutdown: producers, consumers, requesters, then the connections.
 
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use tokio::time::{Instant, timeout_at};
 
@@ -8,7 +8,7 @@ use super::Client;
 use crate::{
     error::{BoxError, Result},
     runtime::{Component, Phase},
-    util::{BoxFuture, counted},
+    util::{BoxFuture, counted, sync::Mutex},
 };
 
 pub(crate) type HealthCheck =
@@ -18,9 +18,9 @@ const PHASES: [Phase; 3] = [Phase::Producers, Phase::Consumers, Phase::Requester
 
 /// A client's components and health checks.
 #[derive(Default)]
-pub(crate) struct Owned {
+pub(crate) struct ComponentRegistry {
     components: Vec<(Phase, Weak<dyn Component>)>,
-    /// By their names, in the order in which they were added.
+    /// In the order of registration.
     checks: Vec<(Arc<str>, HealthCheck)>,
     closed: bool,
 }
@@ -48,7 +48,7 @@ impl Client {
     }
 
     pub(super) async fn close_by(&self, deadline: Instant) -> Result<()> {
-        self.owned().closed = true;
+        self.0.registry.lock().closed = true;
         let mut first_error = None;
         for phase in PHASES {
             let components = self.components_in(&[phase]);
@@ -59,19 +59,18 @@ impl Client {
                 }
             }
         }
-        self.answer_publishes(deadline).await;
+        self.wait_for_confirms(deadline).await;
         self.0.permits.close();
         tokio::join!(self.0.publishing.close(), self.0.consuming.close());
-        self.0.announcer.end();
-        // They may hold this client, which would hold itself then.
-        let checks = std::mem::take(&mut self.owned().checks);
+        self.0.event_sender.close();
+        // A check may hold this client, which would be a reference cycle.
+        let checks = std::mem::take(&mut self.0.registry.lock().checks);
         drop(checks);
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Waits for the answers to what is at the broker. New publishes queue behind this and then
-    /// find the client closed.
-    async fn answer_publishes(&self, deadline: Instant) {
+    /// Waits for outstanding confirms. New publishes queue behind this, and then fail as closed.
+    async fn wait_for_confirms(&self, deadline: Instant) {
         let connected = self.0.publishing.current().is_some();
         let all = u32::try_from(self.options().max_outstanding_publishes).unwrap_or(u32::MAX);
         if connected && timeout_at(deadline, self.0.permits.acquire_many(all)).await.is_err() {
@@ -83,13 +82,13 @@ impl Client {
     /// Whether [`close`](Self::close) has been called.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.owned().closed
+        self.0.registry.lock().closed
     }
 
     /// The components of these phases whose handles still exist.
     fn components_in(&self, phases: &[Phase]) -> Vec<Arc<dyn Component>> {
-        let owned = self.owned();
-        let of = |phase| owned.components.iter().filter(move |(of, _)| of == phase);
+        let registry = self.0.registry.lock();
+        let of = |phase| registry.components.iter().filter(move |(of, _)| of == phase);
         phases.iter().flat_map(of).filter_map(|(_, component)| component.upgrade()).collect()
     }
 
@@ -99,38 +98,35 @@ impl Client {
 
     /// Describes the work that an interrupted shutdown abandons.
     pub(crate) fn in_flight(&self) -> Vec<String> {
-        let mut left: Vec<String> =
+        let mut unfinished: Vec<String> =
             self.components().iter().filter_map(|it| it.in_flight()).collect();
-        let most = self.options().max_outstanding_publishes;
-        let outstanding = most.saturating_sub(self.0.permits.available_permits());
+        let capacity = self.options().max_outstanding_publishes;
+        let outstanding = capacity.saturating_sub(self.0.permits.available_permits());
         if outstanding > 0 && !self.0.permits.is_closed() {
-            left.push(format!("{} for publishes", counted(outstanding, "outstanding answer")));
+            unfinished
+                .push(format!("{} for publishes", counted(outstanding, "outstanding answer")));
         }
-        left
+        unfinished
     }
 
     pub(crate) fn checks(&self) -> Vec<(Arc<str>, HealthCheck)> {
-        self.owned().checks.clone()
+        self.0.registry.lock().checks.clone()
     }
 
-    /// Adds a check; one of the same name goes, and nothing is kept once the client is closed.
+    /// Adds a check, replacing one of the same name. A closed client drops it.
     pub(crate) fn add_check(&self, name: &str, check: HealthCheck) {
-        let mut owned = self.owned();
-        owned.checks.retain(|(known, _)| **known != *name);
-        if !owned.closed {
-            owned.checks.push((name.into(), check));
+        let mut registry = self.0.registry.lock();
+        registry.checks.retain(|(known, _)| **known != *name);
+        if !registry.closed {
+            registry.checks.push((name.into(), check));
         }
     }
 
-    fn owned(&self) -> MutexGuard<'_, Owned> {
-        self.0.owned.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Has [`close`](Self::close) shut a component down. Returns `false` if it has begun already.
+    /// Registers a component for [`close`](Self::close). Returns `false` if that has started.
     pub(crate) fn register(&self, phase: Phase, component: &Arc<impl Component + 'static>) -> bool {
-        let mut owned = self.owned();
-        owned.components.retain(|(_, known)| known.strong_count() > 0);
-        owned.components.push((phase, Arc::downgrade(component) as Weak<dyn Component>));
-        !owned.closed
+        let mut registry = self.0.registry.lock();
+        registry.components.retain(|(_, known)| known.strong_count() > 0);
+        registry.components.push((phase, Arc::downgrade(component) as Weak<dyn Component>));
+        !registry.closed
     }
 }

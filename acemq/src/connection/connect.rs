@@ -1,17 +1,17 @@
-//! How a client is made.
+//! The client builder.
 
-use std::{
-    future::IntoFuture,
-    sync::{Arc, Mutex},
-    time::Duration,
+use std::{future::IntoFuture, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
 };
-
-use tokio::{sync::Semaphore, time::Instant};
+use tokio_util::task::TaskTracker;
 
 use super::{
     Client, Inner,
-    events::{Announcer, ConnectionRole},
-    keeper::LinkKeeper,
+    events::{ConnectionRole, EventSender},
+    supervisor::ConnectionSupervisor,
 };
 #[cfg(feature = "amqp")]
 use crate::security::{Access, CredentialsProvider, Tls};
@@ -20,13 +20,16 @@ use crate::{
     interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
     transport::{DialOptions, MemoryTransport, Transport},
-    util::{BoxFuture, clock::Clock, sync::TryLock},
+    util::{
+        BoxFuture,
+        clock::Clock,
+        sync::{Mutex, TryLock},
+    },
 };
 
-/// Longer than any wait makes sense, and short enough to be counted with.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// Effectively unlimited but, unlike `Duration::MAX`, safe to add to an `Instant`.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The settings of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) client_name: String,
@@ -196,7 +199,7 @@ impl Connect {
     /// Sets the timeout for each setup step: loading credentials, connecting to a URL, opening a
     /// channel, declaring and subscribing. Default 10 seconds.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.options.connect_timeout = timeout.min(LONGEST);
+        self.options.connect_timeout = timeout.min(MAX_TIMEOUT);
         self
     }
 
@@ -211,14 +214,14 @@ impl Connect {
     /// Outbox writes and relays need no connection. A send still waits only for the
     /// [`confirm_timeout`](Self::confirm_timeout).
     pub fn wait_for_broker(mut self, timeout: Duration) -> Self {
-        self.options.wait_for_broker = Some(timeout.min(LONGEST));
+        self.options.wait_for_broker = Some(timeout.min(MAX_TIMEOUT));
         self
     }
 
     /// Sets how long a publish waits for its confirm. The same timeout applies separately to
     /// waiting for capacity and for a reconnect. Default 10 seconds.
     pub fn confirm_timeout(mut self, timeout: Duration) -> Self {
-        self.options.confirm_timeout = timeout.min(LONGEST);
+        self.options.confirm_timeout = timeout.min(MAX_TIMEOUT);
         self
     }
 
@@ -226,13 +229,13 @@ impl Connect {
     /// After that they fail within 10 ms until it ends. Default 30 seconds. Retries, dead letters,
     /// replies and outbox records each wait this long.
     pub fn blocked_timeout(mut self, timeout: Duration) -> Self {
-        self.options.blocked_timeout = timeout.min(LONGEST);
+        self.options.blocked_timeout = timeout.min(MAX_TIMEOUT);
         self
     }
 
     /// Sets the total time that [`Client::close`] waits for running handlers. Default 20 seconds.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
-        self.options.drain_timeout = timeout.min(LONGEST);
+        self.options.drain_timeout = timeout.min(MAX_TIMEOUT);
         self
     }
 
@@ -283,15 +286,15 @@ impl Connect {
     pub fn lazy(self) -> Result<Client> {
         let transport = self.transport()?;
         let clock = Clock::start();
-        let announcer = Arc::new(Announcer::new(clock));
-        let keeper = |role| {
+        let event_sender = Arc::new(EventSender::new(clock));
+        let supervisor = |role| {
             let dial = DialOptions {
                 connection_name: format!("{} ({role})", self.options.client_name),
                 step_timeout: self.options.connect_timeout,
                 body_max: self.options.largest_body,
                 publishes: role == ConnectionRole::Publishing,
             };
-            LinkKeeper::new((role, &announcer), Arc::clone(&transport), dial)
+            ConnectionSupervisor::new((role, &event_sender), Arc::clone(&transport), dial)
         };
         let mut publish_interceptors = self.publish_interceptors;
         publish_interceptors.sort_by_key(|interceptor| interceptor.order());
@@ -300,19 +303,19 @@ impl Connect {
         let host = gethostname::gethostname().to_string_lossy().into_owned();
         let host = if host.is_empty() { "unknown-host".to_owned() } else { host };
         Ok(Client(Arc::new(Inner {
-            publishing: keeper(ConnectionRole::Publishing),
-            consuming: keeper(ConnectionRole::Consuming),
+            publishing: supervisor(ConnectionRole::Publishing),
+            consuming: supervisor(ConnectionRole::Consuming),
             permits: Arc::new(Semaphore::new(self.options.max_outstanding_publishes)),
             origin: format!("{}@{host}", self.options.client_name).into(),
             clock,
-            announcer,
+            event_sender,
             meters: Meters::new(transport.name()),
-            owned: Mutex::default(),
-            paused: tokio::sync::watch::Sender::new(false),
+            registry: Mutex::default(),
+            paused: watch::Sender::new(false),
             suspect_lock: TryLock::default(),
-            last_suspect: crate::util::sync::Mutex::default(),
-            moving_suspects: tokio_util::task::TaskTracker::new(),
-            recoveries: tokio_util::task::TaskTracker::new(),
+            last_suspect: Mutex::default(),
+            moving_suspects: TaskTracker::new(),
+            recoveries: TaskTracker::new(),
             startup_deadline: self.options.wait_for_broker.map(|timeout| Instant::now() + timeout),
             transport,
             publish_interceptors,
@@ -320,9 +323,7 @@ impl Connect {
             options: self.options,
         })))
     }
-}
 
-impl Connect {
     fn transport(&self) -> Result<Arc<dyn Transport>> {
         let urls: Vec<&str> = self.urls.iter().flat_map(|url| addresses(url)).collect();
         if let [url] = *urls
@@ -333,8 +334,10 @@ impl Connect {
         for url in &urls {
             if strip_scheme(url, "amqp://").or_else(|| strip_scheme(url, "amqps://")).is_none() {
                 let why = match strip_scheme(url, "memory://") {
-                    Some(_) => "connect: memory:// cannot be combined with other URLs",
-                    None => "connect: the URL must begin with amqp://, amqps:// or memory://",
+                    Some(_) => "cannot connect: memory:// cannot be combined with other URLs",
+                    None => {
+                        "cannot connect: the URL must begin with amqp://, amqps:// or memory://"
+                    }
                 };
                 return Err(Error::new(ErrorKind::Config, why));
             }
@@ -344,13 +347,12 @@ impl Connect {
         #[cfg(not(feature = "amqp"))]
         return Err(Error::new(
             ErrorKind::Config,
-            "connect to RabbitMQ: this build has no AMQP support; enable the feature `amqp`",
+            "cannot connect to RabbitMQ: this build has no AMQP support; enable the feature `amqp`",
         ));
     }
 }
 
-/// The addresses in a list with commas between them. A comma that no scheme follows is part of an
-/// address: a password may have one.
+/// Splits a URL list at each comma that a scheme follows. A password may contain other commas.
 fn addresses(mut list: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let mut from = 0;
@@ -368,7 +370,7 @@ fn addresses(mut list: &str) -> Vec<&str> {
     found
 }
 
-/// What follows the scheme, which may be written in capitals.
+/// Schemes are case-insensitive.
 fn strip_scheme<'a>(url: &'a str, scheme: &str) -> Option<&'a str> {
     let (start, rest) = url.split_at_checked(scheme.len())?;
     start.eq_ignore_ascii_case(scheme).then_some(rest)
@@ -383,8 +385,8 @@ impl IntoFuture for Connect {
             let client = self.lazy()?;
             let Inner { publishing, consuming, startup_deadline, .. } = &*client.0;
             if startup_deadline.is_some() {
-                publishing.begin();
-                consuming.begin();
+                publishing.start();
+                consuming.start();
             } else {
                 tokio::try_join!(publishing.connect(), consuming.connect())?;
             }
@@ -395,7 +397,7 @@ impl IntoFuture for Connect {
 
 impl std::fmt::Debug for Connect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Not the URL: it may hold a password.
+        // The URL may contain a password.
         f.debug_struct("Connect").field("options", &self.options).finish_non_exhaustive()
     }
 }

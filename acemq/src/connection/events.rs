@@ -1,19 +1,14 @@
-//! Every change of a client's two connections, in order.
+//! The stream of connection state changes.
 
-use std::{
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
-};
+use std::{fmt, time::SystemTime};
 
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::{Client, ConnectionState};
-use crate::util::clock::Clock;
+use crate::util::{clock::Clock, sync::Mutex};
 
-/// How many changes are kept for a reader that does not keep up. A connection that is lost again and
-/// again makes a few in a second.
-const KEPT: usize = 256;
+/// Events buffered for a slow receiver. A flapping connection produces a few per second.
+const CAPACITY: usize = 256;
 
 /// Identifies one of a client's two connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -115,53 +110,49 @@ impl Client {
     /// [`StateWatch`]: super::StateWatch
     #[must_use]
     pub fn events(&self) -> ConnectionEvents {
-        self.0.announcer.subscribe()
+        self.0.event_sender.subscribe()
     }
 }
 
-/// Tells whoever follows them of the changes of both connections.
+/// Broadcasts the state changes of both connections.
 #[derive(Debug)]
-pub(super) struct Announcer {
+pub(super) struct EventSender {
     clock: Clock,
-    /// `None` once nothing changes any more.
+    /// `None` once the client is closed.
     events: Mutex<Option<broadcast::Sender<ConnectionEvent>>>,
 }
 
-impl Announcer {
+impl EventSender {
     pub(super) fn new(clock: Clock) -> Self {
-        Self { clock, events: Mutex::new(Some(broadcast::Sender::new(KEPT))) }
+        Self { clock, events: Mutex::new(Some(broadcast::Sender::new(CAPACITY))) }
     }
 
-    pub(super) fn announce(
+    pub(super) fn send(
         &self,
         connection: ConnectionRole,
         state: &ConnectionState,
         address: Option<&str>,
     ) {
-        let events = self.events();
+        let events = self.events.lock();
         if let Some(events) = events.as_ref().filter(|events| events.receiver_count() > 0) {
             let address = address.map(str::to_owned);
             let (state, at) = (state.clone(), self.clock.now());
-            // Those who followed may have gone since.
+            // The last receiver may have been dropped since the check.
             let _ = events.send(ConnectionEvent { connection, state, address, at, missed: 0 });
         }
     }
 
-    /// Nothing changes any more.
-    pub(super) fn end(&self) {
-        self.events().take();
+    /// Ends every receiver's stream.
+    pub(super) fn close(&self) {
+        self.events.lock().take();
     }
 
     fn subscribe(&self) -> ConnectionEvents {
-        let events = match &*self.events() {
+        let events = match &*self.events.lock() {
             Some(events) => events.subscribe(),
             None => broadcast::channel(1).1,
         };
         ConnectionEvents { events, missed: 0 }
-    }
-
-    fn events(&self) -> MutexGuard<'_, Option<broadcast::Sender<ConnectionEvent>>> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -175,19 +166,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_reader_that_falls_behind_hears_how_many_it_missed_and_has_the_newest() {
-        let announcer = Announcer::new(Clock::start());
-        let mut events = announcer.subscribe();
-        for number in 0..KEPT + 10 {
-            announcer.announce(ConnectionRole::Consuming, &lost(number), None);
+        let event_sender = EventSender::new(Clock::start());
+        let mut events = event_sender.subscribe();
+        for number in 0..CAPACITY + 10 {
+            event_sender.send(ConnectionRole::Consuming, &lost(number), None);
         }
-        announcer.end();
+        event_sender.close();
         let first = events.next().await.unwrap();
         assert_eq!((first.state, first.missed), (lost(10), 10));
-        for number in 11..KEPT + 10 {
+        for number in 11..CAPACITY + 10 {
             let event = events.next().await.unwrap();
             assert_eq!((event.state, event.missed), (lost(number), 0));
         }
         assert_eq!(events.next().await, None);
-        assert_eq!(announcer.subscribe().next().await, None);
+        assert_eq!(event_sender.subscribe().next().await, None);
     }
 }

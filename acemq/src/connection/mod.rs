@@ -17,23 +17,20 @@
 //! ```
 
 mod close;
+mod confirms;
 mod connect;
 mod events;
-mod flight;
-mod keeper;
-mod owned;
 mod pause;
-mod pauses;
 mod probe;
 mod publish;
+mod reconnect;
+mod recovery;
 mod resubscribe;
 mod signal;
 mod state;
+mod supervisor;
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-};
+use std::{fmt, sync::Arc};
 
 use tokio::{
     sync::{Semaphore, watch},
@@ -41,10 +38,14 @@ use tokio::{
 };
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use self::{
+    close::ComponentRegistry, events::EventSender, recovery::RecordedTopology,
+    supervisor::ConnectionSupervisor,
+};
 pub(crate) use self::{
-    close::{HealthCheck, Owned},
+    close::HealthCheck,
+    confirms::Flight,
     connect::Options,
-    flight::Flight,
     probe::Probed,
     publish::{InFlight, Patience},
     resubscribe::ResubscribeBackoff,
@@ -55,14 +56,17 @@ pub use self::{
     signal::{RunUntilSignal, StopAsked},
     state::{ConnectionState, StateWatch},
 };
-use self::{events::Announcer, keeper::LinkKeeper, owned::OwnedTopology};
 pub use crate::runtime::ComponentKind;
 use crate::{
     error::Result,
     interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
     transport::{Link, Transport},
-    util::{SmallString, clock::Clock, sync::TryLock},
+    util::{
+        SmallString,
+        clock::Clock,
+        sync::{Mutex, TryLock},
+    },
 };
 
 /// A broker client, returned by [`connect()`]. Clones are cheap and share the same connections.
@@ -77,14 +81,14 @@ pub(crate) struct Inner {
     options: Options,
     origin: SmallString,
     clock: Clock,
-    announcer: Arc<Announcer>,
-    publishing: LinkKeeper,
-    consuming: LinkKeeper,
+    event_sender: Arc<EventSender>,
+    publishing: ConnectionSupervisor,
+    consuming: ConnectionSupervisor,
     permits: Arc<Semaphore>,
     publish_interceptors: Vec<Arc<dyn PublishInterceptor>>,
     consume_interceptors: Vec<Arc<dyn ConsumeInterceptor>>,
     meters: Meters,
-    owned: Mutex<Owned>,
+    registry: Mutex<ComponentRegistry>,
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
     moving_suspects: TaskTracker,
@@ -92,7 +96,7 @@ pub(crate) struct Inner {
     recoveries: TaskTracker,
     /// See [`Connect::wait_for_broker`].
     startup_deadline: Option<Instant>,
-    last_suspect: crate::util::sync::Mutex<Option<Instant>>,
+    last_suspect: Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -161,7 +165,7 @@ impl Client {
         &self.0.origin
     }
 
-    /// The origin as an envelope keeps it.
+    /// The origin, cloned without allocating.
     pub(crate) fn shared_origin(&self) -> SmallString {
         self.0.origin.clone()
     }
@@ -193,7 +197,7 @@ impl Client {
     }
 
     /// When a consumer of this client last received a suspect.
-    pub(crate) fn last_suspect(&self) -> &crate::util::sync::Mutex<Option<Instant>> {
+    pub(crate) fn last_suspect(&self) -> &Mutex<Option<Instant>> {
         &self.0.last_suspect
     }
 
@@ -218,7 +222,7 @@ impl Client {
     }
 
     /// Waits for a link, up to the connect timeout or the startup deadline.
-    async fn link_of(&self, connection: &LinkKeeper) -> Result<Arc<dyn Link>> {
+    async fn link_of(&self, connection: &ConnectionSupervisor) -> Result<Arc<dyn Link>> {
         let deadline = Instant::now() + self.options().connect_timeout;
         if let Some(startup_deadline) = self.0.startup_deadline {
             connection.wait_for_broker(startup_deadline).await;
@@ -241,20 +245,20 @@ impl Client {
         Ok(())
     }
 
-    /// The headers of a message may not be larger than this, where it is known already.
+    /// The negotiated frame size, which limits a message's headers. `None` while disconnected.
     pub(crate) fn frame_max(&self) -> Option<usize> {
         self.0.publishing.current().map(|link| link.limits().frame_max)
     }
 
-    /// What the broker knows of streams, while it is connected.
+    /// The broker's stream support. `None` while disconnected.
     #[cfg(feature = "actuator")]
     pub(crate) fn streams(&self) -> Option<crate::transport::Streams> {
         self.0.publishing.current().map(|link| link.limits().streams)
     }
 
-    /// What this client has declared and brings back when the broker has deleted it.
-    pub(crate) fn owned_topology(&self) -> &OwnedTopology {
-        self.0.consuming.owned()
+    /// The declared objects that are redeclared after the broker has deleted them.
+    pub(crate) fn owned_topology(&self) -> &RecordedTopology {
+        self.0.consuming.topology()
     }
 }
 

@@ -31,7 +31,7 @@ impl Client {
         self.within_drain_timeout("pause", self.set_paused(true)).await
     }
 
-    /// [Pauses](Self::pause) the client and waits until no handler is running, up to the drain
+    /// [ReconnectBackoff](Self::pause) the client and waits until no handler is running, up to the drain
     /// timeout. Unlike [`close`](Self::close), this cancels nothing and can be undone by
     /// [`resume`](Self::resume). Do not await it in a handler.
     ///
@@ -88,12 +88,12 @@ impl Client {
         if self.is_closed() {
             return Err(Error::new(
                 ErrorKind::Closed,
-                format!("{action} the client: it is closed"),
+                format!("cannot {action} the client: it is closed"),
             ));
         }
         let bound = self.options().drain_timeout;
         timeout(bound, work).await.map_err(|_| {
-            let mut text = format!("{action} the client: not finished within {bound:?}");
+            let mut text = format!("cannot {action} the client: not finished within {bound:?}");
             let in_flight = self.in_flight();
             if !in_flight.is_empty() {
                 text += &format!("; in flight: {}", in_flight.join(", "));

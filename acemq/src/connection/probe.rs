@@ -1,84 +1,83 @@
-//! Asking the broker whether a connection is alive.
+//! Health probes of the connections.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Client, ConnectionState, keeper::LinkKeeper};
+use super::{Client, ConnectionState, supervisor::ConnectionSupervisor};
 use crate::{error::ErrorKind, transport::stall::timeout};
 
-/// What a probe of one connection has found.
+/// The result of probing one connection.
 #[derive(Debug)]
 pub(crate) enum Probed {
-    /// The broker has answered, after so long.
+    /// The round-trip time.
     Answered(Duration),
-    /// The broker has paused publishing for this reason. It reads nothing of the connection, and was
-    /// not asked.
+    /// Not probed, because the broker does not read from a blocked connection. Holds its reason.
     Blocked(String),
-    /// The connection is there, and had no channel left to ask on: the reason.
+    /// Connected, but no channel was free for the probe.
     Unasked(String),
     Failed(String),
 }
 
 impl Client {
-    /// Asks the broker on each of the two connections, by their names, within `bound`. A connection
-    /// that was never made is made for it.
+    /// Probes both connections within `bound`, and returns each result with the connection's name.
+    /// A lazy client starts connecting.
     pub(crate) async fn probe(&self, bound: Duration) -> [(String, Probed); 2] {
-        let named = |keeper: &LinkKeeper| keeper.name().to_owned();
+        let named = |supervisor: &ConnectionSupervisor| supervisor.name().to_owned();
         let (publishing, consuming) = (&self.0.publishing, &self.0.consuming);
-        let (published, consumed) = tokio::join!(ask(publishing, bound), ask(consuming, bound));
+        let (published, consumed) =
+            tokio::join!(probe_within(publishing, bound), probe_within(consuming, bound));
         [(named(publishing), published), (named(consuming), consumed)]
     }
 
-    /// Whether both connections are there. Those that were never made are begun, where this is called
-    /// inside a tokio runtime.
+    /// Whether both connections are up. A lazy client starts connecting, if there is a runtime.
     pub(crate) fn is_connected(&self) -> bool {
-        let connected = |keeper: &LinkKeeper| match keeper.watch().current() {
+        let connected = |supervisor: &ConnectionSupervisor| match supervisor.watch().current() {
             ConnectionState::Connected | ConnectionState::Blocked(_) => true,
             ConnectionState::Idle => {
                 if tokio::runtime::Handle::try_current().is_ok() {
-                    keeper.begin();
+                    supervisor.start();
                 }
                 false
             }
             _ => false,
         };
-        // Both, so that both are begun.
+        // No short circuit, so that both start.
         [&self.0.publishing, &self.0.consuming].map(connected).iter().all(|connected| *connected)
     }
 
-    /// Whether a connection is not looked after any more, though nobody has closed it.
+    /// Whether a connection's task has stopped although the client is open.
     pub(crate) fn has_lost_a_keeper(&self) -> bool {
-        self.0.publishing.has_ended() || self.0.consuming.has_ended()
+        self.0.publishing.has_exited() || self.0.consuming.has_exited()
     }
 }
 
-async fn ask(keeper: &LinkKeeper, bound: Duration) -> Probed {
-    match timeout(bound, asked(keeper)).await {
+async fn probe_within(supervisor: &ConnectionSupervisor, bound: Duration) -> Probed {
+    match timeout(bound, probe(supervisor)).await {
         Ok(probed) => probed,
-        Err(_) => Probed::Failed(match keeper.watch().current() {
+        Err(_) => Probed::Failed(match supervisor.watch().current() {
             ConnectionState::Idle => format!("connecting timed out after {bound:?}"),
             _ => format!("the broker did not answer within {bound:?}"),
         }),
     }
 }
 
-async fn asked(keeper: &LinkKeeper) -> Probed {
-    let mut states = keeper.watch();
-    keeper.begin();
+async fn probe(supervisor: &ConnectionSupervisor) -> Probed {
+    let mut states = supervisor.watch();
+    supervisor.start();
     states.wait_for(|state| *state != ConnectionState::Idle).await;
     let state = states.current();
-    let Some(link) = keeper.current().filter(|_| state == ConnectionState::Connected) else {
-        return told(state);
+    let Some(link) = supervisor.current().filter(|_| state == ConnectionState::Connected) else {
+        return from_state(state);
     };
-    let began = Instant::now();
+    let started = Instant::now();
     tokio::select! {
         biased;
         () = states.wait_for(|state| *state != ConnectionState::Connected) => {
-            told(states.current())
+            from_state(states.current())
         }
         answer = link.ping() => match answer {
-            Ok(()) => Probed::Answered(began.elapsed()),
+            Ok(()) => Probed::Answered(started.elapsed()),
             Err(error) if error.kind() == ErrorKind::LimitReached => {
                 Probed::Unasked(error.to_string())
             }
@@ -87,8 +86,8 @@ async fn asked(keeper: &LinkKeeper) -> Probed {
     }
 }
 
-/// What a connection's state tells of it without a question.
-fn told(state: ConnectionState) -> Probed {
+/// The result for a connection that cannot be probed.
+fn from_state(state: ConnectionState) -> Probed {
     match state {
         ConnectionState::Blocked(reason) => Probed::Blocked(reason),
         ConnectionState::Lost(reason) => Probed::Failed(format!("not connected: {reason}")),
@@ -96,7 +95,7 @@ fn told(state: ConnectionState) -> Probed {
             Probed::Failed(format!("not connected: {reason}; attempt {attempt} is next"))
         }
         ConnectionState::Closed => Probed::Failed("closed".to_owned()),
-        // Between the link's end and the word of it.
+        // The link has ended, and the state has not changed yet.
         _ => Probed::Failed("not connected".to_owned()),
     }
 }

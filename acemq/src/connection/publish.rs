@@ -1,4 +1,7 @@
-//! The way of one message to the broker: a permit, a link, the hand-over, the verdict.
+//! Publishes a finished message on the publishing connection.
+//!
+//! The stages are: acquire a permit, get a link, wait while it is blocked, write, and wait for the
+//! confirm. Each wait is boxed, so that a message which meets none does not reserve room for it.
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
@@ -14,11 +17,10 @@ use crate::{
 };
 
 impl Client {
-    /// Publishes a message and waits for the broker's verdict.
+    /// Publishes a message and waits for its confirm.
     ///
-    /// The permit is taken before the message is handed over and given back when the broker has
-    /// answered, also when this future was dropped meanwhile. A message that was not written when
-    /// its link ended goes to the next link, within the bound.
+    /// The permit is held until the broker answers, even if this future is dropped. A message that
+    /// was not written when its link ended is resent on the next one.
     pub(crate) async fn publish(&self, message: Arc<Outgoing>) -> Result<()> {
         self.hand_over(message, &mut Patience::default()).await?.confirmed().await
     }
@@ -28,23 +30,23 @@ impl Client {
         self.hand_over(message, &mut Patience::user()).await?.confirmed().await
     }
 
-    /// Hands a message over to a connection. Messages handed over one after the other go out in
-    /// that order; who wants many in flight awaits this in order, and the verdicts together.
+    /// Queues a message for writing. Successive calls keep their order, so await these in sequence
+    /// and the confirms concurrently.
     pub(crate) async fn hand_over(
         &self,
         message: Arc<Outgoing>,
         patience: &mut Patience,
     ) -> Result<InFlight> {
         let options = self.options();
-        let confirm_timeout = patience.of(options.confirm_timeout);
-        let handed_over = async {
-            let mut pause = patience.pause(options.blocked_timeout);
-            let permit = self.permit(&message, confirm_timeout, &mut pause).await?;
-            self.write(message, permit, Instant::now() + confirm_timeout, pause).await
+        let confirm_timeout = patience.allow(options.confirm_timeout);
+        let started = async {
+            let mut blocked = patience.blocked_deadline(options.blocked_timeout);
+            let permit = self.acquire_permit(&message, confirm_timeout, &mut blocked).await?;
+            self.write(message, permit, Instant::now() + confirm_timeout, blocked).await
         }
         .await;
-        patience.spent = handed_over.is_err();
-        handed_over
+        patience.is_exhausted = started.is_err();
+        started
     }
 
     async fn write(
@@ -52,9 +54,8 @@ impl Client {
         message: Arc<Outgoing>,
         permit: OwnedSemaphorePermit,
         mut deadline: Instant,
-        mut pause: Pause,
+        mut blocked: BlockedDeadline,
     ) -> Result<InFlight> {
-        // The waits are boxed, so that a message which meets none does not carry room for them.
         let link = match self.0.publishing.current() {
             Some(link) => link,
             None => {
@@ -63,44 +64,44 @@ impl Client {
             }
         };
         if link.is_blocked() {
-            Box::pin(self.wait_while_blocked(&*link, &mut pause, &message)).await?;
+            Box::pin(self.wait_while_blocked(&*link, &mut blocked, &message)).await?;
             deadline = Instant::now() + self.options().confirm_timeout;
         }
-        let (sender, verdict) = oneshot::channel();
+        let (sender, confirm) = oneshot::channel();
         let answer = PublishAnswer { sender, permit: Some(permit) };
         link.publish(Publish::new(Arc::clone(&message), answer));
-        Ok(InFlight { client: self.clone(), message, link, verdict, deadline, pause })
+        Ok(InFlight { client: self.clone(), message, link, confirm, deadline, blocked })
     }
 
-    async fn permit(
+    async fn acquire_permit(
         &self,
         message: &Outgoing,
         bound: Duration,
-        pause: &mut Pause,
+        blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
         match Arc::clone(&self.0.permits).try_acquire_owned() {
             Ok(permit) => Ok(permit),
-            Err(_) => Box::pin(self.wait_for_permit(message, bound, pause)).await,
+            Err(_) => Box::pin(self.wait_for_permit(message, bound, blocked)).await,
         }
     }
 
-    /// No permit comes back while the broker has paused publishing: that has a bound of its own.
+    /// A blocked connection returns no permits, so `blocked` applies then instead of `bound`.
     async fn wait_for_permit(
         &self,
         message: &Outgoing,
         bound: Duration,
-        pause: &mut Pause,
+        blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
         let options = self.options();
         let blocked_link = || self.0.publishing.current().filter(|link| link.is_blocked());
-        // One future throughout, which keeps this message's place among those that wait.
+        // A single future keeps this message's place in the semaphore's queue.
         let mut acquire = pin!(Arc::clone(&self.0.permits).acquire_owned());
         let acquired = loop {
             if let Some(link) = blocked_link() {
                 tokio::select! {
                     biased;
                     acquired = &mut acquire => break Ok(acquired),
-                    over = self.wait_while_blocked(&*link, pause, message) => over?,
+                    unblocked = self.wait_while_blocked(&*link, blocked, message) => unblocked?,
                 }
             }
             let acquired = timeout(bound, &mut acquire).await;
@@ -111,11 +112,11 @@ impl Client {
         match acquired {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) => Err(unpublished(ErrorKind::Closed, &"the client is closed", message)),
-            Err(_) => Err(concerning(
+            Err(_) => Err(with_message_context(
                 Error::new(
                     ErrorKind::Timeout,
                     format!(
-                        "publish {}: {} publishes are already waiting for a confirm and none \
+                        "cannot publish {}: {} publishes are already waiting for a confirm and none \
                          completed within {:?}. The broker is not keeping up; publish more slowly \
                          rather than buffering more",
                         describe(message),
@@ -128,76 +129,77 @@ impl Client {
         }
     }
 
-    /// Waits for the end of a pause in publishing.
     async fn wait_while_blocked(
         &self,
         link: &dyn Link,
-        pause: &mut Pause,
+        blocked: &mut BlockedDeadline,
         message: &Outgoing,
     ) -> Result<()> {
         let mut states = link.state();
         let LinkState::Blocked { reason, since } = states.borrow().clone() else { return Ok(()) };
-        let over = states.wait_for(|state| !matches!(state, LinkState::Blocked { .. }));
-        if timeout_at(pause.until(since), over).await.is_err() {
-            return Err(blocked(&reason, self.options().blocked_timeout, false, message));
+        let unblocked = states.wait_for(|state| !matches!(state, LinkState::Blocked { .. }));
+        if timeout_at(blocked.until(since), unblocked).await.is_err() {
+            return Err(blocked_error(&reason, self.options().blocked_timeout, false, message));
         }
         Ok(())
     }
 }
 
-/// A message that was handed over. Dropping it changes nothing about the message.
+/// A message that is queued for writing or written. Dropping this does not cancel the publish.
 pub(crate) struct InFlight {
     client: Client,
     message: Arc<Outgoing>,
     link: Arc<dyn Link>,
-    verdict: oneshot::Receiver<Result<(), PublishFailure>>,
-    /// How long a message that turns out to be unwritten looks for another link.
+    confirm: oneshot::Receiver<Result<(), PublishFailure>>,
+    /// Until then, an unwritten message is resent on a new link.
     deadline: Instant,
-    pause: Pause,
+    blocked: BlockedDeadline,
 }
 
 impl InFlight {
-    /// Waits for the broker's verdict.
+    /// Waits for the confirm, across reconnects while the message is unwritten.
     pub(crate) async fn confirmed(mut self) -> Result<()> {
         loop {
-            match self.verdict().await? {
+            match self.wait_for_confirm().await? {
                 Ok(()) => return Ok(()),
                 Err(PublishFailure::Lost { written: false, reason }) => {
-                    self = Box::pin(self.again(&reason)).await?;
+                    self = Box::pin(self.resend(&reason)).await?;
                 }
-                Err(failure) => return Err(explain(failure, &self.message)),
+                Err(failure) => return Err(failure_error(failure, &self.message)),
             }
         }
     }
 
-    /// Hands a message that was not written over to the next link.
-    async fn again(self, reason: &str) -> Result<Self> {
+    /// Queues an unwritten message on the next link.
+    async fn resend(self, reason: &str) -> Result<Self> {
         if Instant::now() >= self.deadline {
             let why = format!("the connection was lost ({reason})");
             return Err(unpublished(ErrorKind::Lost, &why, &self.message));
         }
-        let Self { client, message, link, deadline, mut pause, .. } = self;
-        client.0.publishing.wait_past(&link, deadline).await;
+        let Self { client, message, link, deadline, mut blocked, .. } = self;
+        client.0.publishing.wait_for_replacement(&link, deadline).await;
         let bound = client.options().confirm_timeout;
-        let permit = client.permit(&message, bound, &mut pause).await?;
-        client.write(message, permit, deadline, pause).await
+        let permit = client.acquire_permit(&message, bound, &mut blocked).await?;
+        client.write(message, permit, deadline, blocked).await
     }
 
-    /// The broker's answer, or an error when it does not come in time. While the broker has
-    /// paused publishing the confirm timeout does not run; the blocked timeout does.
-    async fn verdict(&mut self) -> Result<Result<(), PublishFailure>> {
-        let Self { client, message, link, verdict, pause, .. } = self;
+    /// Waits on the current link. While that is blocked, the blocked timeout replaces the confirm
+    /// timeout.
+    async fn wait_for_confirm(&mut self) -> Result<Result<(), PublishFailure>> {
+        let Self { client, message, link, confirm, blocked, .. } = self;
         let confirm_timeout = client.options().confirm_timeout;
         let mut states = link.state();
         let mut restarted = false;
         loop {
-            let (paused, bound) = match &*states.borrow_and_update() {
-                LinkState::Blocked { reason, since } => (Some(reason.clone()), pause.until(*since)),
+            let (blocked_reason, bound) = match &*states.borrow_and_update() {
+                LinkState::Blocked { reason, since } => {
+                    (Some(reason.clone()), blocked.until(*since))
+                }
                 LinkState::Open | LinkState::Ended(_) => (None, Instant::now() + confirm_timeout),
             };
             tokio::select! {
                 biased;
-                answered = &mut *verdict => {
+                answered = &mut *confirm => {
                     return Ok(answered.unwrap_or_else(|_| {
                         let reason = "the link was dropped".to_owned();
                         Err(PublishFailure::Lost { written: true, reason })
@@ -210,9 +212,9 @@ impl InFlight {
                         restarted = true;
                         continue;
                     }
-                    return Err(match paused {
+                    return Err(match blocked_reason {
                         Some(reason) => {
-                            blocked(&reason, client.options().blocked_timeout, true, message)
+                            blocked_error(&reason, client.options().blocked_timeout, true, message)
                         }
                         None => unconfirmed(confirm_timeout, message),
                     });
@@ -222,11 +224,11 @@ impl InFlight {
     }
 }
 
-/// How long messages that are handed over in a row wait for the broker: once one of them waited
-/// in vain, the next ones do not, until one gets through. Else they would wait in turn.
+/// The time that a sequence of messages may wait. After one has failed, the following ones do not
+/// wait until one succeeds, so that their timeouts do not add up.
 #[derive(Default)]
 pub(crate) struct Patience {
-    spent: bool,
+    is_exhausted: bool,
     is_user: bool,
 }
 
@@ -235,27 +237,31 @@ impl Patience {
     /// not pile up during a long alarm. The library's own messages each get the full timeout,
     /// because failing them sooner would use up the delivery limit of their originals.
     pub(crate) fn user() -> Self {
-        Self { spent: false, is_user: true }
+        Self { is_exhausted: false, is_user: true }
     }
 
-    fn of(&self, timeout: Duration) -> Duration {
-        if self.spent { Duration::ZERO } else { timeout }
+    fn allow(&self, timeout: Duration) -> Duration {
+        if self.is_exhausted { Duration::ZERO } else { timeout }
     }
 
-    fn pause(&self, blocked_timeout: Duration) -> Pause {
-        Pause { timeout: self.of(blocked_timeout), from_block_start: self.is_user, until: None }
+    fn blocked_deadline(&self, blocked_timeout: Duration) -> BlockedDeadline {
+        BlockedDeadline {
+            timeout: self.allow(blocked_timeout),
+            from_block_start: self.is_user,
+            until: None,
+        }
     }
 }
 
-/// How long one message waits, all in all, while the broker has paused publishing.
-struct Pause {
+/// Limits the total time that one message waits for a blocked connection.
+struct BlockedDeadline {
     timeout: Duration,
     from_block_start: bool,
     until: Option<Instant>,
 }
 
-impl Pause {
-    /// When the message gives up. The first block that it meets decides.
+impl BlockedDeadline {
+    /// The first block that the message meets fixes the deadline.
     fn until(&mut self, blocked_since: Instant) -> Instant {
         let start = if self.from_block_start { blocked_since } else { Instant::now() };
         // Failing without a wait would let a caller's retry loop starve the connection's task.
@@ -264,7 +270,6 @@ impl Pause {
     }
 }
 
-/// The message in an error's words.
 fn describe(message: &Outgoing) -> String {
     format!(
         "message {} to exchange \"{}\" with key \"{}\"",
@@ -274,8 +279,7 @@ fn describe(message: &Outgoing) -> String {
     )
 }
 
-/// Says which message an error is about.
-fn concerning(error: Error, message: &Outgoing) -> Error {
+fn with_message_context(error: Error, message: &Outgoing) -> Error {
     let error = error.with_exchange(&*message.exchange).with_routing_key(&*message.routing_key);
     match message.properties.message_id.as_deref() {
         Some(id) => error.with_message_id(id),
@@ -283,20 +287,20 @@ fn concerning(error: Error, message: &Outgoing) -> Error {
     }
 }
 
-/// An error that came before the message was written anywhere.
+/// An error for a message that was never written.
 fn unpublished(kind: ErrorKind, why: &dyn fmt::Display, message: &Outgoing) -> Error {
-    let text = format!("publish {}: {why}; it was not published", describe(message));
-    concerning(Error::new(kind, text), message)
+    let text = format!("cannot publish {}: {why}; it was not published", describe(message));
+    with_message_context(Error::new(kind, text), message)
 }
 
-fn blocked(reason: &str, waited: Duration, written: bool, message: &Outgoing) -> Error {
-    let fate = if written { "it may have been published" } else { "it was not published" };
-    concerning(
+fn blocked_error(reason: &str, waited: Duration, written: bool, message: &Outgoing) -> Error {
+    let outcome = if written { "it may have been published" } else { "it was not published" };
+    with_message_context(
         Error::new(
             ErrorKind::Blocked,
             format!(
-                "publish {}: the broker has paused publishing ({reason}) for longer than \
-                 {waited:?}; {fate}",
+                "cannot publish {}: the broker has paused publishing ({reason}) for longer than \
+                 {waited:?}; {outcome}",
                 describe(message)
             ),
         )
@@ -306,11 +310,11 @@ fn blocked(reason: &str, waited: Duration, written: bool, message: &Outgoing) ->
 }
 
 fn unconfirmed(waited: Duration, message: &Outgoing) -> Error {
-    concerning(
+    with_message_context(
         Error::new(
             ErrorKind::Timeout,
             format!(
-                "publish {}: no confirm within {waited:?}; it may have been published",
+                "cannot publish {}: no confirm within {waited:?}; it may have been published",
                 describe(message)
             ),
         )
@@ -319,7 +323,7 @@ fn unconfirmed(waited: Duration, message: &Outgoing) -> Error {
     )
 }
 
-fn explain(failure: PublishFailure, message: &Outgoing) -> Error {
+fn failure_error(failure: PublishFailure, message: &Outgoing) -> Error {
     let error = match failure {
         PublishFailure::Unroutable { code, reason } => {
             let remedy = match &*message.exchange {
@@ -337,7 +341,7 @@ fn explain(failure: PublishFailure, message: &Outgoing) -> Error {
         PublishFailure::Rejected => Error::new(
             ErrorKind::Rejected,
             format!(
-                "publish {}: the broker answered with a nack: a queue is full, or could not keep \
+                "cannot publish {}: the broker answered with a nack: a queue is full, or could not keep \
                  the message; another queue may have it",
                 describe(message)
             ),
@@ -348,11 +352,11 @@ fn explain(failure: PublishFailure, message: &Outgoing) -> Error {
         PublishFailure::Lost { written, reason } => Error::new(
             ErrorKind::Lost,
             format!(
-                "publish {}: the connection was lost ({reason}); it may have been published",
+                "cannot publish {}: the connection was lost ({reason}); it may have been published",
                 describe(message)
             ),
         )
         .maybe_published(written),
     };
-    concerning(error, message)
+    with_message_context(error, message)
 }

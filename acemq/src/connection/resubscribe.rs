@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use super::Client;
 use crate::{runtime::Backoff, transport::Link};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// An exponential backoff that ends and resets when the consuming connection reconnects.
 pub(crate) struct ResubscribeBackoff {
@@ -18,16 +18,13 @@ pub(crate) struct ResubscribeBackoff {
 
 impl ResubscribeBackoff {
     pub(crate) fn new(client: &Client) -> Self {
-        Self {
-            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
-            links: client.0.consuming.links(),
-        }
+        Self { backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), links: client.0.consuming.links() }
     }
 
     pub(crate) async fn pause(&mut self) {
         tokio::select! {
             () = self.backoff.pause() => {}
-            () = reconnected(&mut self.links) => self.backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
+            () = reconnected(&mut self.links) => self.backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF),
         }
     }
 }

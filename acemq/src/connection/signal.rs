@@ -1,4 +1,4 @@
-//! Running until the process is asked to stop.
+//! Graceful shutdown on SIGTERM and Ctrl-C.
 
 use std::{
     fmt,
@@ -102,42 +102,46 @@ impl RunUntilSignal {
     async fn run(self) -> Result<()> {
         let Self { clients, serve, signals } = self;
         let mut signals = signals.map_err(|cause| {
-            let text = format!("install signal handlers: {cause}");
+            let text = format!("cannot install signal handlers: {cause}");
             Error::new(ErrorKind::Unsupported, text).with_quoted_source(cause)
         })?;
         let stop = CancellationToken::new();
-        // However this ends, what is served has to.
+        // Stops the server even if this future is dropped.
         let _stop = stop.clone().drop_guard();
-        let asked = StopAsked(Box::pin(stop.clone().cancelled_owned()));
-        let mut serving = serve.map(|serve| serve(asked));
+        let stop_asked = StopAsked(Box::pin(stop.clone().cancelled_owned()));
+        let mut serving = serve.map(|serve| serve(stop_asked));
         let mut served = None;
         tokio::select! {
             biased;
             signal = signals.next() => {
                 tracing::info!("received {signal}: shutting down gracefully; a second signal aborts");
             }
-            ended = wait(&mut serving) => served = Some(ended),
+            ended = server_exit(&mut serving) => served = Some(ended),
             () = closed(&clients) => {}
         }
         stop.cancel();
-        let longest = clients.iter().map(|client| client.options().drain_timeout).max();
-        let longest = longest.unwrap_or(Duration::ZERO);
-        let began = Instant::now();
+        let drain_timeout = clients.iter().map(|client| client.options().drain_timeout).max();
+        let drain_timeout = drain_timeout.unwrap_or(Duration::ZERO);
+        let started = Instant::now();
         let ending = async {
             if served.is_none() && serving.is_some() {
-                served = timeout_at(began + longest / 2, wait(&mut serving)).await.ok();
+                served =
+                    timeout_at(started + drain_timeout / 2, server_exit(&mut serving)).await.ok();
                 if served.is_none() {
-                    tracing::warn!("the server did not stop within {:?}; dropping it", longest / 2);
+                    tracing::warn!(
+                        "the server did not stop within {:?}; dropping it",
+                        drain_timeout / 2
+                    );
                 }
             }
             drop(serving);
             let closing = clients
                 .iter()
-                .map(|client| client.close_by(began + client.options().drain_timeout));
+                .map(|client| client.close_by(started + client.options().drain_timeout));
             let closed: Result<()> = join_all(closing).await.into_iter().collect();
             match served {
                 Some(Err(cause)) => {
-                    let text = format!("run until a signal: the server failed: {cause}");
+                    let text = format!("the server failed: {cause}");
                     Err(Error::new(ErrorKind::Interrupted, text).with_quoted_source(cause))
                 }
                 _ => closed,
@@ -162,8 +166,8 @@ impl Future for StopAsked {
     }
 }
 
-/// What is served, to its end.
-async fn wait(
+/// Waits for the server, or forever if there is none.
+async fn server_exit(
     serving: &mut Option<BoxFuture<'static, Result<(), BoxError>>>,
 ) -> Result<(), BoxError> {
     match serving {
@@ -172,7 +176,7 @@ async fn wait(
     }
 }
 
-/// Waits until somebody else has closed all of them.
+/// Waits until all clients were closed elsewhere.
 async fn closed(clients: &[Client]) {
     let is_closed = |state: &ConnectionState| *state == ConnectionState::Closed;
     for client in clients {
@@ -195,7 +199,6 @@ fn interrupted(signal: &str, clients: &[Client]) -> Error {
     )
 }
 
-/// What asks a process to stop.
 #[cfg(unix)]
 struct Signals {
     terminate: tokio::signal::unix::Signal,
@@ -219,7 +222,6 @@ impl Signals {
     }
 }
 
-/// What asks a process to stop.
 #[cfg(windows)]
 struct Signals(tokio::signal::windows::CtrlC);
 

@@ -1,4 +1,4 @@
-//! What a connection is doing, for people and health checks.
+//! The observable state of a connection.
 
 use tokio::sync::watch;
 
@@ -65,7 +65,7 @@ impl StateWatch {
 
     /// Waits until the state satisfies `wanted` or the client is dropped.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&ConnectionState) -> bool) {
-        // An error means that the client is gone: nothing more will change.
+        // An error means that the client was dropped.
         let _ = self.state.wait_for(|state| wanted(state)).await;
     }
 }

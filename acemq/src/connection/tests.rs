@@ -1,4 +1,4 @@
-//! What can only be seen from inside: permits, dials, and what a future that is dropped leaves.
+//! Tests that need private state: permits and connection attempts.
 
 use std::{
     pin::pin,
@@ -12,7 +12,9 @@ use std::{
 
 use testkit::eventually;
 
-use super::{Client, ConnectionRole, connect, events::Announcer, keeper::LinkKeeper};
+use super::{
+    Client, ConnectionRole, connect, events::EventSender, supervisor::ConnectionSupervisor,
+};
 use crate::{
     error::Result,
     topology::Queue,
@@ -82,10 +84,10 @@ async fn a_publish_that_failed_in_any_way_gives_its_permit_back() {
     }
     all_permits_are_back(&client).await;
 
-    // A connection that hears of the pause only once it has published.
+    // The broker blocks a connection only after its first publish.
     let other = short().await.unwrap();
     assert!(other.send_to_queue("orders", "o-3").await.unwrap_err().may_have_been_published());
-    // What the broker may still answer stays counted until it has.
+    // An unconfirmed publish keeps its permit.
     assert_eq!(other.0.permits.available_permits(), PERMITS - 1);
     broker.unblock();
     all_permits_are_back(&other).await;
@@ -97,7 +99,7 @@ async fn a_publish_that_failed_in_any_way_gives_its_permit_back() {
     all_permits_are_back(&other).await;
 }
 
-/// Dials brokers whose connections end at once.
+/// A transport whose connections end immediately.
 #[derive(Debug)]
 struct EndsAtOnce {
     broker: MemoryBroker,
@@ -131,8 +133,8 @@ impl Transport for EndsAtOnce {
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_ends_at_once_every_time_is_not_dialled_in_a_tight_loop() {
     let transport = EndsAtOnce::new();
-    let keeper = LinkKeeper::new(
-        (ConnectionRole::Publishing, &Arc::new(Announcer::new(Clock::start()))),
+    let supervisor = ConnectionSupervisor::new(
+        (ConnectionRole::Publishing, &Arc::new(EventSender::new(Clock::start()))),
         Arc::<EndsAtOnce>::clone(&transport),
         DialOptions {
             connection_name: "test".to_owned(),
@@ -141,7 +143,7 @@ async fn a_connection_that_ends_at_once_every_time_is_not_dialled_in_a_tight_loo
             publishes: true,
         },
     );
-    keeper.connect().await.unwrap();
+    supervisor.connect().await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let dials = transport.dials.load(Ordering::SeqCst);
     assert!((8..20).contains(&dials), "{dials} dials in a minute");

@@ -1,10 +1,10 @@
-//! Many messages in flight at once.
+//! Batches with pipelined confirms.
 
 use std::{fmt, future::IntoFuture, pin::Pin, task::Poll};
 
 use futures_util::{StreamExt, future, poll, stream::FuturesOrdered};
 
-use super::{SendMessage, send::Prepared};
+use super::{SendMessage, prepared::Prepared};
 use crate::{
     connection::{Flight, Patience},
     error::{Error, Result},
@@ -12,8 +12,8 @@ use crate::{
     util::{BoxFuture, counted},
 };
 
-/// How many messages are encoded ahead of the one that is handed over.
-const AHEAD: usize = 16;
+/// The most messages that are being encoded concurrently.
+const MAX_ENCODING: usize = 16;
 
 type Prepare<'a> = BoxFuture<'a, Result<Prepared>>;
 type Send<'a, P> = Box<dyn FnMut(P) -> SendMessage<'a> + std::marker::Send + 'a>;
@@ -49,11 +49,11 @@ where
             loop {
                 let mut ready = None;
                 while ready.is_none()
-                    && encoding.len() < AHEAD
+                    && encoding.len() < MAX_ENCODING
                     && let Some(message) = messages.next()
                 {
                     let mut prepare = refill(spare.take(), message.prepare());
-                    // Nearly every codec is done at once.
+                    // Most codecs finish on the first poll.
                     match poll!(&mut prepare) {
                         Poll::Ready(prepared) if encoding.is_empty() => {
                             (ready, spare) = (Some(prepared), Some(prepare));
@@ -64,7 +64,7 @@ where
                         Poll::Pending => encoding.push_back(prepare),
                     }
                 }
-                let begin = async {
+                let start = async {
                     let prepared = match ready {
                         Some(prepared) => prepared,
                         None => encoding.next().await?,
@@ -74,8 +74,8 @@ where
                         Err(error) => Some(Err(error)),
                     }
                 };
-                let Some(begun) = flight.meanwhile(begin).await else { break };
-                flight.push(async { begun?.finish().await });
+                let Some(pending) = flight.meanwhile(start).await else { break };
+                flight.push(async { pending?.finish().await });
             }
             let results: Vec<Result<Receipt>> = flight.finish().await;
             if results.iter().any(Result::is_err) {
@@ -86,7 +86,7 @@ where
     }
 }
 
-/// Boxes a future, in the box of one that is done if there is one.
+/// Boxes a future, reusing the allocation of a finished one.
 fn refill<F>(spare: Option<Pin<Box<F>>>, future: F) -> Pin<Box<F>> {
     let Some(mut spare) = spare else { return Box::pin(future) };
     spare.set(future);
@@ -146,7 +146,7 @@ impl fmt::Display for BatchError {
 
 impl std::error::Error for BatchError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        // Its text says the first failure.
+        // `Display` already includes the first failure.
         self.failed().next().and_then(|(_, first)| first.source())
     }
 }

@@ -1,4 +1,4 @@
-//! The body of a message that is still to be written.
+//! A message body that is not encoded yet.
 
 use bytes::Bytes;
 use stackfuture::StackFuture;
@@ -9,13 +9,12 @@ use crate::{
     util::SmallString,
 };
 
-/// Room in bytes for the future of a codec that waits for nothing; a larger one is boxed.
-const ROOM: usize = 48;
+/// Fits the future of a synchronous codec. A larger one is boxed.
+const INLINE_BYTES: usize = 48;
 
-/// A codec at work.
-pub(super) type Encoding<'a> = StackFuture<'a, Result<Bytes>, ROOM>;
+pub(super) type Encoding<'a> = StackFuture<'a, Result<Bytes>, INLINE_BYTES>;
 
-/// A payload and its codec, without their types.
+/// A payload and its codec, with their types erased.
 pub(super) struct Content<'a> {
     pub(super) content_type: SmallString,
     pub(super) body: Encoding<'a>,

@@ -1,4 +1,4 @@
-//! A message that is still being described.
+//! The envelope part of every message builder.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -9,22 +9,22 @@ use crate::{
     util::SmallString,
 };
 
-/// The envelope of a message in the making, and the first mistake that was made with it.
+/// An envelope being built. Setters cannot fail, so it keeps their first error.
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) envelope: Envelope,
-    problem: Option<Error>,
+    error: Option<Error>,
 }
 
 impl Draft {
-    /// An envelope by the rules of every publish: the origin is this client, first seen now.
+    /// Sets this client as the origin, and now as the first-seen time.
     pub(crate) fn new(client: &Client, message_type: SmallString) -> Self {
         let envelope = Envelope {
             origin: Some(client.shared_origin()),
             first_seen: Some(client.clock().now()),
             ..Envelope::of_type(message_type)
         };
-        Self { envelope, problem: None }
+        Self { envelope, error: None }
     }
 
     pub(crate) fn change(mut self, change: impl FnOnce(Envelope) -> Envelope) -> Self {
@@ -49,7 +49,10 @@ impl Draft {
 
     pub(crate) fn version(mut self, version: u32) -> Self {
         if version == 0 {
-            self.refuse(Error::new(ErrorKind::Encode, "set the version: it must be at least 1"));
+            self.refuse(Error::new(
+                ErrorKind::Encode,
+                "cannot set the version: it must be at least 1",
+            ));
         }
         self.envelope.version = version;
         self
@@ -59,35 +62,36 @@ impl Draft {
         if id.is_empty() {
             self.refuse(Error::new(
                 ErrorKind::Encode,
-                "set the message id: it is empty; leave it unset for a random one",
+                "cannot set the message id: it is empty; leave it unset for a random one",
             ));
         }
         self.change(|envelope| envelope.with_id(id))
     }
 
     pub(crate) fn finish(self) -> Result<Envelope> {
-        self.problem.map_or(Ok(self.envelope), Err)
+        self.error.map_or(Ok(self.envelope), Err)
     }
 
     pub(crate) fn refuse(&mut self, error: Error) {
-        self.problem.get_or_insert(error);
+        self.error.get_or_insert(error);
     }
 }
 
-/// An expiration as AMQP carries it: whole milliseconds as text.
+/// Formats a TTL for the `expiration` property, in whole milliseconds.
 pub(super) fn expiration(after: Duration) -> Result<String> {
     let millis = after.as_millis();
     if millis == 0 || millis > u128::from(u32::MAX) {
         return Err(Error::new(
             ErrorKind::Encode,
-            format!("set the expiration: {after:?} must be from 1 millisecond to about 49 days"),
+            format!(
+                "cannot set the expiration: {after:?} must be from 1 millisecond to about 49 days"
+            ),
         ));
     }
     Ok(millis.to_string())
 }
 
-/// The options that every message in the making has, whatever becomes of it; the draft is the field
-/// that is named.
+/// Generates the envelope setters of a builder. The argument is the path of its `Draft` field.
 macro_rules! draft_options {
     ($($draft:ident).+) => {
         /// Sets the message id. Default: a random UUID. Idempotent consumers and outboxes

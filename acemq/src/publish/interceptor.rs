@@ -12,7 +12,7 @@ use crate::{
     util::SmallString,
 };
 
-/// A [`PublishContext`] in a form that takes no allocation, since most clients have no interceptor.
+/// A [`PublishContext`] without allocations, since most clients have no interceptor.
 #[derive(Clone)]
 pub(super) struct Addressed {
     pub(super) exchange: SmallString,
@@ -32,13 +32,12 @@ impl From<PublishContext> for Addressed {
     }
 }
 
-/// Runs the interceptors in order until one refuses; those that had their turn before it hear of
-/// that as of any other failure.
-pub(crate) fn before_publish(
+/// Runs the interceptors in order. If one rejects the message, the earlier ones get `on_error`.
+pub(super) fn before_publish(
     interceptors: &[Arc<dyn PublishInterceptor>],
     message: &mut PublishContext,
 ) -> Result<()> {
-    for (turn, interceptor) in interceptors.iter().enumerate() {
+    for (index, interceptor) in interceptors.iter().enumerate() {
         let refused = match catch_unwind(AssertUnwindSafe(|| interceptor.before_publish(message))) {
             Ok(Ok(())) => continue,
             Ok(Err(cause)) => cause,
@@ -47,7 +46,7 @@ pub(crate) fn before_publish(
         let error = Error::new(
             ErrorKind::Interceptor,
             format!(
-                "publish message {}: an interceptor refused it: {refused}; it was not published",
+                "cannot publish message {}: an interceptor refused it: {refused}; it was not published",
                 message.envelope.id()
             ),
         )
@@ -55,30 +54,33 @@ pub(crate) fn before_publish(
         .with_exchange(&*message.exchange)
         .with_routing_key(&*message.routing_key)
         .with_quoted_source(refused);
-        on_error(&interceptors[..turn], message, &error);
+        on_error(&interceptors[..index], message, &error);
         return Err(error);
     }
     Ok(())
 }
 
-pub(crate) fn after_confirm(
+pub(super) fn after_confirm(
     interceptors: &[Arc<dyn PublishInterceptor>],
     message: &PublishContext,
     receipt: &Receipt,
 ) {
-    backwards(interceptors, |interceptor| interceptor.after_confirm(message, receipt));
+    in_reverse(interceptors, |interceptor| interceptor.after_confirm(message, receipt));
 }
 
-pub(crate) fn on_error(
+pub(super) fn on_error(
     interceptors: &[Arc<dyn PublishInterceptor>],
     message: &PublishContext,
     error: &Error,
 ) {
-    backwards(interceptors, |interceptor| interceptor.on_error(message, error));
+    in_reverse(interceptors, |interceptor| interceptor.on_error(message, error));
 }
 
-/// A panic on the way back changes nothing about the message; it is reported.
-fn backwards(interceptors: &[Arc<dyn PublishInterceptor>], call: impl Fn(&dyn PublishInterceptor)) {
+/// A panic is only logged, because the outcome is already decided.
+fn in_reverse(
+    interceptors: &[Arc<dyn PublishInterceptor>],
+    call: impl Fn(&dyn PublishInterceptor),
+) {
     for interceptor in interceptors.iter().rev() {
         if catch_unwind(AssertUnwindSafe(|| call(&**interceptor))).is_err() {
             tracing::error!("a publish interceptor panicked after the message was sent");

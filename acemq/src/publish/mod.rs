@@ -22,12 +22,14 @@ mod content;
 mod draft;
 mod extras;
 mod interceptor;
+mod metrics;
+mod observer;
+mod prepared;
 mod publisher;
 mod record;
-mod report;
 mod send;
+mod target;
 
-use self::interceptor::{after_confirm, before_publish, on_error};
 pub use self::{
     batch::{BatchError, SendBatch},
     publisher::Publisher,
@@ -37,6 +39,6 @@ pub use self::{
 pub(crate) use self::{
     draft::{Draft, draft_options},
     extras::{Extras, property_options},
-    send::Prepared,
+    prepared::Prepared,
 };
 pub use crate::interceptor::{PublishContext, PublishInterceptor, Receipt};

@@ -1,4 +1,4 @@
-//! A publisher: where messages of one type go, and how.
+//! The typed publisher.
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -7,20 +7,19 @@ use bytes::Bytes;
 use super::{
     batch::SendBatch,
     content::Content,
-    draft::{Draft, expiration},
+    draft::expiration,
     extras::{Extras, property_options},
-    interceptor::Addressed,
+    prepared::Prepared,
     record::MakeRecord,
-    send::{Prepared, SendMessage, SendOptions},
+    send::SendMessage,
+    target::{SendOptions, Target},
 };
 use crate::{
     codec::{Encode, Json},
     connection::Client,
     envelope::Envelope,
-    error::{Error, Result},
-    telemetry::PublishMeter,
+    error::Result,
     transport::Outgoing,
-    util::SmallString,
 };
 
 /// Publishes messages of type `T` to one exchange with one routing key. Returned by
@@ -55,18 +54,6 @@ pub struct Publisher<T, C = Json> {
     payload: PhantomData<fn(&T)>,
 }
 
-/// Where a publisher's messages go, and how.
-#[derive(Clone, Debug)]
-pub(super) struct Target {
-    pub(super) exchange: SmallString,
-    pub(super) routing_key: SmallString,
-    pub(super) message_type: SmallString,
-    pub(super) version: u32,
-    pub(super) options: SendOptions,
-    pub(super) problem: Option<String>,
-    pub(super) meter: PublishMeter,
-}
-
 impl Client {
     /// Creates a JSON publisher for `T`. An empty `exchange` selects the default exchange, which
     /// routes to the queue named by `routing_key`.
@@ -95,7 +82,7 @@ impl Client {
         self.send_json(String::new(), queue.to_owned(), payload)
     }
 
-    /// One payload in JSON to an exchange.
+    /// Publishes one JSON payload to an exchange.
     pub(crate) fn send_json<'a, T>(
         &'a self,
         exchange: String,
@@ -155,7 +142,7 @@ impl<T, C> Publisher<T, C> {
     pub fn expiration(self, after: Duration) -> Self {
         self.change(|target| match expiration(after) {
             Ok(text) => target.options.expiration = Some(text),
-            Err(error) => target.problem = Some(error.to_string()),
+            Err(error) => target.error = Some(error.to_string()),
         })
     }
 
@@ -208,7 +195,7 @@ impl<T, C> Publisher<T, C> {
     ///   message is not accepted.
     /// - [`Blocked`](crate::ErrorKind::Blocked), [`Lost`](crate::ErrorKind::Lost) or
     ///   [`Timeout`](crate::ErrorKind::Timeout) for broker and network failures. Check
-    ///   [`Error::may_have_been_published`].
+    ///   [`may_have_been_published`](crate::Error::may_have_been_published).
     ///
     /// # Cancellation
     /// Dropping the future cancels the publish only if the message has not yet been queued for
@@ -261,18 +248,25 @@ impl<T, C> Publisher<T, C> {
         MakeRecord::new(&self.client, Arc::clone(&self.target), Content::new(&*self.codec, payload))
     }
 
-    /// Prepares a message with an envelope, a content type and a body that are there already, for
-    /// who sends on what has arrived. `complete` has the last word about it.
+    /// Prepares an encoded message, which is always confirmed and mandatory. `complete` edits it
+    /// after the interceptors.
     ///
     /// # Errors
-    /// What an interceptor refuses.
+    /// `Interceptor` if one rejects it.
     pub(crate) fn prepare(
         &self,
         envelope: Envelope,
-        content: (String, Bytes),
+        (content_type, body): (String, Bytes),
         complete: impl FnOnce(&mut Outgoing),
     ) -> Result<Prepared> {
-        Prepared::ready(&self.client, &self.target, envelope, content, complete)
+        let (content_type, options) = (content_type.into(), SendOptions::new(true));
+        Prepared::new(&self.client, &self.target, Ok(envelope), content_type, options)?.change(
+            |message| {
+                message.body = body;
+                complete(message);
+                Ok(())
+            },
+        )
     }
 
     fn extras(self, change: impl FnOnce(&mut Extras)) -> Self {
@@ -282,37 +276,6 @@ impl<T, C> Publisher<T, C> {
     fn change(mut self, change: impl FnOnce(&mut Target)) -> Self {
         change(Arc::make_mut(&mut self.target));
         self
-    }
-}
-
-impl Target {
-    fn new(client: &Client, exchange: String, routing_key: String) -> Self {
-        let message_type = if routing_key.is_empty() { "message" } else { &routing_key };
-        Self {
-            meter: client.meters().of_publishes(&exchange, &routing_key, message_type),
-            message_type: message_type.into(),
-            exchange: exchange.into(),
-            routing_key: routing_key.into(),
-            version: 1,
-            options: SendOptions::new(client.options().confirms),
-            problem: None,
-        }
-    }
-
-    /// Whether a message still is what this target's meter counts.
-    pub(super) fn describes(&self, message: &Addressed) -> bool {
-        message.exchange == self.exchange
-            && message.routing_key == self.routing_key
-            && message.envelope.message_type == self.message_type
-    }
-
-    /// The beginning of a message to this target.
-    pub(super) fn draft(&self, client: &Client) -> Draft {
-        let mut draft = Draft::new(client, self.message_type.clone()).version(self.version);
-        if let Some(problem) = &self.problem {
-            draft.refuse(Error::new(crate::error::ErrorKind::Encode, problem.clone()));
-        }
-        draft
     }
 }
 

@@ -1,12 +1,11 @@
-//! A message on its way into an outbox.
+//! The builder of an outbox record.
 
 use std::{fmt, future::IntoFuture, sync::Arc};
 
 use super::{
     content::Content,
     draft::{Draft, draft_options},
-    publisher::Target,
-    send::SendOptions,
+    target::{SendOptions, Target},
 };
 use crate::{
     connection::Client,
@@ -40,14 +39,14 @@ impl<'a> MakeRecord<'a> {
         if priority.is_some() || expiration.is_some() || !persistent {
             return Err(Error::new(
                 ErrorKind::Unsupported,
-                "create an outbox record: the outbox does not store priority, expiration or \
+                "cannot create an outbox record: the outbox does not store priority, expiration or \
                  delivery mode; use a publisher without them",
             ));
         }
         if extras.is_some() {
             return Err(Error::new(
                 ErrorKind::Unsupported,
-                "create an outbox record: the outbox does not store compression or further AMQP \
+                "cannot create an outbox record: the outbox does not store compression or further AMQP \
                  properties; use a publisher without them",
             ));
         }

@@ -134,7 +134,9 @@ pub(super) fn about(message: &Outgoing, kind: ErrorKind, why: &str) -> Error {
     let key = shorten(&message.routing_key);
     Error::new(
         kind,
-        format!("publish message {id} to exchange {exchange:?} with routing key {key:?}: {why}"),
+        format!(
+            "cannot publish message {id} to exchange {exchange:?} with routing key {key:?}: {why}"
+        ),
     )
     .with_message_id(id)
     .with_exchange(exchange)

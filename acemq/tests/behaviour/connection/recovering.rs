@@ -64,7 +64,7 @@ async fn while_the_broker_is_away_a_publish_fails_in_time_and_says_it_was_not_pu
         assert!(error.is_transient() && !error.may_have_been_published());
         assert_eq!(error.message_id(), Some("m-1"));
         let text = error.to_string();
-        assert!(text.starts_with("publish message m-1"), "{text}");
+        assert!(text.starts_with("cannot publish message m-1"), "{text}");
         assert!(text.ends_with("it was not published"), "{text}");
         assert!(!text.contains("guest:"), "{text}");
         mq.close().await.unwrap();

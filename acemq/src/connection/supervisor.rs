@@ -1,32 +1,30 @@
 //! Keeps one broker connection alive.
 //!
-//! A [`LinkKeeper`] owns the task that watches a link, dials again with backoff when it ends, and
-//! brings exclusive queues back before anybody gets the new link.
+//! A [`ConnectionSupervisor`] owns the task that watches a link and reconnects with backoff. It
+//! redeclares exclusive queues before it exposes a new link.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    events::{Announcer, ConnectionRole},
-    owned::OwnedTopology,
-    pauses::Pauses,
+    events::{ConnectionRole, EventSender},
+    reconnect::ReconnectBackoff,
+    recovery::RecordedTopology,
     state::{ConnectionState, StateWatch},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     transport::{DialOptions, Link, LinkState, Transport},
+    util::sync::Mutex,
 };
 
-/// A connection that lasted this long was a good one: the next attempt is made at once.
-const STABLE: Duration = Duration::from_secs(5);
+/// A connection that lasts this long resets the reconnect backoff.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct LinkKeeper {
+pub(super) struct ConnectionSupervisor {
     shared: Arc<Shared>,
     task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
@@ -34,35 +32,35 @@ pub(super) struct LinkKeeper {
 #[derive(Debug)]
 struct Shared {
     role: ConnectionRole,
-    announcer: Arc<Announcer>,
+    event_sender: Arc<EventSender>,
     transport: Arc<dyn Transport>,
     options: DialOptions,
     link: watch::Sender<Option<Arc<dyn Link>>>,
     state: watch::Sender<ConnectionState>,
-    /// The live link's; apart from it, since whoever watches must not keep a link.
+    /// Separate from `link`, so that a [`StateWatch`] does not keep a connection open.
     address: watch::Sender<Option<String>>,
-    owned: OwnedTopology,
+    topology: RecordedTopology,
     /// Cancelled by the first connection, or by a failure that waiting does not cure.
     startup: CancellationToken,
     closing: CancellationToken,
 }
 
-impl LinkKeeper {
+impl ConnectionSupervisor {
     pub(super) fn new(
-        (role, announcer): (ConnectionRole, &Arc<Announcer>),
+        (role, event_sender): (ConnectionRole, &Arc<EventSender>),
         transport: Arc<dyn Transport>,
         options: DialOptions,
     ) -> Self {
         Self {
             shared: Arc::new(Shared {
                 role,
-                announcer: Arc::clone(announcer),
+                event_sender: Arc::clone(event_sender),
                 transport,
                 options,
                 link: watch::Sender::new(None),
                 state: watch::Sender::new(ConnectionState::Idle),
                 address: watch::Sender::new(None),
-                owned: OwnedTopology::default(),
+                topology: RecordedTopology::default(),
                 startup: CancellationToken::new(),
                 closing: CancellationToken::new(),
             }),
@@ -70,13 +68,13 @@ impl LinkKeeper {
         }
     }
 
-    /// Dials once, so that the caller gets the error of a connection that cannot be made.
+    /// Connects without retrying, so that the caller gets the error.
     pub(super) async fn connect(&self) -> Result<()> {
         let link = self.shared.dial().await?;
         tracing::info!(
             connection = %self.shared.options.connection_name, address = link.address(), "connected"
         );
-        self.start(Some(link));
+        self.spawn(Some(link));
         Ok(())
     }
 
@@ -92,34 +90,33 @@ impl LinkKeeper {
         &self.shared.options.connection_name
     }
 
-    /// Begins to connect, unless it has. Has to be called inside a tokio runtime.
-    pub(super) fn begin(&self) {
-        self.start(None);
+    /// Starts connecting in the background, once. Needs a tokio runtime.
+    pub(super) fn start(&self) {
+        self.spawn(None);
     }
 
-    /// Whether nobody looks after the connection any more, though it was not closed.
-    pub(super) fn has_ended(&self) -> bool {
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Whether the task has stopped without a `close`, by a panic or with its runtime.
+    pub(super) fn has_exited(&self) -> bool {
+        let task = self.task.lock();
         let ended = task.as_ref().is_some_and(AbortOnDropHandle::is_finished);
         ended && !self.shared.closing.is_cancelled()
     }
 
-    /// The live link, if there is one.
     pub(super) fn current(&self) -> Option<Arc<dyn Link>> {
         self.shared.link.borrow().clone()
     }
 
-    /// Follows the live link. Whoever holds this holds no link.
+    /// Watches the current link.
     pub(super) fn links(&self) -> watch::Receiver<Option<Arc<dyn Link>>> {
         self.shared.link.subscribe()
     }
 
-    /// The live link, waited for until `deadline`; the connection is begun if it was not.
+    /// Waits for a link until `deadline`, and starts connecting if necessary.
     pub(super) async fn link(&self, deadline: Instant) -> Result<Arc<dyn Link>> {
         if let Some(link) = self.current() {
             return Ok(link);
         }
-        self.start(None);
+        self.start();
         let mut links = self.shared.link.subscribe();
         let wait = links.wait_for(Option::is_some);
         tokio::select! {
@@ -135,38 +132,38 @@ impl LinkKeeper {
 
     /// Waits for the first connection, a permanent failure or `deadline`.
     pub(super) async fn wait_for_broker(&self, deadline: Instant) {
-        self.begin();
+        self.start();
         let over = self.shared.closing.run_until_cancelled(self.shared.startup.cancelled());
         let _ = tokio::time::timeout_at(deadline, over).await;
     }
 
-    /// Waits until `old` is no longer the live link, or until `deadline`.
-    pub(super) async fn wait_past(&self, old: &Arc<dyn Link>, deadline: Instant) {
+    /// Waits until `old` is no longer the current link, or until `deadline`.
+    pub(super) async fn wait_for_replacement(&self, old: &Arc<dyn Link>, deadline: Instant) {
         let mut links = self.shared.link.subscribe();
         let past = links.wait_for(|link| link.as_ref().is_none_or(|link| !Arc::ptr_eq(link, old)));
-        // Past the deadline the caller finds the same link and reports what happens on it.
+        // After the deadline, the caller fails on the old link.
         let _ = tokio::time::timeout_at(deadline, past).await;
     }
 
-    pub(super) fn owned(&self) -> &OwnedTopology {
-        &self.shared.owned
+    pub(super) fn topology(&self) -> &RecordedTopology {
+        &self.shared.topology
     }
 
-    /// Ends the connection for good and waits until it has ended.
+    /// Closes the connection permanently and waits for the task.
     pub(super) async fn close(&self) {
         self.shared.closing.cancel();
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         if let Some(task) = task {
-            // A task that was aborted or panicked has ended as well.
+            // An aborted or panicked task has stopped too.
             let _ = task.await;
         }
         self.shared.set_link(None);
         self.shared.set_state(ConnectionState::Closed, None);
     }
 
-    /// Begins to keep the connection, once; a link that is already there is kept from then on.
-    fn start(&self, link: Option<Arc<dyn Link>>) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Spawns the task, once. It supervises `link`, or connects first.
+    fn spawn(&self, link: Option<Arc<dyn Link>>) {
+        let mut task = self.task.lock();
         if task.is_some() || self.shared.closing.is_cancelled() {
             return;
         }
@@ -174,7 +171,7 @@ impl LinkKeeper {
             self.shared.connected(link);
         }
         let shared = Arc::clone(&self.shared);
-        *task = Some(AbortOnDropHandle::new(tokio::spawn(async move { shared.keep(link).await })));
+        *task = Some(AbortOnDropHandle::new(tokio::spawn(async move { shared.run(link).await })));
     }
 
     fn not_connected(&self) -> Error {
@@ -189,8 +186,8 @@ impl LinkKeeper {
     }
 }
 
-/// Whether an error of declaring a queue says nothing against the connection.
-fn concerns_the_queue(kind: ErrorKind) -> bool {
+/// Whether a failed declaration leaves the connection usable.
+fn is_queue_error(kind: ErrorKind) -> bool {
     matches!(
         kind,
         ErrorKind::Config
@@ -207,15 +204,15 @@ fn closed() -> Error {
 }
 
 impl Shared {
-    async fn keep(&self, first: Option<Arc<dyn Link>>) {
+    async fn run(&self, first: Option<Arc<dyn Link>>) {
         let mut next = first;
-        let mut pauses = Pauses::new();
+        let mut backoff = ReconnectBackoff::new();
         loop {
             let link = match next.take() {
                 Some(link) => link,
                 None => tokio::select! {
                     () = self.closing.cancelled() => return,
-                    link = self.dial_until_connected(&mut pauses) => link,
+                    link = self.dial_until_connected(&mut backoff) => link,
                 },
             };
             let since = Instant::now();
@@ -225,7 +222,7 @@ impl Shared {
                     link.close().await;
                     return;
                 }
-                reason = self.follow(&*link) => {
+                reason = self.wait_for_end(&*link) => {
                     link.distrust();
                     self.set_link(None);
                     tracing::warn!(
@@ -237,8 +234,8 @@ impl Shared {
                     self.set_state(ConnectionState::Recovering { attempt: 1, reason }, None);
                 }
             }
-            if since.elapsed() >= STABLE {
-                pauses = Pauses::new();
+            if since.elapsed() >= STABLE_AFTER {
+                backoff = ReconnectBackoff::new();
             }
         }
     }
@@ -249,12 +246,12 @@ impl Shared {
         self.startup.cancel();
     }
 
-    /// Changes the state, and announces that it has changed in the same order.
+    /// Sends the event under the state's lock, so that events keep the order of the changes.
     fn set_state(&self, new: ConnectionState, address: Option<&str>) {
         self.state.send_if_modified(|state| {
             let changed = *state != new;
             if changed {
-                self.announcer.announce(self.role, &new, address);
+                self.event_sender.send(self.role, &new, address);
                 *state = new;
             }
             changed
@@ -266,8 +263,8 @@ impl Shared {
         self.link.send_replace(link);
     }
 
-    /// Reports what the link does until it ends, and says why it did.
-    async fn follow(&self, link: &dyn Link) -> String {
+    /// Mirrors the link's state until it ends, and returns the reason.
+    async fn wait_for_end(&self, link: &dyn Link) -> String {
         let mut states = link.state();
         loop {
             let state = states.borrow_and_update().clone();
@@ -290,10 +287,10 @@ impl Shared {
         }
     }
 
-    async fn dial_until_connected(&self, pauses: &mut Pauses) -> Arc<dyn Link> {
+    async fn dial_until_connected(&self, backoff: &mut ReconnectBackoff) -> Arc<dyn Link> {
         let mut attempt = 1_u32;
-        let mut pause = pauses.after_loss();
-        let mut said = String::new();
+        let mut pause = backoff.after_loss();
+        let mut last_reason = String::new();
         loop {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
@@ -308,7 +305,7 @@ impl Shared {
                 }
                 Err(error) => {
                     let reason = error.to_string();
-                    if reason == said {
+                    if reason == last_reason {
                         tracing::debug!(
                             connection = %self.options.connection_name, attempt, %error,
                             "connection attempt failed again; retrying"
@@ -318,9 +315,9 @@ impl Shared {
                             connection = %self.options.connection_name, attempt, %error,
                             "connection attempt failed; retrying"
                         );
-                        said.clone_from(&reason);
+                        last_reason.clone_from(&reason);
                     }
-                    pause = pauses.after(&error);
+                    pause = backoff.after_failure(&error);
                     attempt = attempt.saturating_add(1);
                     self.set_state(ConnectionState::Recovering { attempt, reason }, None);
                     if !error.is_transient() {
@@ -331,24 +328,23 @@ impl Shared {
         }
     }
 
-    /// A new link on which the connection's own queues exist again.
+    /// Connects and redeclares the exclusive queues.
     async fn dial(&self) -> Result<Arc<dyn Link>> {
         let link = self.transport.dial(self.options.clone()).await?;
-        let restored = self.restore_all(&*link).await;
+        let restored = self.restore_exclusive_queues(&*link).await;
         if restored.is_err() {
-            // A node that takes logins and can do no more.
+            // The node accepts connections but cannot serve them.
             link.distrust();
         }
         restored.map(|()| link)
     }
 
-    async fn restore_all(&self, link: &dyn Link) -> Result<()> {
-        for name in &self.owned.of_the_connection() {
-            match self.owned.restore(link, name).await {
-                // One queue must not keep every consumer away. Its own consumer tries again: the
-                // broker may not have seen the end of the last connection yet, whose queue it was, or
-                // have no room for another queue.
-                Err(error) if concerns_the_queue(error.kind()) => {
+    async fn restore_exclusive_queues(&self, link: &dyn Link) -> Result<()> {
+        for name in &self.topology.exclusive_queues() {
+            match self.topology.restore(link, name).await {
+                // One queue must not keep all consumers down, so its own consumer retries. The
+                // broker may still hold it for the old connection, or be at its queue limit.
+                Err(error) if is_queue_error(error.kind()) => {
                     tracing::error!(
                         connection = %self.options.connection_name, %error,
                         "failed to redeclare an exclusive queue after reconnecting"

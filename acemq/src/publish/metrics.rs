@@ -1,4 +1,4 @@
-//! What metrics and traces are told about one publish.
+//! The metrics and span of one publish.
 
 use tokio::time::Instant;
 
@@ -7,15 +7,15 @@ use crate::{
     telemetry::{MessageSpan, PublishMeter, PublishOutcome},
 };
 
-/// Reports one publish when it ends, also one that its caller gave up.
-pub(super) struct Report {
+/// Records the publish on drop, so that a cancelled one counts as failed.
+pub(super) struct PublishMetrics {
     started: Instant,
     pub(super) meter: PublishMeter,
     pub(super) span: MessageSpan,
     outcome: PublishOutcome,
 }
 
-impl Report {
+impl PublishMetrics {
     pub(super) fn new(meter: PublishMeter) -> Self {
         Self {
             started: Instant::now(),
@@ -39,7 +39,7 @@ impl Report {
     }
 }
 
-impl Drop for Report {
+impl Drop for PublishMetrics {
     fn drop(&mut self) {
         self.meter.record(self.outcome, self.started.elapsed());
     }
