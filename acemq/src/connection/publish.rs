@@ -13,7 +13,7 @@ use tokio::{
 use super::Client;
 use crate::{
     error::{Error, ErrorKind, Result},
-    transport::{Link, LinkState, Outgoing, Publish, PublishAnswer, PublishFailure, stall},
+    transport::{ConfirmSender, Link, LinkState, Outgoing, Publish, PublishFailure, stall},
 };
 
 impl Client {
@@ -68,7 +68,7 @@ impl Client {
             deadline = Instant::now() + self.options().confirm_timeout;
         }
         let (sender, confirm) = oneshot::channel();
-        let answer = PublishAnswer { sender, permit: Some(permit) };
+        let answer = ConfirmSender { sender, permit: Some(permit) };
         link.publish(Publish::new(Arc::clone(&message), answer));
         Ok(InFlight { client: self.clone(), message, link, confirm, deadline, blocked })
     }

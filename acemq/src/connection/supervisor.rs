@@ -223,7 +223,7 @@ impl Shared {
                     return;
                 }
                 reason = self.wait_for_end(&*link) => {
-                    link.distrust();
+                    link.try_next_node();
                     self.set_link(None);
                     tracing::warn!(
                         connection = %self.options.connection_name, address = link.address(),
@@ -334,7 +334,7 @@ impl Shared {
         let restored = self.restore_exclusive_queues(&*link).await;
         if restored.is_err() {
             // The node accepts connections but cannot serve them.
-            link.distrust();
+            link.try_next_node();
         }
         restored.map(|()| link)
     }

@@ -260,7 +260,7 @@ pub(super) struct InFlight<'a>(&'a HandlerContext);
 impl<'a> InFlight<'a> {
     pub(super) fn new(cx: &'a HandlerContext) -> Self {
         count(&cx.counters.in_flight);
-        cx.meter.taken();
+        cx.meter.in_flight_inc();
         Self(cx)
     }
 }
@@ -268,6 +268,6 @@ impl<'a> InFlight<'a> {
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.0.counters.in_flight.fetch_sub(1, Ordering::Relaxed);
-        self.0.meter.let_go();
+        self.0.meter.in_flight_dec();
     }
 }

@@ -80,7 +80,7 @@ impl Drop for Outage<'_> {
             return;
         }
         let cx = self.cx;
-        cx.meter.waits_no_more();
+        cx.meter.store_wait_ended();
         let ended = cx.state.send_if_modified(|state| {
             cx.counters.waiting_for_store.fetch_sub(1, Ordering::Relaxed);
             let is_last = cx.store_waiters.fetch_sub(1, Ordering::Relaxed) == 1;

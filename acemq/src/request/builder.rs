@@ -1,4 +1,4 @@
-//! How a requester is set up and started.
+//! The requester builder.
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 

@@ -25,6 +25,7 @@
 //! ```
 
 mod builder;
+mod pending;
 mod replies;
 mod reply;
 mod requester;
@@ -33,7 +34,6 @@ mod responder;
 mod send;
 #[cfg(test)]
 mod tests;
-mod waiting;
 
 pub use self::{
     builder::RequesterBuilder,

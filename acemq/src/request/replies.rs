@@ -1,17 +1,16 @@
-//! The reply queue: making it, reading it, and making it again.
+//! Declares, consumes and recovers the reply queue.
 //!
-//! It belongs to the consuming connection and goes with it, so nothing is left of a requester that
-//! died. A queue that was deleted, or lost with its connection, is made again under the same name:
-//! a reply that is still on its way finds it. Only where the broker has not seen the end of the old
-//! connection, and holds the queue for it, does another name help.
+//! The queue is exclusive to the consuming connection, so a crashed requester leaves nothing
+//! behind. It is redeclared under the same name, so that replies in transit still arrive. It gets a
+//! new name only if the broker still holds it for the old connection.
 //!
-//! With direct reply-to there is no queue: replies come on the publishing channel, and only to what
-//! was asked on that very channel.
+//! With direct reply-to there is no queue. Replies arrive on the publishing channel, and only for
+//! requests that were published on it.
 
 use std::{
     future::poll_fn,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -20,7 +19,7 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-use super::{RequesterCounters, waiting::Waiting};
+use super::{RequesterCounters, pending::PendingRequests};
 use crate::{
     connection::Client,
     envelope::{Headers, Usual},
@@ -30,28 +29,27 @@ use crate::{
         ConsumeChannel, ConsumeEvent, DIRECT_REPLY_TO, Delivery, Link, QueueSpec, ReplyStream,
         Settler, Subscription,
     },
-    util::{BoxFuture, counted},
+    util::{BoxFuture, counted, sync::Mutex},
 };
 
-/// The pauses between attempts at reading replies again: doubling between these, with jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Replies that the broker hands over before the first is acknowledged, which each is at once.
+/// Replies are acknowledged on arrival.
 const PREFETCH: u16 = 100;
 
-/// Where replies go.
+/// The reply address.
 #[derive(Clone, Debug)]
 pub(super) enum Address {
-    /// To this queue, which is read. The number counts how often it had to be made again: replies
-    /// may have gone with the one before.
+    /// The queue is being consumed. `losses` counts its predecessors, which may have taken replies
+    /// with them.
     Queue {
         name: Arc<str>,
         losses: u64,
         /// Closes before the reading task notices the loss.
         channel: Arc<dyn Settler>,
     },
-    /// Nowhere for the moment.
+    /// Recovering.
     Lost {
         reason: String,
     },
@@ -61,9 +59,9 @@ pub(super) enum Address {
 pub(super) struct Replies {
     pub(super) client: Client,
     pub(super) timeout: Duration,
-    pub(super) waiting: Arc<Waiting>,
+    pub(super) pending: Arc<PendingRequests>,
     pub(super) counters: Counters,
-    /// Whether replies come without a queue.
+    /// Whether direct reply-to is used.
     pub(super) direct: bool,
     /// Whether requests carry their deadline.
     pub(super) sends_deadlines: bool,
@@ -73,7 +71,7 @@ pub(super) struct Replies {
     pub(super) lifecycle: Lifecycle,
 }
 
-/// What replies come out of.
+/// The subscription that yields replies.
 pub(super) enum Source {
     Queue(Box<dyn ConsumeChannel>),
     Direct(Box<dyn ReplyStream>),
@@ -96,7 +94,7 @@ impl Source {
 
     async fn close(self) {
         match self {
-            // Nobody waits for a reply any more, so a lost ack has no effect.
+            // No request is pending, so a lost ack has no effect.
             Self::Queue(channel) => drop(channel.close().await),
             Self::Direct(replies) => drop(replies),
         }
@@ -116,14 +114,14 @@ impl Replies {
         if timeout.is_zero() {
             return Err(Error::new(
                 ErrorKind::Config,
-                "start a requester: the timeout must be greater than zero",
+                "cannot start a requester: the timeout must be greater than zero",
             ));
         }
         let lost = Address::Lost { reason: "not yet subscribed".to_owned() };
         Ok(Self {
             client,
             timeout,
-            waiting: Arc::default(),
+            pending: Arc::default(),
             counters: Counters::default(),
             address: watch::Sender::new(lost),
             name: Mutex::new(if direct { DIRECT_REPLY_TO.into() } else { new_name() }),
@@ -140,14 +138,13 @@ impl Replies {
         // After the deadline, the reply queue is deleted with its connection.
         let task = async move { replies.lifecycle.until_deadline(replies.run(source)).await };
         self.lifecycle.spawn(task, move || {
-            ended.waiting.close();
+            ended.pending.close();
             ended.address.send_replace(Address::Closed);
         });
     }
 
-    /// The reply queue's name.
     pub(super) fn queue(&self) -> Arc<str> {
-        Arc::clone(&self.name.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.name.lock())
     }
 
     pub(super) fn read_counters(&self) -> RequesterCounters {
@@ -157,17 +154,16 @@ impl Replies {
             timed_out: read(&self.counters.timed_out),
             failed: read(&self.counters.failed),
             unmatched: read(&self.counters.unmatched),
-            in_flight: self.waiting.len() as u64,
+            in_flight: self.pending.len() as u64,
         }
     }
 
-    /// How often the reply queue was lost so far.
     pub(super) fn losses(&self) -> u64 {
         self.losses.load(Ordering::Relaxed)
     }
 
-    /// Where replies to a request go that is sent now; waits while there is no such place. `None`
-    /// once the requester is closed.
+    /// Waits for a usable reply address, and returns it with the number of losses. `None` once the
+    /// requester is closed.
     pub(super) async fn address(&self) -> Option<(Arc<str>, u64)> {
         let mut address = self.address.subscribe();
         let is_known = |address: &Address| match address {
@@ -181,8 +177,7 @@ impl Replies {
         }
     }
 
-    /// Why there is no place for replies.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn unavailable_reason(&self) -> Option<String> {
         match &*self.address.borrow() {
             Address::Lost { reason } => Some(reason.clone()),
             Address::Queue { .. } | Address::Closed => None,
@@ -191,10 +186,10 @@ impl Replies {
 
     pub(super) fn closed(&self, what: &str) -> Error {
         let who = if self.client.is_closed() { "client" } else { "requester" };
-        Error::new(ErrorKind::Closed, format!("{what}: the {who} is closed"))
+        Error::new(ErrorKind::Closed, format!("cannot {what}: the {who} is closed"))
     }
 
-    /// Makes the place that replies come to, and begins to read it.
+    /// Declares the reply queue and subscribes, or starts direct reply-to.
     pub(super) async fn subscribe(&self) -> Result<Source> {
         let source = if self.direct {
             let link = self.client.publishing_link().await?;
@@ -212,12 +207,12 @@ impl Replies {
         let mut name = self.queue();
         match declare(&*link, &name).await {
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Refused) => {
-                // The broker holds it for a connection whose end it has not seen. What is to go
-                // there is not for us any more.
+                // The broker still holds the queue for the old connection, so replies to it are
+                // lost.
                 tracing::warn!(queue = %name, %error, "cannot declare the reply queue; using a new name");
                 name = new_name();
-                *self.name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&name);
-                self.waiting.abandon();
+                *self.name.lock() = Arc::clone(&name);
+                self.pending.abandon();
                 declare(&*link, &name).await?;
             }
             declared => declared?,
@@ -238,7 +233,7 @@ impl Replies {
                 Some(source) => source,
                 None => tokio::select! {
                     () = self.lifecycle.closing.cancelled() => return,
-                    source = self.subscribe_again() => source,
+                    source = self.resubscribe() => source,
                 },
             };
             let reason = tokio::select! {
@@ -251,14 +246,14 @@ impl Replies {
             self.losses.fetch_add(1, Ordering::Relaxed);
             self.set_address(Address::Lost { reason });
             if self.direct {
-                self.waiting.abandon();
+                self.pending.abandon();
             }
         }
     }
 
-    async fn subscribe_again(&self) -> Source {
+    async fn resubscribe(&self) -> Source {
         let _recovering = self.client.recovering();
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             match self.subscribe().await {
                 Ok(source) => {
@@ -274,14 +269,14 @@ impl Replies {
         }
     }
 
-    /// Gives replies to those who wait for them, until there are no more; says why.
+    /// Dispatches replies until the subscription ends, and returns the reason.
     async fn read(&self, source: &mut Source) -> String {
         let settler = source.settler();
         loop {
             match poll_fn(|context| source.poll_next(context)).await {
                 ConsumeEvent::Delivery(reply) => {
                     let tag = reply.tag;
-                    self.give(*reply);
+                    self.dispatch_reply(*reply);
                     settler.ack(tag);
                 }
                 ConsumeEvent::Ended(end) => return end.to_string(),
@@ -289,12 +284,12 @@ impl Replies {
         }
     }
 
-    fn give(&self, reply: Delivery) {
+    fn dispatch_reply(&self, reply: Delivery) {
         let header = reply.properties.headers.text(Usual::Correlation);
         // Plain responders set only the property, and the other AceMQ libraries only the header.
-        let property = reply.properties.correlation_id().filter(|id| self.waiting.contains(id));
+        let property = reply.properties.correlation_id().filter(|id| self.pending.contains(id));
         let correlation_id = property.map(Into::into).or(header).unwrap_or_default();
-        if !self.waiting.answer(&correlation_id, reply) {
+        if !self.pending.answer(&correlation_id, reply) {
             self.counters.unmatched.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(
                 correlation_id = &*correlation_id,
@@ -303,7 +298,7 @@ impl Replies {
         }
     }
 
-    /// Changes the address, unless it is closed for good.
+    /// `Closed` is final.
     fn set_address(&self, new: Address) {
         self.address.send_if_modified(|address| {
             let open = !matches!(address, Address::Closed);
@@ -318,7 +313,7 @@ impl Replies {
 impl Component for Replies {
     fn shutdown(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            self.waiting.close();
+            self.pending.close();
             self.lifecycle.shutdown(deadline).await;
             Ok(())
         })
@@ -339,8 +334,8 @@ impl Component for Replies {
     }
 
     fn in_flight(&self) -> Option<String> {
-        let waiting = self.waiting.len();
-        (waiting > 0).then(|| counted(waiting, "request"))
+        let pending = self.pending.len();
+        (pending > 0).then(|| counted(pending, "request"))
     }
 }
 

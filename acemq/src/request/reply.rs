@@ -37,8 +37,8 @@ const UNDELIVERED: &str = "its reply reached no queue: ";
 /// How far a responder's clock may be ahead of the requester's without skipping a live request.
 const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// A snapshot from [`Responder::counters`](super::Responder::counters). The [`consumer`](super::Responder::consumer) counts how the
 /// requests were settled.
@@ -93,7 +93,7 @@ impl<F, D> Replying<F, D> {
     async fn send(&self, job: &Job<'_>, mut reply: Arc<Outgoing>) -> Verdict {
         // Counted first, because the requester may read the counters as soon as it has the reply.
         let counted = Counted::new(&self.counters.answered);
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let error = match publish(&job.cx.client, &mut reply).await {
                 Ok(()) => {
@@ -249,7 +249,7 @@ fn error_body(request: &Received, reason: &str) -> Bytes {
     }
 }
 
-/// One attempt at sending a reply, in a span of its own.
+/// One attempt at sending a reply, with a span.
 async fn publish(client: &Client, reply: &mut Arc<Outgoing>) -> Result<()> {
     let mut span = MessageSpan::send(Operation::Publish, client.server(), Arc::make_mut(reply));
     let published = client.publish(Arc::clone(reply)).await;
@@ -267,7 +267,7 @@ fn reply(client: &Client, received: &Received, content_type: &str, body: Bytes) 
     let address = request.reply_to().unwrap_or_default();
     let id = envelope.id.clone();
     let headers = envelope::into_headers(envelope);
-    // The broker returns every mandatory message to such an address, also one that it delivers.
+    // The broker returns every mandatory direct reply, even one that it delivers.
     let mandatory = !address.starts_with(DIRECT_REPLY_TO);
     let target = ("".into(), address.into());
     let mut reply = Outgoing::new(target, id, content_type.into(), headers, body);

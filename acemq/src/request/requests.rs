@@ -1,4 +1,4 @@
-//! Requests of one type to one place.
+//! A typed sender of requests.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! One request on its way, and the wait for its reply.
+//! Sending one request and waiting for its reply.
 
 use std::{
     fmt,
@@ -13,8 +13,8 @@ use tracing::Instrument as _;
 
 use super::{
     Requester,
+    pending::{Abandoned, Refused, Slot},
     replies::Replies,
-    waiting::{Abandoned, Refused, Slot},
 };
 use crate::{
     connection::Patience,
@@ -27,10 +27,10 @@ use crate::{
     util::{BoxFuture, clock::epoch_millis},
 };
 
-/// As good as no timeout, and unlike `Duration::MAX` it can be added to the clock.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// Effectively unlimited but, unlike `Duration::MAX`, safe to add to a time.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Reads a reply's payload.
+/// Decodes a reply's payload.
 pub(super) type Decoder<A> = Box<dyn FnOnce(Arc<Received>) -> BoxFuture<'static, Result<A>> + Send>;
 
 /// A request builder, returned by [`Requests::request`](super::Requests::request). Await it to send
@@ -52,12 +52,12 @@ impl<'a, A> SendRequest<'a, A> {
         decode: Decoder<A>,
     ) -> Self {
         let replies = requester.replies();
-        Self { timeout: replies.timeout.min(LONGEST), replies, meter, message, decode }
+        Self { timeout: replies.timeout.min(MAX_TIMEOUT), replies, meter, message, decode }
     }
 
     /// Sets the timeout, including publishing. Default: the requester's timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout.min(LONGEST);
+        self.timeout = timeout.min(MAX_TIMEOUT);
         self
     }
 
@@ -121,30 +121,30 @@ impl<'a, A> SendRequest<'a, A> {
     /// Same as awaiting the request.
     pub async fn message(self) -> Result<Message<A>> {
         let Self { replies, meter, message, decode, timeout } = self;
-        let mut report = Report::new(replies, meter);
+        let mut metrics = RequestMetrics::new(replies, meter);
         let mut span = message.request_span();
         let mut progress = Progress::default();
         let deadline =
             replies.sends_deadlines.then(|| replies.client.clock().time_of_day() + timeout);
-        let answered = ask(replies, message, deadline, &mut progress);
+        let answered = send_and_wait(replies, message, deadline, &mut progress);
         let answered = async {
             let (what, reply) = answered.await?;
             span.link_to(reply.properties.headers.others());
             read(replies, (what, reply), decode).await
         };
         let answered = answered.instrument(span.span().clone());
-        let result = match timeout_at(report.started + timeout, answered).await {
+        let result = match timeout_at(metrics.started + timeout, answered).await {
             Ok(Ok(reply)) => {
-                report.outcome = RequestOutcome::Answered;
+                metrics.outcome = RequestOutcome::Answered;
                 Ok(reply)
             }
             Ok(Err(error)) => Err(error),
             Err(_elapsed) => {
-                report.outcome = RequestOutcome::TimedOut;
+                metrics.outcome = RequestOutcome::TimedOut;
                 Err(timed_out(replies, timeout, &progress))
             }
         };
-        span.end(report.outcome, result.as_ref().err().map(Cause::Error));
+        span.end(metrics.outcome, result.as_ref().err().map(Cause::Error));
         result
     }
 
@@ -158,17 +158,16 @@ impl<'a, A> SendRequest<'a, A> {
     }
 }
 
-/// How far a request has come.
+/// The state that a timeout error reports.
 #[derive(Default)]
 struct Progress {
-    /// The message in an error's words, once it is made.
+    /// The request's description, once it is encoded.
     what: Option<String>,
-    /// How often the reply queue had been lost when the request was handed over.
-    handed_over: Option<u64>,
+    /// Set once the request is queued for writing: the number of reply queue losses before that.
+    losses_at_publish: Option<u64>,
 }
 
-/// Sends a request and waits for its reply.
-async fn ask(
+async fn send_and_wait(
     replies: &Arc<Replies>,
     message: SendMessage<'_>,
     deadline: Option<SystemTime>,
@@ -179,12 +178,12 @@ async fn ask(
     };
     let mut prepared = message.reply_to(&*address).confirmed_and_routed().prepare().await?;
     if replies.direct {
-        // The broker makes an address of the property, and of nothing else.
+        // The broker rewrites only the property, and a responder would prefer the header.
         prepared = prepared.without_header(REPLY_TO);
     }
     let what = describe(prepared.message());
     progress.what = Some(what.clone());
-    // As it stands on the wire, whatever an interceptor has made of it.
+    // Read from the message, because an interceptor may have changed it.
     let correlation_id = prepared.message().properties.headers.text(Usual::Correlation);
     let correlation_id = correlation_id.unwrap_or_default();
     let prepared = prepared.change(|request| {
@@ -195,22 +194,22 @@ async fn ask(
         }
         Ok(())
     })?;
-    let mut slot = match replies.waiting.add(&correlation_id) {
+    let mut slot = match replies.pending.add(&correlation_id) {
         Ok(slot) => slot,
-        Err(Refused::Closed) => return Err(replies.closed(&what)),
-        Err(Refused::Taken) => {
+        Err(Refused::Closed) => return Err(replies.closed(&format!("send {what}"))),
+        Err(Refused::DuplicateId) => {
             let why = "a request with this correlation id is already pending; use a unique id";
-            return Err(Error::new(ErrorKind::Conflict, format!("{what}: {why}")));
+            return Err(Error::new(ErrorKind::Conflict, format!("{what} failed: {why}")));
         }
     };
-    // Whatever is lost from here on is told to those that wait.
+    // The request is registered now, so only an earlier loss can have been missed.
     if *replies.queue() != *address || replies.direct && replies.losses() != losses {
         let why = "the reply address was lost; the request was not sent";
-        return Err(Error::new(ErrorKind::Lost, format!("{what}: {why}")));
+        return Err(Error::new(ErrorKind::Lost, format!("{what} failed: {why}")));
     }
-    let handed_over = prepared.hand_over(&mut Patience::user()).await?;
-    progress.handed_over = Some(losses);
-    let delivery = match handed_over.finish_or(reply(&mut slot, replies, &what)).await? {
+    let pending = prepared.hand_over(&mut Patience::user()).await?;
+    progress.losses_at_publish = Some(losses);
+    let delivery = match pending.finish_or(reply(&mut slot, replies, &what)).await? {
         Some(delivery) => delivery,
         None => reply(&mut slot, replies, &what).await?,
     };
@@ -221,23 +220,22 @@ async fn reply(slot: &mut Slot, replies: &Replies, what: &str) -> Result<Deliver
     slot.answered().await.map_err(|abandoned| no_reply(replies, what, abandoned))
 }
 
-/// The error of a request that nobody will answer any more.
 fn no_reply(replies: &Replies, what: &str, abandoned: Abandoned) -> Error {
     let why = match abandoned {
         Abandoned::Closed => {
-            let text = format!("{}; {UNKNOWN}", replies.closed(what));
+            let text = format!("{}; {UNKNOWN}", replies.closed(&format!("complete {what}")));
             return Error::new(ErrorKind::Closed, text).maybe_published(true);
         }
         Abandoned::Lost if replies.direct => "the direct reply-to channel was lost",
         Abandoned::Lost => "the reply queue was lost with its connection and replaced",
     };
-    Error::new(ErrorKind::Lost, format!("{what}: {why}; {UNKNOWN}")).maybe_published(true)
+    Error::new(ErrorKind::Lost, format!("{what} failed: {why}; {UNKNOWN}")).maybe_published(true)
 }
 
-/// What is not known of a request that has no reply.
+/// The outcome of a request without a reply.
 const UNKNOWN: &str = "the request may be queued, in progress or completed";
 
-/// Reads a reply: the responder's failure, or its payload.
+/// Returns the responder's error or the decoded payload.
 async fn read<A>(
     replies: &Replies,
     (what, reply): (String, Delivery),
@@ -253,31 +251,32 @@ async fn read<A>(
     match decode(Arc::clone(&received)).await {
         Ok(payload) => Ok(Message::new(payload, received)),
         Err(error) => {
-            let text = format!("{what}: cannot decode the reply: {error}");
+            let text = format!("{what} failed: cannot decode the reply: {error}");
             Err(Error::new(error.kind(), text).with_quoted_source(error))
         }
     }
 }
 
 fn timed_out(replies: &Replies, timeout: Duration, progress: &Progress) -> Error {
-    let what = progress.what.as_deref().unwrap_or("send a request");
-    let text = match progress.handed_over {
+    let what = progress.what.as_deref().unwrap_or("a request");
+    let text = match progress.losses_at_publish {
         Some(losses) if losses != replies.losses() => format!(
-            "{what}: no reply within {timeout:?}; the reply queue was lost meanwhile, possibly \
+            "{what} failed: no reply within {timeout:?}; the reply queue was lost meanwhile, possibly \
              with the reply; {UNKNOWN}"
         ),
-        Some(_) => format!("{what}: no reply within {timeout:?}; {UNKNOWN}"),
-        None => match replies.trouble() {
+        Some(_) => format!("{what} failed: no reply within {timeout:?}; {UNKNOWN}"),
+        None => match replies.unavailable_reason() {
             Some(reason) => format!(
-                "{what}: there was no reply queue for {timeout:?} ({reason}); it was not sent"
+                "{what} failed: there was no reply queue for {timeout:?} ({reason}); it was not sent"
             ),
-            None => format!("{what}: publishing timed out after {timeout:?}; it was not sent"),
+            None => {
+                format!("{what} failed: publishing timed out after {timeout:?}; it was not sent")
+            }
         },
     };
-    Error::new(ErrorKind::Timeout, text).maybe_published(progress.handed_over.is_some())
+    Error::new(ErrorKind::Timeout, text).maybe_published(progress.losses_at_publish.is_some())
 }
 
-/// The request in an error's words.
 fn describe(message: &Outgoing) -> String {
     format!(
         "request {} to exchange \"{}\" with key \"{}\"",
@@ -287,21 +286,21 @@ fn describe(message: &Outgoing) -> String {
     )
 }
 
-/// Reports one request when it ends, also one that its caller gave up.
-struct Report<'a> {
+/// Records the request on drop, so that a cancelled one counts as failed.
+struct RequestMetrics<'a> {
     replies: &'a Replies,
     meter: &'a RequestMeter,
     started: Instant,
     outcome: RequestOutcome,
 }
 
-impl<'a> Report<'a> {
+impl<'a> RequestMetrics<'a> {
     fn new(replies: &'a Replies, meter: &'a RequestMeter) -> Self {
         Self { replies, meter, started: Instant::now(), outcome: RequestOutcome::Failed }
     }
 }
 
-impl Drop for Report<'_> {
+impl Drop for RequestMetrics<'_> {
     fn drop(&mut self) {
         let counters = &self.replies.counters;
         let counter = match self.outcome {

@@ -20,8 +20,8 @@ use crate::{
     util::BoxFuture,
 };
 
-/// Four times the family's: each message waits here for a confirm that may take tens of milliseconds
-/// on a busy broker, and 50 of them at once are then some 2,000 a second. It is not on the wire.
+/// Each message waits for a confirm, which can take tens of milliseconds on a busy broker. The
+/// other AceMQ libraries use 50, which would allow only about 2,000 messages a second.
 const DEFAULT_PREFETCH: u16 = 200;
 
 /// Configures a scheduler and starts it when awaited. Created by [`Client::scheduler`].

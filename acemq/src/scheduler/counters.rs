@@ -26,7 +26,7 @@ pub struct SchedulerCounters {
     pub rejected: u64,
 }
 
-/// Counts for the program and for its metrics.
+/// Feeds both the public counters and the metrics.
 #[derive(Debug)]
 pub(super) struct Counters {
     scheduled: AtomicU64,
@@ -62,7 +62,7 @@ impl Counters {
         self.count(&self.scheduled, ScheduleOutcome::Scheduled);
     }
 
-    /// A message was delivered, that late.
+    /// `late` is the time since the message was due.
     pub(super) fn delivered(&self, late: Duration) {
         self.count(&self.delivered, ScheduleOutcome::Delivered);
         self.meter.late(late);

@@ -1,4 +1,4 @@
-//! What must hold of a scheduled message, whoever wrote it.
+//! Invariants of a scheduled message from any producer.
 #![expect(clippy::expect_used, reason = "a panic is how a fuzzer is told")]
 
 use std::time::UNIX_EPOCH;
@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use super::scheduled::Scheduled;
 use crate::{handler::Received, transport::check_texts};
 
-/// What is accepted can be delivered, and is not a scheduled message any more then.
+/// A message that parses can be delivered, and its delivery has no scheduling headers.
 pub(crate) fn deliver(received: &Received) {
     let Ok(scheduled) = Scheduled::read(&received.properties.headers) else { return };
     let delivery = scheduled.delivery(received, UNIX_EPOCH);

@@ -15,13 +15,13 @@ use crate::{
 /// The exchange of all scheduled messages.
 pub(super) const EXCHANGE: &str = "acemq.schedule";
 
-/// Where a message comes out of the ladder, to be looked at.
+/// The queue to which every delay queue dead-letters.
 pub(super) const DUE: &str = "acemq.schedule.due";
 
 /// A remainder this short is slept, since another hop would make the message a second late.
-pub(super) const SLEPT: Duration = Duration::from_millis(5);
+pub(super) const MAX_SLEEP: Duration = Duration::from_millis(5);
 
-/// A queue, and how long a message stays in it.
+/// A delay queue and its TTL.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Rung {
     pub(super) queue: &'static str,
@@ -32,7 +32,7 @@ const fn rung(queue: &'static str, seconds: u64) -> Rung {
     Rung { queue, wait: Duration::from_secs(seconds) }
 }
 
-/// Waiting queues that all lead to [`DUE`].
+/// Delay queues that dead-letter to [`DUE`].
 #[derive(Debug)]
 pub(super) struct Ladder {
     /// The longest first.
@@ -40,7 +40,7 @@ pub(super) struct Ladder {
     pub(super) is_quorum: bool,
 }
 
-/// The ladder as every library of the family declares it, argument for argument.
+/// The queues of the other AceMQ libraries, with identical arguments.
 pub(super) static CLASSIC: Ladder = Ladder {
     rungs: [
         rung("acemq.schedule.1h", 3_600),
@@ -52,7 +52,7 @@ pub(super) static CLASSIC: Ladder = Ladder {
     is_quorum: false,
 };
 
-/// A ladder of ours, which keeps a message until [`DUE`] has confirmed it.
+/// Quorum queues with at-least-once dead-lettering.
 pub(super) static QUORUM: Ladder = Ladder {
     rungs: [
         rung("acemq.schedule.quorum.1h", 3_600),
@@ -65,18 +65,17 @@ pub(super) static QUORUM: Ladder = Ladder {
 };
 
 impl Ladder {
-    /// Where a message waits that is due and could not be delivered.
-    pub(super) fn again(&self) -> &Rung {
+    /// The delay queue for a message whose delivery failed.
+    pub(super) fn retry_rung(&self) -> &Rung {
         let [.., ten_seconds, _] = &self.rungs;
         ten_seconds
     }
 
-    /// Where a message waits next that is due at that time, both in milliseconds since 1970: in the
-    /// longest queue that does not make it late, or else the shortest. `None` means that it is
-    /// delivered after [`sleep_until`].
+    /// The next delay queue: the longest that does not make the message late, or else the shortest.
+    /// `None` means delivery after [`sleep_until`]. Both times are Unix milliseconds.
     pub(super) fn next(&self, due: i64, now: i64) -> Option<&Rung> {
         let remaining = u64::try_from(due.saturating_sub(now)).map(Duration::from_millis).ok()?;
-        let shortest = self.rungs.last().filter(|_| remaining > SLEPT);
+        let shortest = self.rungs.last().filter(|_| remaining > MAX_SLEEP);
         self.rungs.iter().find(|rung| rung.wait <= remaining).or(shortest)
     }
 
@@ -103,6 +102,6 @@ pub(super) async fn sleep_until(due: i64, clock: Clock) {
     if let Some(due) = from_epoch_millis(due)
         && let Ok(remaining) = due.duration_since(clock.time_of_day())
     {
-        tokio::time::sleep(remaining.min(SLEPT)).await;
+        tokio::time::sleep(remaining.min(MAX_SLEEP)).await;
     }
 }

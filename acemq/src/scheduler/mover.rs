@@ -22,11 +22,10 @@ use crate::{
     util::{BoxFuture, clock::epoch_millis},
 };
 
-/// The pauses between attempts while the broker takes nothing.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Moves what is in the queue `acemq.schedule.due`.
+/// The consumer of `acemq.schedule.due`.
 pub(super) struct DueMover {
     pub(super) client: Client,
     pub(super) counters: Arc<Counters>,
@@ -80,7 +79,8 @@ impl DueMover {
         }
     }
 
-    /// Delivers a message. What arrives nowhere waits where it holds nothing up, and is tried again.
+    /// Delivers a due message. An undeliverable one is retried through a delay queue, so that it
+    /// does not block others.
     async fn deliver(
         &self,
         scheduled: &Scheduled<'_>,
@@ -100,7 +100,7 @@ impl DueMover {
             Err(error) if error.kind() == ErrorKind::TooLarge => {
                 return Ok(Verdict::Invalid(format!("it cannot be delivered: {error}")));
             }
-            Err(error) if is_away(&error) => return Err(error),
+            Err(error) if is_outage(&error) => return Err(error),
             Err(error) => error,
         };
         self.counters.undelivered();
@@ -112,7 +112,7 @@ impl DueMover {
             %error,
             "a due scheduled message could not be delivered; retrying every ten seconds"
         );
-        self.hop(received, self.ladder.again(), job).await
+        self.hop(received, self.ladder.retry_rung(), job).await
     }
 
     fn overdue(&self, scheduled: &Scheduled<'_>) -> Duration {
@@ -126,7 +126,7 @@ impl DueMover {
             Ok(scheduled) => scheduled,
             Err(why) => return Verdict::Invalid(format!("it is no scheduled message: {why}")),
         };
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let now = epoch_millis(self.client.clock().time_of_day());
             let moved = match self.ladder.next(scheduled.due, now) {
@@ -140,8 +140,7 @@ impl DueMover {
                     "failed to forward a scheduled message; retrying"
                 ),
             }
-            // No queue counts how often it is taken, and still it is not handed back: whatever is
-            // wrong is wrong for all of them.
+            // The failure affects all messages, so requeueing this one would not help.
             if !job.cx.sleep(backoff.next_pause()).await || !job.source.is_open() {
                 return Verdict::Returned;
             }
@@ -166,13 +165,13 @@ async fn publish(job: &Job<'_>, copy: Outgoing) -> Option<Result<()>> {
     lifecycle.abort.run_until_cancelled(in_flight.confirmed()).await
 }
 
-/// Whether the ladder is not as it was declared.
+/// Whether a delay queue, its binding or the exchange is missing.
 pub(super) fn is_missing(error: ErrorKind) -> bool {
     matches!(error, ErrorKind::NotFound | ErrorKind::Unroutable)
 }
 
-/// Whether nothing gets through to the broker, so that it says nothing about this message.
-fn is_away(error: &Error) -> bool {
+/// Whether the broker is unavailable, so that the message is not at fault.
+fn is_outage(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Authentication
         | ErrorKind::Blocked
@@ -181,7 +180,7 @@ fn is_away(error: &Error) -> bool {
         | ErrorKind::LimitReached
         | ErrorKind::Lost
         | ErrorKind::Tls => true,
-        // Unlike a confirm that does not come.
+        // A missing confirm may be due to the destination queue.
         ErrorKind::Timeout => !error.may_have_been_published(),
         _ => false,
     }

@@ -12,47 +12,46 @@ use crate::{
 
 use super::ladder::{EXCHANGE, Rung};
 
-/// Headers that begin so belong to schedulers.
+/// The prefix of the scheduling headers.
 pub(super) const PREFIX: &str = "x-schedule-";
 
 const TO_EXCHANGE: &str = "x-schedule-exchange";
 const TO_ROUTING_KEY: &str = "x-schedule-routing-key";
 const DUE_AT: &str = "x-schedule-due-at";
 const CONTENT_TYPE: &str = "x-schedule-content-type";
-/// Ours: the type that the message has once it is delivered.
+/// The message type after delivery. The other AceMQ libraries do not write it.
 const MESSAGE_TYPE: &str = "x-schedule-type";
 
-/// The type of every message that waits.
+/// The message type while a message is delayed.
 const WAITING_TYPE: &str = "ScheduledMessage";
-/// The content type of every message that waits.
+/// The content type while a message is delayed.
 const WAITING_CONTENT_TYPE: &str = "application/octet-stream";
-/// The content type of a message that does not say which it has once it is delivered.
+/// The content type after delivery if the header is missing.
 const DEFAULT_CONTENT_TYPE: &str = "application/json";
 
-/// The last millisecond of the year 9999: libraries of the family cannot read a later one, and
-/// would throw the message away.
+/// The last millisecond of the year 9999. Other AceMQ libraries would discard a later message.
 pub(super) const LATEST: i64 = 253_402_300_799_999;
 
-/// The longest name in bytes.
+/// The length limit of an AMQP short string, in bytes.
 const MAX_NAME: usize = 255;
 
-/// Where a message goes, and when.
+/// The destination and due time of a scheduled message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Scheduled<'a> {
     pub(super) exchange: &'a str,
     pub(super) routing_key: &'a str,
-    /// When, in milliseconds since 1970.
+    /// Unix milliseconds.
     pub(super) due: i64,
     content_type: &'a str,
     message_type: Option<&'a str>,
 }
 
 impl<'a> Scheduled<'a> {
-    /// Reads it from a message's headers, whoever wrote them. The error says what is wrong.
+    /// Parses and validates the scheduling headers. The error is the dead-letter reason.
     pub(super) fn read(headers: &'a Headers) -> Result<Self, String> {
         let exchange = name(headers, TO_EXCHANGE)?.ok_or_else(|| missing(TO_EXCHANGE))?;
-        // A broker that reads past them would be asked for another exchange than the one that
-        // it says is there.
+        // The broker may strip control characters, so the exchange check and the publish would name
+        // different exchanges.
         if exchange.contains(char::is_control) {
             return Err(format!("its header {TO_EXCHANGE} holds control characters"));
         }
@@ -79,18 +78,18 @@ impl<'a> Scheduled<'a> {
         })
     }
 
-    /// The message as its receiver gets it, with the envelope that was given for it. Its age counts
-    /// from now: it was on nobody's way before.
+    /// The message for its destination, with its original envelope. Its age starts now, so that the
+    /// delay does not count towards `give_up_after`.
     pub(super) fn delivery(&self, received: &Received, now: SystemTime) -> Outgoing {
         let mut envelope = received.envelope.clone();
-        envelope.headers.retain(|name, _| !is_ours(name));
+        envelope.headers.retain(|name, _| !is_scheduling_header(name));
         envelope.message_type = self
             .message_type
             .map(Into::into)
             .or_else(|| received.properties.headers.text(Usual::Type))
             .unwrap_or_else(|| WAITING_TYPE.into());
         envelope.first_seen = Some(now);
-        // It may have been among dead letters.
+        // It may have been replayed from a dead-letter queue.
         (envelope.attempt, envelope.error) = (1, None);
         let id = envelope.id.clone();
         let target = (self.exchange.into(), self.routing_key.into());
@@ -101,7 +100,7 @@ impl<'a> Scheduled<'a> {
     }
 }
 
-/// The message on its way to a queue in which it waits on, as it came.
+/// A copy for the next delay queue.
 pub(super) fn hop(received: &Received, rung: &Rung) -> Outgoing {
     let arrived = &received.properties;
     let id = received.envelope.id.clone();
@@ -115,7 +114,7 @@ pub(super) fn hop(received: &Received, rung: &Rung) -> Outgoing {
     hop
 }
 
-/// Makes a message that is ready to be delivered one that waits for that.
+/// Moves the destination into headers and addresses the message to a delay queue.
 pub(super) fn postpone(message: &mut Outgoing, due: i64, rung: &Rung) {
     let (exchange, routing_key) = to(rung);
     let exchange = std::mem::replace(&mut message.exchange, exchange);
@@ -140,14 +139,14 @@ fn to(rung: &Rung) -> (SmallString, SmallString) {
     (EXCHANGE.into(), rung.queue.into())
 }
 
-/// What every message carries on whose body stays as it is.
+/// Copies the properties that belong to an unchanged body.
 fn carry_over(received: &Received, mut message: Outgoing) -> Outgoing {
     received.carry_over(&mut message);
     message.properties.content_encoding.clone_from(&received.properties.content_encoding);
     Outgoing { is_copy: true, ..message }
 }
 
-fn is_ours(name: &str) -> bool {
+fn is_scheduling_header(name: &str) -> bool {
     [TO_EXCHANGE, TO_ROUTING_KEY, DUE_AT, CONTENT_TYPE, MESSAGE_TYPE].contains(&name)
 }
 
@@ -155,7 +154,7 @@ fn missing(header: &str) -> String {
     format!("it has no header {header}")
 }
 
-/// A header that becomes a short string of AMQP's.
+/// Reads a header that must fit an AMQP short string.
 fn name<'a>(headers: &'a Headers, header: &str) -> Result<Option<&'a str>, String> {
     let Some(value) = headers.get(header) else { return Ok(None) };
     let Some(text) = text(value) else { return Err(format!("its header {header} is not text")) };

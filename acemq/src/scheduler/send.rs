@@ -24,11 +24,10 @@ use crate::{
     util::{BoxFuture, clock::epoch_millis},
 };
 
-/// What a frame has to hold beside the headers that a message is scheduled with: the properties,
-/// and what the broker writes on it in every waiting queue.
-const ROOM: usize = 2_048;
+/// Frame bytes reserved for the properties and the broker's `x-death` entries.
+const HEADER_RESERVE: usize = 2_048;
 
-/// When a message is due, in milliseconds since 1970; `None` where that is out of reach.
+/// The due time in Unix milliseconds. `None` if it is out of range.
 pub(super) struct Due(Option<i64>);
 
 impl Due {
@@ -94,7 +93,7 @@ impl Inner {
         let mut sent = self.client.publish_for_user(Arc::clone(&message)).await;
         let Some(rung) = rung else { return sent };
         let missed = |sent: &Result<()>| sent.as_ref().is_err_and(|error| is_missing(error.kind()));
-        if missed(&sent) && self.declare_again().await {
+        if missed(&sent) && self.redeclare().await {
             sent = self.client.publish_for_user(Arc::clone(&message)).await;
         }
         if missed(&sent)
@@ -106,8 +105,8 @@ impl Inner {
         sent
     }
 
-    /// Declares the waiting queues again, and says whether they are all there.
-    async fn declare_again(&self) -> bool {
+    /// Returns whether the delay queues were declared.
+    async fn redeclare(&self) -> bool {
         if !self.declares {
             return false;
         }
@@ -119,7 +118,7 @@ impl Inner {
     }
 }
 
-/// Finds out now what would keep the message from being delivered later.
+/// Rejects a message that could not be delivered later.
 fn check(scheduler: &Inner, message: &Outgoing) -> Result<()> {
     if scheduler.closed.load(Ordering::Relaxed) {
         return Err(refused(message, ErrorKind::Closed, "the scheduler is closed"));
@@ -133,14 +132,14 @@ fn check(scheduler: &Inner, message: &Outgoing) -> Result<()> {
         let why = format!("the header name `{name}` is reserved for schedulers; use another");
         return Err(refused(message, ErrorKind::Encode, &why));
     }
-    // On its way to the waiting queue they are headers, which may be longer.
+    // The delay queue would accept longer names, because they travel as headers.
     check_texts(message)
 }
 
 fn postpone(message: &mut Outgoing, due: i64, rung: &Rung, frame_max: Option<usize>) -> Result<()> {
     let mut waiting = message.clone();
     scheduled::postpone(&mut waiting, due, rung);
-    let headers = envelope::encoded_len(&waiting.properties.headers) + ROOM;
+    let headers = envelope::encoded_len(&waiting.properties.headers) + HEADER_RESERVE;
     if let Some(frame_max) = frame_max
         && headers > frame_max
     {
@@ -158,7 +157,7 @@ fn refused(message: &Outgoing, kind: ErrorKind, why: &str) -> Error {
     let id = message.properties.message_id.as_deref().unwrap_or("without id");
     let (exchange, routing_key) = (&*message.exchange, &*message.routing_key);
     let text = format!(
-        "schedule message {id} to exchange \"{exchange}\" with key \"{routing_key}\": {why}; it was \
+        "cannot schedule message {id} to exchange \"{exchange}\" with key \"{routing_key}\": {why}; it was \
          not scheduled"
     );
     Error::new(kind, text).with_message_id(id).with_exchange(exchange).with_routing_key(routing_key)

@@ -1,17 +1,11 @@
 //! Where a reader's place is kept.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, future::Future, sync::Arc, time::Duration};
 
 use crate::{
     error::Result,
     handler::{CommitError, TransactionClaim},
-    util::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
 /// Stores consumer checkpoints by stream and reader name.
@@ -184,7 +178,7 @@ impl MemoryStreamCheckpoints {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, String), u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,4 +1,4 @@
-//! A bound on the number of series: routing keys and message types may hold anything, ids too.
+//! Bounds label cardinality, because routing keys and message types may contain ids.
 
 use std::{
     borrow::Cow,
@@ -8,16 +8,16 @@ use std::{
 
 use super::generated::stem_of;
 
-/// The value of every label beyond a bound.
+/// The label value of the overflow series.
 pub(super) const OTHER: &str = "other";
 
 /// The longest label value in bytes. Only a message type can be longer: it is a header.
 const MAX_VALUE: usize = 255;
 
-/// Each value is in two parts, so that looking for one with a star allocates nothing.
+/// Each value is a stem and a suffix, so that looking up a shortened name does not allocate.
 type ByValues<'a, const N: usize, M> = HashMap<[(Cow<'a, str>, &'static str); N], M>;
 
-/// Meters by the values of `N` labels. Values that come when it is full share one meter.
+/// Meters by the values of `N` labels. Once it is full, new values share one meter.
 #[derive(Debug)]
 pub(super) struct Bounded<const N: usize, M> {
     capacity: usize,
@@ -30,13 +30,13 @@ impl<const N: usize, M: Clone> Bounded<N, M> {
         Self { capacity, known: RwLock::default(), other: OnceLock::new() }
     }
 
-    /// The meter for these values. Nothing is allocated unless it has to be made.
+    /// Returns the meter for these values. Allocates only to create one.
     pub(super) fn get(&self, values: [&str; N], make: impl FnOnce([&str; N]) -> M) -> M {
         let values = values.map(label_value);
         let wanted = values.map(|(text, star)| (Cow::Borrowed(text), star));
         let find = |known: &ByValues<'static, N, M>| {
             let known: &ByValues<'_, N, M> = known;
-            // `other` is there only once nothing more fits.
+            // `other` is set only once the map is full.
             known.get(&wanted).or_else(|| self.other.get()).cloned()
         };
         if let Some(meter) = find(&self.known.read().unwrap_or_else(PoisonError::into_inner)) {
@@ -56,7 +56,7 @@ impl<const N: usize, M: Clone> Bounded<N, M> {
     }
 }
 
-/// What stands for a name in a label: a text, and a star where the rest was generated.
+/// A name's label value: its stem, and `*` if the rest was generated.
 fn label_value(name: &str) -> (&str, &'static str) {
     if name.len() > MAX_VALUE {
         return (OTHER, "");

@@ -1,4 +1,4 @@
-//! What consumers report.
+//! Consumer metrics.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{
     recorder::{OutcomeMeter, count, label, lower, observe, raise},
 };
 
-/// Message types come from whoever publishes; beyond this many per queue they share a series.
+/// Publishers choose the message types. Beyond this many per queue, they share a series.
 const MAX_MESSAGE_TYPES: usize = 100;
 
 /// Reports the deliveries from one queue.
@@ -55,7 +55,7 @@ impl ConsumeMeter {
         }
     }
 
-    pub(crate) fn taken(&self) {
+    pub(crate) fn in_flight_inc(&self) {
         raise(&self.in_flight);
     }
 
@@ -78,7 +78,7 @@ impl ConsumeMeter {
         count(&Key::from_parts(names::CONSUME_BATCHES_TOTAL, labels));
     }
 
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn in_flight_dec(&self) {
         lower(&self.in_flight);
     }
 
@@ -86,11 +86,11 @@ impl ConsumeMeter {
         raise(&self.waiting_for_store);
     }
 
-    pub(crate) fn waits_no_more(&self) {
+    pub(crate) fn store_wait_ended(&self) {
         lower(&self.waiting_for_store);
     }
 
-    /// A key or a partition has halted, until this is dropped.
+    /// Counts a halted key or partition until dropped.
     pub(crate) fn halted(&self) -> Gauged {
         Gauged::new(&self.halted)
     }
@@ -109,7 +109,7 @@ impl ConsumeMeter {
     }
 
     fn count_rare(&self, name: &'static str, label_name: &'static str, target: &str) {
-        // It is named after the queue, so it shares a series where the queue does.
+        // The target is named after the queue, so it overflows when the queue does.
         let queue = self.queue.value();
         let target = if queue == OTHER || queue.ends_with('*') { queue } else { target };
         count(&Key::from_parts(name, vec![self.queue.clone(), label(label_name, target)]));

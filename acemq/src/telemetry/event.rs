@@ -1,4 +1,4 @@
-//! What happens to a message while its span is open.
+//! Span events.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tracing::Span;
 use super::{RunOutcome, otel};
 use crate::error::Error;
 
-/// An event on an exported span. It is not logged: the log has a sentence of its own for each.
+/// An event on an exported span. Callers log it separately.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "opentelemetry"), expect(dead_code, reason = "read by the exporter"))]
 pub(crate) enum SpanEvent<'a> {
@@ -21,7 +21,7 @@ pub(crate) enum SpanEvent<'a> {
 }
 
 impl SpanEvent<'_> {
-    /// Adds it to the current span.
+    /// Adds the event to the current span.
     pub(crate) fn add(self) {
         self.add_to(&Span::current());
     }

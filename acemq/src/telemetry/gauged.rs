@@ -1,4 +1,4 @@
-//! A gauge that is one higher for as long as something lives.
+//! A guard that increments a gauge until it is dropped.
 
 use metrics::Key;
 

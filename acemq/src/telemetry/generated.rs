@@ -1,15 +1,12 @@
-//! Names that are new with every connection or requester. In labels and span names their fixed
-//! beginning and a star stand for them.
+//! Shortens generated queue names to a stem and `*`, which bounds labels and span names.
 
 use uuid::{Uuid, fmt::Hyphenated};
 
-/// How the names begin that a broker generates.
-const OF_BROKERS: [&str; 2] = ["amq.gen-", "amq.rabbitmq.reply-to."];
+const BROKER_PREFIXES: [&str; 2] = ["amq.gen-", "amq.rabbitmq.reply-to."];
 
-/// The fixed beginning of a generated name. Those that clients generate end with a UUID: reply
-/// queues, and queues that are declared without a name.
+/// The fixed prefix of a generated name. Clients end reply queues and unnamed queues with a UUID.
 pub(super) fn stem_of(name: &str) -> Option<&str> {
-    if let Some(stem) = OF_BROKERS.into_iter().find(|stem| name.starts_with(stem)) {
+    if let Some(stem) = BROKER_PREFIXES.into_iter().find(|stem| name.starts_with(stem)) {
         return Some(stem);
     }
     let (stem, id) = name.split_at_checked(name.len().checked_sub(Hyphenated::LENGTH)?)?;

@@ -11,7 +11,7 @@ use super::{
     recorder::{OutcomeMeter, label},
 };
 
-/// How many destinations of each kind have series of their own.
+/// The most destinations of each kind that get separate series.
 const MAX_DESTINATIONS: usize = 1_000;
 
 /// Reports the publishes of one message type to one exchange and routing key.

@@ -1,4 +1,4 @@
-//! `otel.rs` without the feature `opentelemetry`: trace headers are headers like any other.
+//! Replaces `otel.rs` without the feature `opentelemetry`. Trace headers pass through unchanged.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! What OpenTelemetry sees of a span: parent, links, name, kind, attributes, events and status.
+//! The OpenTelemetry side of a span: parent, links, name, kind, attributes, events and status.
 //!
-//! Nothing here allocates unless the layer of `tracing-opentelemetry` is installed or a trace is
-//! under way.
+//! Nothing here allocates unless the `tracing-opentelemetry` layer is installed or a trace is
+//! active.
 
 use std::time::Duration;
 
@@ -23,19 +23,19 @@ const ATTEMPT: &str = "messaging.acemq.attempt";
 const MAX_TEXT: usize = 1_000;
 
 impl Operation<'_> {
-    /// Whether the trace on the message counts before the caller's.
+    /// Whether the message's trace context takes precedence over the caller's.
     fn follows_message(self) -> bool {
         matches!(self, Self::Relay | Self::Process { .. })
     }
 }
 
-/// Places and describes a span that has not been entered yet, so that a sampler sees all of it.
+/// Sets the parent and attributes before the span is entered, so that a sampler sees them.
 pub(super) fn begin(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
     if span.is_disabled() {
         return;
     }
     let current = current();
-    // This also tells whether the layer is there.
+    // Fails if the layer is not installed.
     if span.set_parent(current.clone()).is_err() {
         return;
     }
@@ -47,7 +47,7 @@ pub(super) fn begin(span: &Span, operation: Operation<'_>, subject: &Subject<'_>
         }
         if operation.follows_message() || !caller.is_valid() {
             span.add_link(caller);
-            // It has just succeeded.
+            // Cannot fail: the same call succeeded above.
             let _ = span.set_parent(current.with_remote_span_context(carried));
         }
     }
@@ -73,7 +73,8 @@ fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
     span.record("otel.name", format!("{} {name}", template.as_deref().unwrap_or(destination)));
     span.record("otel.kind", kind);
     span.set_attribute("messaging.system", "rabbitmq");
-    // The family's dashboards know the first; the conventions have replaced it by the other two.
+    // Dashboards of the other AceMQ libraries use the first. The semantic conventions replaced it
+    // by the other two.
     span.set_attribute("messaging.operation", name);
     span.set_attribute("messaging.operation.name", name);
     span.set_attribute("messaging.operation.type", operation_type);
@@ -85,7 +86,7 @@ fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
         ("messaging.acemq.message_type", subject.message_type),
     ] {
         if !text.is_empty() {
-            span.set_attribute(key, cut(text));
+            span.set_attribute(key, truncate(text));
         }
     }
     if let Some(template) = template {
@@ -111,7 +112,7 @@ fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {
 pub(super) fn inject(span: &Span, operation: Operation<'_>, headers: &mut Headers) {
     let mut context = span.context();
     if !context.has_active_span() && !operation.follows_message() {
-        // The application's trace goes on even where the library's spans are filtered out.
+        // Propagates the application's trace even if the library's spans are filtered out.
         context = current();
     }
     trace_context::write(context.span().span_context(), headers);
@@ -130,7 +131,7 @@ pub(super) fn set_outbox_lag(span: &Span, lag: Duration) {
 }
 
 pub(super) fn add_event(span: &Span, event: SpanEvent<'_>) {
-    let text = |key: &'static str, text: &str| KeyValue::new(key, cut(text));
+    let text = |key: &'static str, text: &str| KeyValue::new(key, truncate(text));
     let why = |reason: &str| text("messaging.acemq.reason", reason);
     let at = |attempt: u32| KeyValue::new(ATTEMPT, integer(attempt));
     if_recording(span, |span| {
@@ -174,9 +175,9 @@ pub(super) fn end(span: &Span, outcome: &'static str, is_error: bool, cause: Opt
         if is_error {
             let (error_type, description) = match cause {
                 Some(Cause::Error(error)) => {
-                    (format!("{:?}", error.kind()), cut(&error.to_string()))
+                    (format!("{:?}", error.kind()), truncate(&error.to_string()))
                 }
-                Some(Cause::Reason(reason)) => (outcome.to_owned(), cut(reason)),
+                Some(Cause::Reason(reason)) => (outcome.to_owned(), truncate(reason)),
                 None => (outcome.to_owned(), String::new()),
             };
             span.set_attribute(KeyValue::new("error.type", error_type));
@@ -201,7 +202,7 @@ fn if_recording(span: &Span, record: impl FnOnce(SpanRef<'_>)) {
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_TEXT)].to_owned()
 }
 

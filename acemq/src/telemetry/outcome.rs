@@ -1,16 +1,16 @@
-//! How operations end, as metrics and spans name it.
+//! The `outcome` of metrics and spans.
 
 use crate::error::{Error, ErrorKind};
 
-/// One of the ways in which a kind of operation ends.
+/// The result of one kind of operation.
 pub(crate) trait Outcome: Copy {
-    /// The value of the label `outcome` for each.
+    /// The label values.
     const NAMES: &'static [&'static str];
 
-    /// Its place among the names.
+    /// The index in [`NAMES`](Self::NAMES).
     fn index(self) -> usize;
 
-    /// Whether the operation has failed. A delivery that is tried again has not.
+    /// Whether the span gets an error status. A retried delivery does not.
     fn is_error(self) -> bool;
 
     fn name(self) -> &'static str {
@@ -48,19 +48,19 @@ macro_rules! outcomes {
 }
 
 outcomes! {
-    /// What became of a publish.
+    /// The outcome of a publish.
     PublishOutcome {
         ok: [Confirmed = "confirmed", Published = "published"],
         errors: [Unroutable = "unroutable", Failed = "failed", Refused = "refused"],
     }
 
-    /// What became of a request.
+    /// The outcome of a request.
     RequestOutcome {
         ok: [Answered = "answered"],
         errors: [TimedOut = "timed_out", Failed = "failed"],
     }
 
-    /// What became of a delivery.
+    /// The outcome of a delivery.
     ConsumeOutcome {
         ok: [Acked = "acked", Retried = "retried", InProgress = "in_progress"],
         errors: [
@@ -69,13 +69,13 @@ outcomes! {
         ],
     }
 
-    /// What became of an outbox record in a relay.
+    /// The outcome of relaying an outbox record.
     OutboxOutcome {
         ok: [Published = "published"],
         errors: [Failed = "failed"],
     }
 
-    /// How a run through a pipeline ended.
+    /// The outcome of a pipeline run.
     RunOutcome {
         ok: [Completed = "completed", EndedEarly = "ended_early"],
         errors: [],

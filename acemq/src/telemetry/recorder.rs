@@ -1,7 +1,7 @@
-//! Reporting to the installed recorder.
+//! Reporting to the `metrics` recorder.
 //!
-//! Keys are made once and looked up in the recorder of the moment: without a recorder a report
-//! costs next to nothing, and one that is installed late sees everything from then on.
+//! Keys are built once and looked up in the current recorder for each report. That is nearly free
+//! without a recorder, and works with one that is installed late.
 
 use std::{
     marker::PhantomData,
@@ -73,6 +73,6 @@ pub(super) fn label(name: &'static str, value: &str) -> Label {
 }
 
 fn report(to: impl FnOnce(&dyn Recorder)) {
-    // A recorder's panic must not cost a message. The panic hook has shown it already.
+    // A recorder's panic must not lose a message. The panic hook has already reported it.
     let _ = catch_unwind(AssertUnwindSafe(|| with_recorder(to)));
 }

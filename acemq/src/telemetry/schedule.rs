@@ -1,4 +1,4 @@
-//! What schedulers report.
+//! Scheduler metrics.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{
     recorder::{count, observe},
 };
 
-/// What a scheduler did.
+/// The outcome of one scheduler operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ScheduleOutcome {
     Scheduled,
@@ -27,7 +27,7 @@ impl ScheduleOutcome {
     ];
 }
 
-/// Reports what the schedulers of this process do.
+/// Shared by all schedulers of the process.
 #[derive(Debug)]
 pub(crate) struct ScheduleMeter {
     totals: [Key; 4],
@@ -46,7 +46,7 @@ impl ScheduleMeter {
         count(&self.totals[outcome as usize]);
     }
 
-    /// A message was delivered that long after it was due.
+    /// Records the time from due to delivered.
     pub(crate) fn late(&self, lag: Duration) {
         observe(&self.lag, lag.as_secs_f64());
     }

@@ -1,7 +1,7 @@
-//! The span of one operation on one message.
+//! The span of one operation on a message or batch.
 //!
-//! Its fields are few and short, because a log repeats them on every line. What OpenTelemetry wants
-//! beyond them is added only where its layer listens.
+//! It has few fields, because a log repeats them on every line. OpenTelemetry attributes are added
+//! only if its layer is installed.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::{
     transport::Outgoing,
 };
 
-/// What is done with a message.
+/// The operation that a span covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation<'a> {
-    /// It becomes an outbox record.
+    /// Creating an outbox record.
     Create,
     Publish,
-    /// It is published from an outbox.
+    /// Publishing an outbox record.
     Relay,
     Request,
     Process {
@@ -48,7 +48,7 @@ pub(super) struct Subject<'a> {
     pub(super) headers: &'a Headers,
 }
 
-/// Why an operation ended as it did.
+/// The cause of a failure.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "opentelemetry"), expect(dead_code, reason = "read by the exporter"))]
 pub(crate) enum Cause<'a> {
@@ -60,12 +60,12 @@ pub(crate) enum Cause<'a> {
 pub(crate) struct MessageSpan(Span);
 
 impl MessageSpan {
-    /// No span, for an operation that has no message yet.
+    /// A placeholder until the message is known.
     pub(crate) fn none() -> Self {
         Self(Span::none())
     }
 
-    /// Begins the span of a message that is still an envelope.
+    /// Starts the span of a message from its envelope.
     pub(crate) fn begin(
         operation: Operation<'_>,
         server: Option<(&str, u16)>,
@@ -83,7 +83,7 @@ impl MessageSpan {
         })
     }
 
-    /// Begins the span of a finished message, and writes its context on the message.
+    /// Starts the span of a composed message, and injects the trace context.
     pub(crate) fn send(
         operation: Operation<'_>,
         server: Option<(&str, u16)>,
@@ -104,7 +104,7 @@ impl MessageSpan {
         span
     }
 
-    /// Begins the span that a batch handler runs in.
+    /// Starts the span that a batch handler runs in.
     pub(crate) fn batch(queue: &str, server: Option<(&str, u16)>, messages: usize) -> Self {
         let headers = &Headers::new();
         Self::of(Operation::ProcessBatch { queue, messages }, || Subject {
@@ -118,7 +118,7 @@ impl MessageSpan {
         })
     }
 
-    /// Marks the making of an outbox record, and writes that span's context into its headers.
+    /// Emits the span of creating an outbox record, and injects its context into `headers`.
     pub(crate) fn create(destination: (&str, &str), envelope: &Envelope, headers: &mut Headers) {
         let mut span = Self::begin(Operation::Create, None, destination, envelope);
         span.inject(Operation::Create, headers);
@@ -160,12 +160,12 @@ impl MessageSpan {
         &self.0
     }
 
-    /// Writes the trace context for whoever gets the message.
+    /// Writes the trace context into a message's headers.
     pub(crate) fn inject(&self, operation: Operation<'_>, headers: &mut Headers) {
         otel::inject(&self.0, operation, headers);
     }
 
-    /// Links it to the span that sent the message with these headers.
+    /// Links to the span that sent the message with these headers.
     pub(crate) fn link_to(&self, headers: &Headers) {
         otel::link_to(&self.0, headers);
     }
@@ -183,12 +183,12 @@ impl MessageSpan {
         );
     }
 
-    /// Ends it. Only the first call counts.
+    /// Ends the span. Later calls have no effect.
     pub(crate) fn end(&mut self, outcome: impl Outcome, cause: Option<Cause<'_>>) {
         if self.0.is_disabled() {
             return;
         }
-        // An exported span ends when it was last left, not when it is dropped.
+        // An exported span ends at its last exit, not at its drop.
         let span = std::mem::replace(&mut self.0, Span::none()).entered();
         span.record("outcome", outcome.name());
         otel::end(&span, outcome.name(), outcome.is_error(), cause);

@@ -10,11 +10,11 @@ use crate::envelope::{self, Headers};
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 
-/// How many bytes of a trace state are passed on: what the standard asks for. It goes onto every
-/// message that a handler sends, whose headers have to fit a frame.
+/// The `tracestate` length that W3C requires to be propagated. More could overflow the header
+/// frame.
 const MAX_STATE: usize = 512;
 
-/// The context that a message carries. A malformed one is none.
+/// Extracts the context. A malformed one is ignored.
 pub(super) fn read(headers: &Headers) -> Option<SpanContext> {
     let parent = envelope::text(headers, TRACEPARENT)?;
     let mut fields = parent.trim().split('-');
@@ -49,7 +49,7 @@ fn state(headers: &Headers) -> Option<TraceState> {
     whole_entries.parse().ok()
 }
 
-/// Replaces the context that a message carries. An invalid one changes nothing.
+/// Injects a context, replacing any other. An invalid one is ignored.
 pub(super) fn write(context: &SpanContext, headers: &mut Headers) {
     if !context.is_valid() {
         return;

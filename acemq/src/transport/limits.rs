@@ -3,10 +3,10 @@
 //! Oversized headers close the connection, an oversized body closes the channel, and a short string
 //! over 255 bytes cannot be encoded. Checking first fails only the offending message.
 
-mod questions;
+mod methods;
 
-pub(super) use self::questions::{check_binding, check_exchange, check_queue, check_subscription};
-pub(crate) use self::questions::{check_exchange_name, check_queue_name};
+pub(super) use self::methods::{check_binding, check_exchange, check_queue, check_subscription};
+pub(crate) use self::methods::{check_exchange_name, check_queue_name};
 use super::{Limits, Outgoing, Properties};
 use crate::{
     envelope::{HeaderValue, Headers},
@@ -20,8 +20,8 @@ const FRAME_OVERHEAD: usize = 8;
 const CONTENT_HEADER: usize = 12;
 const SHORT_STRING_MAX: usize = 255;
 
-/// Checks everything about a message that would make the broker close the channel or the
-/// connection and that can be seen from here. `user` is `None` where only the broker knows it.
+/// Rejects a message that would make the broker close the channel or connection, as far as the
+/// client can know. `user` is `None` if only the broker knows it.
 pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> Result<()> {
     check_texts(message)?;
     let properties = &message.properties;
@@ -63,12 +63,12 @@ pub(super) fn body_too_large(message: &Outgoing, limit: usize) -> Error {
     about(message, ErrorKind::TooLarge, &why)
 }
 
-/// How many bytes the frame has in which these properties go.
+/// The size of the content header frame, in bytes.
 pub(crate) fn properties_frame_len(properties: &Properties) -> usize {
     FRAME_OVERHEAD + CONTENT_HEADER + encoded_header_length(properties)
 }
 
-/// Checks what AMQP carries as short strings.
+/// Checks the length of every short string.
 pub(crate) fn check_texts(message: &Outgoing) -> Result<()> {
     let properties = &message.properties;
     let texts = [
@@ -143,7 +143,7 @@ pub(super) fn about(message: &Outgoing, kind: ErrorKind, why: &str) -> Error {
     .with_routing_key(key)
 }
 
-/// How many bytes these properties take in a content header, flags included.
+/// The encoded size of the properties, including their flags.
 fn encoded_header_length(properties: &Properties) -> usize {
     let flags = 2;
     let texts = [

@@ -1,11 +1,11 @@
-//! Messages as a transport carries them.
+//! Outgoing and incoming messages.
 
 use bytes::Bytes;
 
 use super::Properties;
 use crate::{envelope::HeaderTable, util::SmallString};
 
-/// A message on its way to an exchange.
+/// A message to publish.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Outgoing {
     /// Empty for the default exchange, which routes to the queue named by the routing key.
@@ -19,8 +19,7 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// A message as the library makes every one: persistent, mandatory, with its id, its content
-    /// type and its headers. Who needs more sets it afterwards.
+    /// A persistent, mandatory message.
     pub(crate) fn new(
         (exchange, routing_key): (SmallString, SmallString),
         message_id: SmallString,
@@ -45,10 +44,10 @@ impl Outgoing {
     }
 }
 
-/// A message that arrived.
+/// A delivered message.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Delivery {
-    /// What the channel's settler calls this delivery.
+    /// The delivery tag, which is valid only on its channel.
     pub(crate) tag: u64,
     pub(crate) redelivered: bool,
     pub(crate) exchange: SmallString,

@@ -1,10 +1,10 @@
-//! The seam between the library and a broker.
+//! The interface between the library and a broker.
 //!
-//! Everything above this module speaks in these terms; nothing above it names a client library.
-//! A [`Transport`] dials, a [`Link`] is one live connection that ends once and never comes back
-//! (who recovers is `connection`), a [`ConsumeChannel`] is one subscription on it. What happens
-//! per message is a plain call that hands the work over and never waits, so that no future of a
-//! caller's holds anything of the transport's: see [`Link::publish`] and [`ConsumeChannel::ack`].
+//! A [`Transport`] dials connections. A [`Link`] is one connection, and `connection` replaces it
+//! when it ends. A [`ConsumeChannel`] is one subscription on a link.
+//!
+//! The per-message calls, [`Link::publish`] and [`Settler::ack`], only queue their work. They never
+//! wait, so a cancelled caller cannot leave the transport in a partial state.
 
 #[cfg(feature = "amqp")]
 mod amqp;
@@ -52,46 +52,47 @@ use crate::{
     util::BoxFuture,
 };
 
-/// How a connection is made.
+/// The settings of one connection.
 #[derive(Clone, Debug)]
 pub(crate) struct DialOptions {
-    /// AMQP's `connection_name`, which operators see in the broker's lists.
+    /// AMQP's `connection_name`, which the management UI shows.
     pub(crate) connection_name: String,
-    /// The bound of each step: dialling, opening a channel, declaring, starting to consume.
+    /// The timeout of each step: connecting, opening a channel, declaring, subscribing.
     pub(crate) step_timeout: Duration,
     /// The largest body in bytes that may be published, except in a [copy](Outgoing::is_copy).
     pub(crate) body_max: Option<usize>,
-    /// Whether the connection publishes: it then has a confirm channel from the start.
+    /// Whether to open a publishing channel in confirm mode.
     pub(crate) publishes: bool,
 }
 
-/// A broker that can be dialled, again and again.
+/// Opens connections to a broker.
 pub(crate) trait Transport: Send + Sync + fmt::Debug {
-    /// `amqp` or `memory`, as it stands in metrics.
+    /// The metric label: `amqp` or `memory`.
     fn name(&self) -> &'static str;
 
-    /// The broker's host and port, as they stand in spans, where it has exactly one address.
+    /// The broker's host and port for spans. `None` unless there is exactly one address.
     fn server(&self) -> Option<(&str, u16)> {
         None
     }
 
-    /// Makes a connection, within `step_timeout` for each of the broker's addresses; a future that
-    /// is dropped or times out leaves no socket, thread or task behind.
+    /// Connects, within `step_timeout` per address. A timeout or a dropped future leaves no socket,
+    /// thread or task behind.
     ///
     /// # Errors
-    /// `Authentication`, `Connect`, `Config`, `NotFound` (virtual host), `Refused`, `Timeout`,
-    /// `Tls`, each naming the address without its secret.
+    /// `Authentication`, `Connect`, `Config`, `LimitReached`, `NotFound` (virtual host), `Refused`,
+    /// `Timeout` or `Tls`. Each names the address, without its password.
     fn dial(&self, options: DialOptions) -> BoxFuture<'_, Result<Arc<dyn Link>>>;
 }
 
-/// What a link is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LinkState {
-    /// Open, and publishing is not paused.
     Open,
-    /// Open, and the broker has paused publishing.
-    Blocked { reason: String, since: Instant },
-    /// Ended, for this reason. The last state there is.
+    /// A resource alarm has blocked publishing.
+    Blocked {
+        reason: String,
+        since: Instant,
+    },
+    /// The final state, with the reason.
     Ended(String),
 }
 
@@ -116,7 +117,7 @@ impl LinkState {
     }
 }
 
-/// What the peer allows.
+/// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The negotiated frame size in bytes; a header table must fit one frame.
@@ -126,7 +127,7 @@ pub(crate) struct Limits {
     pub(crate) streams: Streams,
 }
 
-/// What a broker knows of streams, by its version; each of these includes those before it.
+/// A broker's stream support. Each level includes the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Streams {
     Unknown,
@@ -134,16 +135,14 @@ pub(crate) enum Streams {
     Filtered,
 }
 
-/// One live connection to a broker.
+/// One connection to a broker.
 ///
-/// Every method that waits is bounded by the link's `step_timeout` and may be dropped at any
-/// await. Declarations and questions never share a channel, because the broker refuses one by
-/// closing its channel.
+/// Every async method is bounded by `step_timeout` and may be cancelled. Concurrent requests never
+/// share a channel, because the broker refuses one by closing its channel.
 pub(crate) trait Link: Send + Sync + fmt::Debug {
-    /// The state and its changes.
     fn state(&self) -> watch::Receiver<LinkState>;
 
-    /// Whether the broker has paused publishing.
+    /// Whether a resource alarm has blocked publishing.
     fn is_blocked(&self) -> bool {
         matches!(*self.state().borrow(), LinkState::Blocked { .. })
     }
@@ -161,47 +160,45 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
         false
     }
 
-    /// The broker's address, without a secret, for people.
+    /// The broker's URL without the password.
     fn address(&self) -> &str;
 
-    /// The version that the broker named when it was dialled.
+    /// The version that the broker stated in the handshake.
     fn version(&self) -> Option<&str> {
         None
     }
 
-    /// Says that the link was lost, or was of no use: where the broker has several addresses, the next
-    /// dial begins with another one.
-    fn distrust(&self) {}
+    /// Makes the next dial start at another address, if there are several.
+    fn try_next_node(&self) {}
 
-    /// Hands a message over for publishing, confirmed. Never waits; the verdict comes through
-    /// [`Publish::answer`]. Messages handed over by one task go out in that order; only the first
-    /// ones to an exchange wait apart until it is known to exist.
+    /// Queues a message for publishing, without waiting. The confirm goes to [`Publish::answer`].
     ///
-    /// On a link that has ended, or was dialled without `publishes`, the answer is
+    /// One task's messages keep their order, except that the first ones to an exchange wait until
+    /// it is known to exist. On a link that has ended or does not publish, the result is
     /// [`PublishFailure::Lost`] with `written: false`.
     fn publish(&self, publish: Publish);
 
-    /// Starts to consume.
+    /// Subscribes to a queue.
     ///
     /// # Errors
-    /// `NotFound` for a queue that does not exist; `Refused`, `Lost`, `Timeout`.
+    /// `NotFound` for a missing queue, `LimitReached`, `Refused`, `Lost` or `Timeout`.
     fn subscribe(
         &self,
         subscription: Subscription,
     ) -> BoxFuture<'_, Result<Box<dyn ConsumeChannel>>>;
 
-    /// Has replies come that are sent to [`DIRECT_REPLY_TO`] of what is published on this link from
-    /// then on. One at a time.
+    /// Consumes the [`DIRECT_REPLY_TO`] replies to later publishes on this link.
     ///
     /// # Errors
-    /// `Unsupported` where there is no such thing, or one already; `Lost`, `Timeout`.
+    /// `Unsupported` if the broker lacks direct reply-to or the link already consumes it. `Lost` or
+    /// `Timeout`.
     fn direct_replies(&self) -> BoxFuture<'_, Result<Box<dyn ReplyStream>>>;
 
-    /// Declares an exchange. `Conflict` where it exists with other properties.
+    /// Declares an exchange. `Conflict` if it exists with other properties.
     fn declare_exchange<'a>(&'a self, exchange: &'a ExchangeSpec) -> BoxFuture<'a, Result<()>>;
 
-    /// Declares a queue. `Conflict` where it exists with other properties or arguments, naming
-    /// the argument and both values. An empty name asks the broker for one.
+    /// Declares a queue. `Conflict` names a differing argument and both values. The broker replaces
+    /// an empty name by a generated one.
     fn declare_queue<'a>(&'a self, queue: &'a QueueSpec) -> BoxFuture<'a, Result<QueueInfo>>;
 
     /// Binds a queue or an exchange to an exchange. `NotFound` names the one that is missing.
@@ -209,61 +206,60 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
 
     fn unbind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>>;
 
-    /// Asks for a queue without declaring it; `None` where there is none.
+    /// Declares a queue passively. `None` if it does not exist.
     fn inspect_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueInfo>>>;
 
-    /// Asks for the type of a queue that exists, without taking a message; `None` where the broker
-    /// does not tell. `Refused` where the queue may not be read.
+    /// Finds the type of an existing queue without taking a message. `None` if the broker does not
+    /// reveal it, and `Refused` without read permission.
     fn queue_type<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueType>>>;
 
-    /// Asks whether an exchange exists.
+    /// Declares an exchange passively.
     fn exchange_exists<'a>(&'a self, exchange: &'a str) -> BoxFuture<'a, Result<bool>>;
 
-    /// Deletes a queue with its messages; one that does not exist is no error.
+    /// Deletes a queue and its messages. A missing queue is not an error.
     fn delete_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<()>>;
 
-    /// Deletes an exchange; one that does not exist is no error.
+    /// Deletes an exchange. A missing exchange is not an error.
     fn delete_exchange<'a>(&'a self, exchange: &'a str) -> BoxFuture<'a, Result<()>>;
 
-    /// Removes a queue's ready messages and says how many there were.
+    /// Removes a queue's ready messages and returns their number.
     fn purge_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<u64>>;
 
     /// Makes a round trip that needs no permission.
     fn ping(&self) -> BoxFuture<'_, Result<()>>;
 
-    /// Closes the connection in order; afterwards the state is `Ended`. Closing twice is no error.
+    /// Closes the connection gracefully, which leaves it `Ended`. Idempotent.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// A message on its way out.
+/// A message and the sender of its confirm.
 ///
-/// `answer` is completed exactly once, also when the caller has gone; the permit is given back at
-/// that moment, so that what is outstanding at the broker stays counted.
+/// `answer` is completed exactly once, even if the caller was cancelled. The permit is held until
+/// then, so that every unconfirmed message is counted.
 #[derive(Debug)]
 pub(crate) struct Publish {
     pub(crate) message: Arc<Outgoing>,
-    pub(crate) answer: PublishAnswer,
-    /// Whether the broker may have the message already, from a channel that has ended. The
-    /// link's own: whoever hands a message over says `false`.
+    pub(crate) answer: ConfirmSender,
+    /// Set by the link if it wrote the message to a channel that has since closed.
     #[cfg_attr(not(feature = "amqp"), expect(dead_code, reason = "memory writes at once"))]
     pub(crate) written: bool,
 }
 
 impl Publish {
-    pub(crate) fn new(message: Arc<Outgoing>, answer: PublishAnswer) -> Self {
+    pub(crate) fn new(message: Arc<Outgoing>, answer: ConfirmSender) -> Self {
         Self { message, answer, written: false }
     }
 }
 
-/// Where the verdict on one publish goes.
+/// Delivers the result of one publish.
 #[derive(Debug)]
-pub(crate) struct PublishAnswer {
+pub(crate) struct ConfirmSender {
     pub(crate) sender: oneshot::Sender<Result<(), PublishFailure>>,
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
-impl PublishAnswer {
-    /// Gives the permit back, then tells the caller if it still waits; `false` if it does not.
+impl ConfirmSender {
+    /// Releases the permit, then sends the result. Returns `false` if the caller is gone.
     pub(crate) fn complete(self, verdict: Result<(), PublishFailure>) -> bool {
         drop(self.permit);
         self.sender.send(verdict).is_ok()
@@ -275,21 +271,19 @@ impl PublishAnswer {
 pub(crate) enum PublishFailure {
     /// The broker returned it: no queue is bound for it.
     Unroutable { code: u16, reason: String },
-    /// The broker answered with a nack.
+    /// The broker nacked it.
     Rejected,
-    /// The broker refused this very message (missing or forbidden exchange, too large, …): unless
-    /// the error says that it may have been published before, it was
-    /// not published, and sending it again gives the same answer.
+    /// The message itself is at fault, such as by a missing exchange or its size, so resending does
+    /// not help. It was not published, unless the error states that it may have been.
     Refused(Error),
-    /// The link ended. `written` says whether the message may have reached the broker.
+    /// The link ended. If `written`, the message may have reached the broker.
     Lost { written: bool, reason: String },
 }
 
-/// Where in a stream to begin, as a subscription's argument, and where a message stands in one, as
-/// a delivery's header.
+/// The subscription argument that selects a stream offset, and the header with a delivery's offset.
 pub(crate) const STREAM_OFFSET: &str = "x-stream-offset";
 
-/// What to consume, and how. That of a stream has the argument [`STREAM_OFFSET`].
+/// The arguments of `basic.consume`. A stream needs [`STREAM_OFFSET`].
 #[derive(Clone, Debug)]
 pub(crate) struct Subscription {
     pub(crate) queue: String,
@@ -298,10 +292,10 @@ pub(crate) struct Subscription {
     pub(crate) arguments: Headers,
 }
 
-/// One subscription on a channel of its own. Dropping it closes the channel, and the broker takes
-/// back what was not settled.
+/// One subscription and its channel. Dropping it closes the channel, which requeues the unsettled
+/// deliveries.
 pub(crate) trait ConsumeChannel: Send + fmt::Debug {
-    /// The next thing that happens. After [`ConsumeEvent::Ended`] nothing more comes.
+    /// Polls for the next event. None follows [`ConsumeEvent::Ended`].
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConsumeEvent>;
 
     /// A handle for settling deliveries from any task.
@@ -313,34 +307,32 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
         None
     }
 
-    /// Stops new deliveries (basic.cancel) and waits for the broker's answer. What had arrived
-    /// before still comes out of `poll_next`, then `Ended(Cancelled)`.
+    /// Sends `basic.cancel` and waits for the reply. `poll_next` then yields the deliveries that
+    /// had arrived, and `Ended(Cancelled)`.
     fn cancel(&mut self) -> BoxFuture<'_, Result<()>>;
 
-    /// Consumes again after [`cancel`](Self::cancel), on the same channel: what was delivered
-    /// before is still settled on it. After an error the channel is of no use.
+    /// Resubscribes after [`cancel`](Self::cancel) on the same channel, so earlier delivery tags
+    /// stay valid. An error leaves the channel unusable.
     fn resume(&mut self, prefetch: u16) -> BoxFuture<'_, Result<()>>;
 
-    /// Changes the prefetch without a gap in consuming. What is out by then may come on top of it
-    /// until it is settled. Not for an exclusive subscription. After an error the channel is of no
-    /// use.
+    /// Changes the prefetch without a gap in consuming. Earlier deliveries may not count towards
+    /// the new one. Not for an exclusive subscription. An error leaves the channel unusable.
     fn set_prefetch(&mut self, prefetch: u16) -> BoxFuture<'_, Result<()>>;
 
-    /// Makes sure that the broker has taken every settlement handed over before, then closes the
-    /// channel. After an error, acknowledged messages may be redelivered.
+    /// Flushes all settlements, then closes the channel. After an error, acknowledged messages may
+    /// be redelivered.
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>>;
 
     /// Like [`close`](Self::close), but requeues the unsettled deliveries before a standby consumer
-    /// receives later ones. After a cancel, a quorum queue would activate it first. `alone` says
-    /// that the queue is known to have a single active consumer.
+    /// receives later ones. After a cancel, a quorum queue would activate it first. `alone` is true
+    /// if the queue is known to have a single active consumer.
     fn close_ordered(self: Box<Self>, alone: bool) -> BoxFuture<'static, Result<()>>;
 }
 
-/// Where replies to a request go that are to come on the channel it was published on. A reply's own
-/// address begins with this, and a dot.
+/// RabbitMQ's pseudo-queue for direct reply-to. A responder sees it with a dot and a suffix.
 pub(crate) const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 
-/// Replies that come without a queue, and need no acks. Dropping it ends it.
+/// Direct replies, which need no acks. Dropping it cancels the consumer.
 pub(crate) trait ReplyStream: Send + fmt::Debug {
     /// As [`ConsumeChannel::poll_next`].
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConsumeEvent>;
@@ -349,13 +341,13 @@ pub(crate) trait ReplyStream: Send + fmt::Debug {
     fn settler(&self) -> Arc<dyn Settler>;
 }
 
-/// Settles deliveries of one channel. Nothing here waits, and what comes after the channel's end
-/// is dropped: the broker has taken those deliveries back.
+/// Settles the deliveries of one channel without waiting. After the channel has closed, calls have
+/// no effect.
 pub(crate) trait Settler: Send + Sync + fmt::Debug {
-    /// Whether the channel still lives. Once it does not, every delivery of it comes again.
+    /// `false` once the channel has closed, which requeues its unsettled deliveries.
     fn is_open(&self) -> bool;
 
-    /// `false` if the channel has ended, so that the delivery will come again.
+    /// Returns `false` if the channel has closed, so the message will be redelivered.
     fn ack(&self, tag: u64) -> bool;
 
     /// Acknowledges several deliveries in as few frames as possible.
@@ -363,11 +355,10 @@ pub(crate) trait Settler: Send + Sync + fmt::Debug {
         tags.iter().all(|tag| self.ack(*tag))
     }
 
-    /// `false` if the channel has ended.
+    /// Returns `false` if the channel has closed.
     fn nack(&self, tag: u64, requeue: bool) -> bool;
 }
 
-/// What comes out of a subscription.
 #[derive(Debug)]
 pub(crate) enum ConsumeEvent {
     /// Boxed, because it is large and is moved about twenty times before its handler runs.
@@ -378,9 +369,9 @@ pub(crate) enum ConsumeEvent {
 /// Why a subscription ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConsumeEnd {
-    /// We cancelled it.
+    /// The client cancelled it.
     Cancelled,
-    /// The broker cancelled it: the queue was deleted, or its node went.
+    /// The broker cancelled it: the queue was deleted or is down, or a delivery timed out.
     CancelledByBroker,
     /// The channel or the link was lost, for this reason.
     Lost(String),

@@ -35,9 +35,8 @@ pub struct Properties {
 }
 
 impl Properties {
-    /// AMQP's delivery mode for a message that survives a restart of the broker.
+    /// The delivery mode of a message that survives a broker restart.
     pub(crate) const PERSISTENT: u8 = 2;
-    /// AMQP's delivery mode for one that does not.
     pub(crate) const TRANSIENT: u8 = 1;
 
     /// The MIME type of the body.

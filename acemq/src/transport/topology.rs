@@ -1,4 +1,4 @@
-//! Exchanges, queues and bindings as a transport declares them.
+//! Specifications of exchanges, queues and bindings.
 
 use std::fmt;
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use crate::{
     envelope::HeaderValue,
     scheduler::{
-        ladder::{CLASSIC, DUE, EXCHANGE, SLEPT},
+        ladder::{CLASSIC, DUE, EXCHANGE, MAX_SLEEP},
         scheduled::LATEST,
     },
 };
@@ -91,7 +91,7 @@ proptest! {
             prop_assert!(now + wait <= due || wait == SECOND);
             now += wait + hop;
         }
-        prop_assert!(due - now <= i64::try_from(SLEPT.as_millis()).unwrap());
+        prop_assert!(due - now <= i64::try_from(MAX_SLEEP.as_millis()).unwrap());
         prop_assert!(now - due < SECOND + hop);
     }
 }
@@ -148,6 +148,6 @@ fn the_ladder_is_declared_argument_for_argument_as_by_the_family() {
         );
     }
     assert_eq!(topology.bindings.len(), 6);
-    assert_eq!((CLASSIC.again().queue, DUE), ("acemq.schedule.10s", "acemq.schedule.due"));
-    assert!(CLASSIC.rungs.contains(CLASSIC.again()));
+    assert_eq!((CLASSIC.retry_rung().queue, DUE), ("acemq.schedule.10s", "acemq.schedule.due"));
+    assert!(CLASSIC.rungs.contains(CLASSIC.retry_rung()));
 }

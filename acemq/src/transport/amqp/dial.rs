@@ -113,7 +113,7 @@ fn tls_of(address: &Address, set: Option<&Tls>) -> Result<Option<Tls>> {
 }
 
 fn invalid_config(why: &str) -> Error {
-    Error::new(ErrorKind::Config, format!("connect: {why}"))
+    Error::new(ErrorKind::Config, format!("cannot connect: {why}"))
 }
 
 /// Tries each node once. A timeout or dropping the future closes the socket.
@@ -204,7 +204,7 @@ async fn connect(
     let heartbeat = Duration::from_secs(tuning.heartbeat.into());
     let driver = DriverHandle::spawn(socket, &connection, heartbeat).map_err(|cause| {
         connection.end("it has no driver");
-        let text = format!("connect to {address}: cannot start the watchdog thread");
+        let text = format!("cannot start the watchdog thread of the connection to {address}");
         Error::new(ErrorKind::Connect, text).with_source(cause)
     })?;
     if let (Some(provider), Some(expires)) = (&target.credentials, token_expiry) {

@@ -43,22 +43,26 @@ pub(super) fn of_reply(action: &str, code: u16, text: &str) -> Error {
         311 => ErrorKind::TooLarge,
         403 | 405 => ErrorKind::Refused,
         404 if is_queue_unavailable(text) => {
-            let message = format!("{action}: {text}; it exists but is unavailable, retry later");
+            let message =
+                format!("cannot {action}: {text}; it exists but is unavailable, retry later");
             return Error::new(ErrorKind::Lost, message).with_queue_down();
         }
         404 => {
-            return Error::new(ErrorKind::NotFound, format!("{action}: {text}; declare it first"));
+            return Error::new(
+                ErrorKind::NotFound,
+                format!("cannot {action}: {text}; declare it first"),
+            );
         }
         406 => return of_precondition(action, text),
         540 => ErrorKind::Unsupported,
         _ => return lost(action, text),
     };
-    Error::new(kind, format!("{action}: {text}"))
+    Error::new(kind, format!("cannot {action}: {text}"))
 }
 
 /// Classifies a 406: a conflicting declaration or an invalid request.
 fn of_precondition(action: &str, text: &str) -> Error {
-    let message = format!("{action}: {text}");
+    let message = format!("cannot {action}: {text}");
     match conflict(text) {
         Some(conflict) => {
             let message = format!("{message}; match the existing declaration, or delete it first");
@@ -108,7 +112,7 @@ fn value(text: &str) -> &str {
 }
 
 pub(super) fn of_handshake(address: &Address, tls: Option<&Tls>, error: HandshakeError) -> Error {
-    let failed = |kind, why: &str| Error::new(kind, format!("connect to {address}: {why}"));
+    let failed = |kind, why: &str| Error::new(kind, format!("cannot connect to {address}: {why}"));
     let check = match address.is_external {
         true => {
             "check that rabbitmq_auth_mechanism_ssl is enabled, auth_mechanisms includes EXTERNAL, and the certificate names a user"
@@ -224,14 +228,17 @@ pub(super) fn is_channel_limit(text: &str) -> bool {
 /// Refuses the empty queue name, which AMQP replaces by the last queue declared on the channel.
 pub(super) fn require_queue_name(action: &str, queue: &str) -> Result<()> {
     match queue {
-        "" => Err(Error::new(ErrorKind::NotFound, format!("{action}: the queue name is empty"))),
+        "" => Err(Error::new(
+            ErrorKind::NotFound,
+            format!("cannot {action}: the queue name is empty"),
+        )),
         _ => Ok(()),
     }
 }
 
 pub(super) fn lost(action: &str, reason: &str) -> Error {
     let kind = if is_channel_limit(reason) { ErrorKind::LimitReached } else { ErrorKind::Lost };
-    Error::new(kind, format!("{action}: the connection was lost: {reason}"))
+    Error::new(kind, format!("cannot {action}: the connection was lost: {reason}"))
 }
 
 /// No channel number became free in time.
@@ -239,13 +246,13 @@ pub(super) fn no_channel(action: &str, after: Duration) -> Error {
     Error::new(
         ErrorKind::LimitReached,
         format!(
-            "{action}: no channel became free within {after:?}, so the request was not sent; reduce concurrency, or raise channel_max on the broker and in the URL"
+            "cannot {action}: no channel became free within {after:?}, so the request was not sent; reduce concurrency, or raise channel_max on the broker and in the URL"
         ),
     )
 }
 
 pub(super) fn timed_out(action: &str, after: Duration) -> Error {
-    Error::new(ErrorKind::Timeout, format!("{action}: no answer within {after:?}"))
+    Error::new(ErrorKind::Timeout, format!("cannot {action}: no answer within {after:?}"))
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ impl Link for AmqpLink {
         self.version.as_deref()
     }
 
-    fn distrust(&self) {
+    fn try_next_node(&self) {
         self.node.advance();
     }
 

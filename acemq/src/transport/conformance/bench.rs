@@ -13,8 +13,8 @@ use crate::{
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind},
     transport::{
-        BindTarget, BindingSpec, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions,
-        ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish, PublishAnswer,
+        BindTarget, BindingSpec, ConfirmSender, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery,
+        DialOptions, ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish,
         PublishFailure, QueueSpec, Subscription, Transport,
     },
 };
@@ -281,7 +281,7 @@ pub(super) fn with_header(
 /// Hands a message over; the verdict is for later.
 pub(super) fn hand_over(link: &Arc<dyn Link>, message: Outgoing) -> oneshot::Receiver<Verdict> {
     let (sender, verdict) = oneshot::channel();
-    let answer = PublishAnswer { sender, permit: None };
+    let answer = ConfirmSender { sender, permit: None };
     link.publish(Publish::new(Arc::new(message), answer));
     verdict
 }

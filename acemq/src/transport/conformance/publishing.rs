@@ -5,7 +5,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{bench::*, conformance};
 use crate::{
     error::ErrorKind,
-    transport::{ExchangeKind, LinkState, Outgoing, Publish, PublishAnswer, PublishFailure},
+    transport::{ConfirmSender, ExchangeKind, LinkState, Outgoing, Publish, PublishFailure},
 };
 
 conformance!(
@@ -171,7 +171,7 @@ async fn a_message_nobody_waits_for_gives_its_permit_back(bench: Arc<Bench>) {
         let permit = permits.clone().acquire_owned();
         let permit = tokio::time::timeout(DEADLINE, permit).await.expect("a permit").unwrap();
         let (sender, _) = oneshot::channel();
-        let answer = PublishAnswer { sender, permit: Some(permit) };
+        let answer = ConfirmSender { sender, permit: Some(permit) };
         bench.link.publish(Publish::new(Arc::new(message("", &queue, "")), answer));
     }
     bench.until_ready(&queue, 500).await;

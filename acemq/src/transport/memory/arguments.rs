@@ -16,10 +16,9 @@ use crate::{
     transport::QueueSpec,
 };
 
-/// RabbitMQ 4's delivery limit for a quorum queue that names none.
+/// RabbitMQ 4's default delivery limit for quorum queues.
 const DELIVERY_LIMIT: u32 = 20;
 
-/// The exchange that takes what another one has no queue for.
 pub(super) const ALTERNATE: &str = "alternate-exchange";
 
 const DEAD_LETTER_EXCHANGE: &str = "x-dead-letter-exchange";
@@ -34,7 +33,7 @@ const QUEUE_TYPE: &str = "x-queue-type";
 const SINGLE_ACTIVE: &str = "x-single-active-consumer";
 const TTL: &str = "x-message-ttl";
 
-/// What RabbitMQ compares when a queue is declared again.
+/// The arguments that RabbitMQ compares on a redeclaration.
 const COMPARED: [&str; 11] = [
     QUEUE_TYPE,
     TTL,
@@ -51,8 +50,8 @@ const COMPARED: [&str; 11] = [
 
 type Refusal = (ErrorKind, String);
 
-/// Why an argument that RabbitMQ knows is not for the memory transport.
-fn has_not(argument: &str) -> Option<&'static str> {
+/// Why the memory transport rejects an argument that RabbitMQ supports.
+fn unsupported_reason(argument: &str) -> Option<&'static str> {
     Some(match argument {
         "x-max-priority" | "x-priority" => "no priorities",
         "x-queue-mode" | "x-queue-version" | "x-max-in-memory-length" | "x-max-in-memory-bytes" => {
@@ -77,7 +76,7 @@ fn has_not(argument: &str) -> Option<&'static str> {
 }
 
 fn refusal(argument: &str) -> Refusal {
-    let why = match has_not(argument) {
+    let why = match unsupported_reason(argument) {
         Some(what) => format!(
             "the memory transport has {what}, so it does not support the argument {argument:?}; \
              remove it, or use RabbitMQ"
@@ -87,16 +86,16 @@ fn refusal(argument: &str) -> Refusal {
     (ErrorKind::Unsupported, why)
 }
 
-/// Refuses arguments of a consumer, or of a binding that is not a headers exchange's, that mean
-/// something. Others only tell one binding from another.
-pub(super) fn mean_nothing(arguments: &Headers) -> Result<(), Refusal> {
+/// Rejects the consumer and binding arguments that RabbitMQ would act on. Others only distinguish
+/// bindings.
+pub(super) fn reject_known_arguments(arguments: &Headers) -> Result<(), Refusal> {
     match arguments.keys().find(|argument| argument.starts_with("x-")) {
         Some(argument) => Err(refusal(argument)),
         None => Ok(()),
     }
 }
 
-/// Reads an exchange's arguments: its alternate exchange.
+/// Parses an exchange's arguments, and returns its alternate exchange.
 pub(super) fn of_exchange(arguments: &Headers) -> Result<Option<String>, Refusal> {
     if let Some(argument) = arguments.keys().find(|&argument| argument != ALTERNATE) {
         return Err(refusal(argument));
@@ -104,7 +103,7 @@ pub(super) fn of_exchange(arguments: &Headers) -> Result<Option<String>, Refusal
     arguments.get(ALTERNATE).map(|alternate| text(ALTERNATE, alternate)).transpose()
 }
 
-/// Reads a queue's arguments.
+/// Parses a queue's arguments.
 pub(super) fn of_queue(arguments: &Headers) -> Result<Rules, Refusal> {
     if arguments.get(QUEUE_TYPE).and_then(HeaderValue::as_str) == Some("stream") {
         let why = "the memory transport has no streams; use RabbitMQ 3.9 or later";
@@ -151,17 +150,17 @@ pub(super) fn of_queue(arguments: &Headers) -> Result<Rules, Refusal> {
     finish(rules, arguments)
 }
 
-/// What depends on the type of the queue.
+/// Applies the rules that depend on the queue type.
 fn finish(mut rules: Rules, arguments: &Headers) -> Result<Rules, Refusal> {
     if rules.quorum {
         if !arguments.contains_key(DELIVERY_LIMIT_ARGUMENT) {
             rules.delivery_limit = Some(DELIVERY_LIMIT);
         }
         if rules.overflow == Overflow::RejectToDeadLetters {
-            // As quorum queues read it.
+            // Quorum queues do not support this mode and fall back.
             rules.overflow = Overflow::DropHead;
         }
-        // Where the oldest messages are dropped, a dead letter that is held would be in the way.
+        // RabbitMQ ignores at-least-once dead-lettering without `reject-publish`.
         rules.at_least_once &= rules.overflow == Overflow::Reject;
         return Ok(rules);
     }
@@ -189,12 +188,12 @@ fn strategy(value: &HeaderValue) -> Result<bool, Refusal> {
     }
 }
 
-fn number(name: &str, value: &HeaderValue, least: u64, most: u64) -> Result<u64, Refusal> {
+fn number(name: &str, value: &HeaderValue, min: u64, max: u64) -> Result<u64, Refusal> {
     value
         .as_i64()
         .and_then(|number| u64::try_from(number).ok())
-        .filter(|number| (least..=most).contains(number))
-        .ok_or_else(|| wrong(name, &format!("not a number from {least} to {most}")))
+        .filter(|number| (min..=max).contains(number))
+        .ok_or_else(|| wrong(name, &format!("not a number from {min} to {max}")))
 }
 
 fn text(name: &str, value: &HeaderValue) -> Result<String, Refusal> {
@@ -205,7 +204,7 @@ fn wrong(name: &str, what: &str) -> Refusal {
     (ErrorKind::Config, format!("{name} is {what}"))
 }
 
-/// What a declaration says differently from the queue there is.
+/// The first difference between a declaration and the existing queue.
 pub(super) fn conflict(spec: &QueueSpec, existing: &Queue) -> Option<Conflict> {
     let flags = [
         ("durable", spec.durable, existing.durable),
@@ -215,14 +214,14 @@ pub(super) fn conflict(spec: &QueueSpec, existing: &Queue) -> Option<Conflict> {
         return Some(Conflict::new(name, declared.to_string(), existing.to_string()));
     }
     COMPARED.into_iter().find_map(|name| {
-        let declared = shown(name, &spec.arguments);
-        let existing = shown(name, &existing.arguments);
+        let declared = display(name, &spec.arguments);
+        let existing = display(name, &existing.arguments);
         (declared != existing).then(|| Conflict::new(name, declared, existing))
     })
 }
 
-/// An argument's value as RabbitMQ compares it: integers of any width are alike.
-fn shown(name: &str, arguments: &Headers) -> String {
+/// An argument's value for comparison. Integer widths do not matter.
+fn display(name: &str, arguments: &Headers) -> String {
     match arguments.get(name) {
         None if name == QUEUE_TYPE => "classic".to_owned(),
         None => "none".to_owned(),

@@ -1,8 +1,8 @@
-//! One broker: its state behind a lock, and the one task that watches deadlines.
+//! One broker: its locked state and its timer task.
 
 use std::{
     fmt, mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     task::Waker,
 };
 
@@ -14,14 +14,17 @@ use tokio::{
 };
 
 use super::state::{Id, State};
-use crate::transport::{LinkState, PublishAnswer, PublishFailure};
+use crate::{
+    transport::{ConfirmSender, LinkState, PublishFailure},
+    util::sync::Mutex,
+};
 
 pub(super) struct Broker {
     name: String,
     state: Mutex<State>,
-    /// Held while a link is told of its state.
-    telling: Mutex<()>,
-    /// Tells the timer that there is a deadline it has not seen.
+    /// Orders the state notifications.
+    notifying: Mutex<()>,
+    /// Wakes the timer task.
     new_deadline: Arc<Notify>,
     timer: Mutex<Option<JoinHandle<()>>>,
 }
@@ -31,7 +34,7 @@ impl Broker {
         Arc::new(Self {
             name: name.to_owned(),
             state: Mutex::new(State::new()),
-            telling: Mutex::default(),
+            notifying: Mutex::default(),
             new_deadline: Arc::default(),
             timer: Mutex::default(),
         })
@@ -41,38 +44,37 @@ impl Broker {
         &self.name
     }
 
-    /// Does something to the state under the lock, after everything whose time has come, and
-    /// then what follows from it outside of the lock.
+    /// Locks the state, runs the due timers and then `act`. The resulting effects run after
+    /// unlocking.
     pub(super) fn act<R>(self: &Arc<Self>, act: impl FnOnce(&mut State) -> R) -> R {
         let (result, effects) = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.expire_due();
             let result = act(&mut state);
             (result, mem::take(&mut state.effects))
         };
         if effects.new_deadline {
-            self.keep_time();
+            self.spawn_timer();
         }
-        effects.changed.iter().for_each(|&link| self.tell(link));
+        effects.changed.iter().for_each(|&link| self.notify(link));
         effects.perform();
         result
     }
 
-    /// Tells a link what its state is now. Telling one after the other, each what is so by then,
-    /// makes the last thing a link hears the truth.
-    fn tell(&self, link: Id) {
-        let _in_order = lock(&self.telling);
-        let Some((link, now)) = lock(&self.state).link_state(link) else { return };
+    /// Sends a link its current state. It is read under `notifying`, so the last notification is
+    /// never stale.
+    fn notify(&self, link: Id) {
+        let _in_order = self.notifying.lock();
+        let Some((link, now)) = self.state.lock().link_state(link) else { return };
         announce(&link, now);
     }
 
-    /// Sees to it that the timer runs and looks at the deadlines again.
+    /// Starts the timer task if necessary, and wakes it.
     ///
-    /// A runtime takes its tasks with it when it ends, so the task is started again where a broker
-    /// outlives one. Outside of any runtime there is no timer, and what is due happens with the
-    /// next thing that anybody does.
-    fn keep_time(self: &Arc<Self>) {
-        let mut timer = lock(&self.timer);
+    /// The task ends with its runtime, which a broker may outlive. Without a runtime, timers run at
+    /// the next operation.
+    fn spawn_timer(self: &Arc<Self>) {
+        let mut timer = self.timer.lock();
         if timer.as_ref().is_none_or(JoinHandle::is_finished)
             && let Ok(runtime) = Handle::try_current()
         {
@@ -86,7 +88,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        if let Some(timer) = lock(&self.timer).take() {
+        if let Some(timer) = self.timer.lock().take() {
             timer.abort();
         }
     }
@@ -114,19 +116,18 @@ async fn watch_deadlines(broker: Weak<Broker>, new_deadline: Arc<Notify>) {
     }
 }
 
-/// What follows from a change, done when the lock is free again: all of it may run or wake code
-/// that uses the broker in turn.
+/// Work to do after unlocking, because it may run or wake code that uses the broker.
 #[derive(Default)]
 pub(super) struct Effects {
-    /// Consumers that have something to take.
+    /// Consumers with a new event.
     pub(super) wake: Vec<Waker>,
-    /// Publishes that waited for the end of a block.
-    pub(super) answers: Vec<(PublishAnswer, Result<(), PublishFailure>)>,
-    /// Links that are to be told of their state.
+    /// The results of publishes that a block had held.
+    pub(super) answers: Vec<(ConfirmSender, Result<(), PublishFailure>)>,
+    /// Links whose state has changed.
     pub(super) changed: Vec<Id>,
     /// Links that ended, and why.
     pub(super) ended: Vec<(watch::Sender<LinkState>, String)>,
-    /// Whether there is a deadline that the timer has not seen.
+    /// Whether the timer task must be woken.
     pub(super) new_deadline: bool,
 }
 
@@ -144,12 +145,7 @@ impl Effects {
     }
 }
 
-/// Changes a link's state for those who watch it. Its end is the last change.
+/// Updates a link's state. `Ended` is final.
 fn announce(link: &watch::Sender<LinkState>, now: LinkState) {
     link.send_if_modified(|state| state.update(now));
-}
-
-/// A panic of somebody else's inside the lock leaves nothing half done that would not be valid.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -20,7 +20,7 @@ use crate::{
     util::BoxFuture,
 };
 
-/// One consumer, as the transport's users hold it. It does not keep the broker alive.
+/// The handle of one consumer. It does not keep the broker alive.
 pub(super) struct MemoryChannel {
     broker: Weak<Broker>,
     id: Id,
@@ -43,7 +43,7 @@ impl ConsumeChannel for MemoryChannel {
         if self.ended {
             return Poll::Pending;
         }
-        // Without this a consumer of a full queue would never let another task run.
+        // A consumer of a full queue would otherwise never yield.
         let budget = ready!(coop::poll_proceed(context));
         let next = match self.broker.upgrade() {
             Some(broker) => broker.act(|state| state.next_event(self.id, context.waker())),
@@ -89,7 +89,7 @@ impl ConsumeChannel for MemoryChannel {
     }
 
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
-        // Settling is done by the time it returns, so dropping is all there is to do.
+        // Settlements are synchronous, so there is nothing to flush.
         Box::pin(async move {
             if self.settler().is_open() { Ok(()) } else { Err(ended("close a channel")) }
         })
@@ -121,7 +121,7 @@ fn delivery(tag: u64, stored: &Stored) -> Delivery {
     let message = &stored.message;
     let mut properties = message.properties.clone();
     if stored.returns > 0 {
-        // Quorum queues count.
+        // Only quorum queues count deliveries.
         let returns = HeaderValue::I64(stored.returns.into());
         properties.headers.insert("x-delivery-count".to_owned(), returns);
     }

@@ -19,21 +19,19 @@ pub(super) struct Consumer {
     queue_id: Id,
     exclusive: bool,
     prefetch: usize,
-    /// The last tag from before the prefetch was set anew, and how many up to it are unsettled:
-    /// they take no room.
+    /// The last tag before the prefetch changed, and the number of unsettled deliveries up to it.
+    /// Those do not count towards the new prefetch.
     prefetch_since: u64,
     held: usize,
     /// Deliveries by tag.
     unsettled: BTreeMap<u64, Stored>,
-    /// The tag given out last.
     last_tag: u64,
-    /// The last tag that has come out of the channel; what is above it waits there.
+    /// The last tag that was polled. Higher ones are still buffered in the channel.
     taken: u64,
     waker: Option<Waker>,
     pub(super) end: Option<ConsumeEnd>,
 }
 
-/// What becomes of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Settlement {
     Accept,
@@ -41,7 +39,7 @@ pub(super) enum Settlement {
     Requeue,
 }
 
-/// What comes out of a consumer next.
+/// A consumer's next event.
 pub(super) enum Next {
     Delivery(u64, Stored),
     Ended(ConsumeEnd),
@@ -56,7 +54,7 @@ impl Consumer {
         !self.unsettled.is_empty()
     }
 
-    /// Takes a delivery, and says whom to wake.
+    /// Buffers a delivery, and returns the waker of its reader.
     pub(super) fn take(&mut self, stored: Stored) -> Option<Waker> {
         self.last_tag += 1;
         self.unsettled.insert(self.last_tag, stored);
@@ -88,9 +86,10 @@ impl State {
     pub(super) fn subscribe(&mut self, link: Id, subscription: &Subscription) -> Result<Id> {
         let Subscription { queue: name, prefetch, exclusive, arguments } = subscription;
         let fail = |kind, why: &str| {
-            Err(Error::new(kind, format!("consume from queue {name:?}: {why}")).with_queue(name))
+            Err(Error::new(kind, format!("cannot consume from queue {name:?}: {why}"))
+                .with_queue(name))
         };
-        if let Err((kind, why)) = arguments::mean_nothing(arguments) {
+        if let Err((kind, why)) = arguments::reject_known_arguments(arguments) {
             return fail(kind, &why);
         }
         if name == DIRECT_REPLY_TO {
@@ -103,7 +102,7 @@ impl State {
             queue,
             queue_id,
             exclusive: *exclusive,
-            prefetch: most(*prefetch),
+            prefetch: max_unsettled(*prefetch),
             prefetch_since: 0,
             held: 0,
             unsettled: BTreeMap::new(),
@@ -117,7 +116,7 @@ impl State {
         Ok(id)
     }
 
-    /// Takes a consumer in among those of a queue.
+    /// Adds a consumer to a queue.
     fn join(
         &mut self,
         link: Id,
@@ -126,7 +125,7 @@ impl State {
         exclusive: bool,
     ) -> Result<(QueueName, Id)> {
         let queue = self.queue_for(link, name, "consume from")?;
-        // Quorum queues do not look at it.
+        // Quorum queues ignore the flag.
         let exclusive = exclusive && !queue.rules.quorum;
         let single_active = queue.rules.single_active;
         if queue.taken || exclusive && (single_active || !queue.consumers.is_empty()) {
@@ -136,7 +135,7 @@ impl State {
             };
             return Err(Error::new(
                 ErrorKind::Refused,
-                format!("consume from queue {name:?}: {why}"),
+                format!("cannot consume from queue {name:?}: {why}"),
             )
             .with_queue(name));
         }
@@ -146,12 +145,13 @@ impl State {
         Ok((queue.name.clone(), queue.id))
     }
 
-    /// Lets a consumer that was cancelled consume again. Where it cannot, its channel ends.
+    /// Resubscribes a cancelled consumer. A failure closes its channel.
     pub(super) fn resume(&mut self, id: Id, prefetch: u16) -> Result<()> {
         let found = self.consumers.get(&id).filter(|_| self.holds_deliveries(id));
         let Some(consumer) = found else { return Err(ended("resume consuming")) };
         let (link, name, exclusive) = (consumer.link, consumer.queue.clone(), consumer.exclusive);
-        // What it holds may be of a queue that is gone; another of that name is for a new channel.
+        // Its deliveries may belong to a deleted queue. A new queue of that name needs a new
+        // channel.
         let joined = match (self.queue_of(id), self.queues.contains_key(&name)) {
             (None, true) => Err(ended("resume consuming")),
             _ => self.join(link, &name, id, exclusive),
@@ -169,7 +169,7 @@ impl State {
     pub(super) fn set_prefetch(&mut self, id: Id, prefetch: u16) -> Result<()> {
         let found = self.consumers.get_mut(&id).filter(|consumer| consumer.end.is_none());
         let Some(consumer) = found else { return Err(ended("change the prefetch")) };
-        consumer.prefetch = most(prefetch);
+        consumer.prefetch = max_unsettled(prefetch);
         consumer.prefetch_since = consumer.last_tag;
         consumer.held = consumer.unsettled.len();
         let (has_room, name) = (consumer.has_room(), consumer.queue.clone());
@@ -188,7 +188,7 @@ impl State {
         }
     }
 
-    /// Whether a consumer's channel lives, so that its deliveries are still its own.
+    /// Whether the consumer's channel is open, so that it can still settle.
     pub(super) fn holds_deliveries(&self, id: Id) -> bool {
         self.consumers
             .get(&id)
@@ -215,14 +215,14 @@ impl State {
         }
         match settlement {
             Settlement::Accept => {}
-            Settlement::Reject => self.bury(&queue, &stored.message, Reason::Rejected),
+            Settlement::Reject => self.route_dead_letter(&queue, &stored.message, Reason::Rejected),
             Settlement::Requeue => self.requeue(&queue, queue_id, stored),
         }
         self.run(&queue);
         true
     }
 
-    /// The queue that a consumer's deliveries came from, if it is still that one.
+    /// The consumer's queue, unless that was deleted or replaced.
     fn queue_of(&self, id: Id) -> Option<(QueueName, Id)> {
         let consumer = self.consumers.get(&id)?;
         let queue = self.queues.get(&consumer.queue)?;
@@ -235,21 +235,21 @@ impl State {
         self.consumers.values().any(holds)
     }
 
-    /// Takes back what its consumer returned.
+    /// Requeues a nacked delivery.
     fn requeue(&mut self, name: &str, id: Id, mut stored: Stored) {
         if let Some(queue) = self.queues.get_mut(name) {
-            queue.place_anew(&mut stored);
+            queue.assign_requeue_position(&mut stored);
         }
-        self.put_back(name, id, [stored]);
+        self.reinsert(name, id, [stored]);
     }
 
-    fn put_back(&mut self, name: &str, id: Id, messages: impl IntoIterator<Item = Stored>) {
+    fn reinsert(&mut self, name: &str, id: Id, messages: impl IntoIterator<Item = Stored>) {
         for stored in messages {
             let Some(queue) = self.queues.get_mut(name).filter(|queue| queue.id == id) else {
                 return;
             };
-            if let Err(worn_out) = queue.put_back(stored) {
-                self.bury(name, &worn_out.message, Reason::DeliveryLimit);
+            if let Err(worn_out) = queue.reinsert(stored) {
+                self.route_dead_letter(name, &worn_out.message, Reason::DeliveryLimit);
             }
         }
     }
@@ -270,16 +270,16 @@ impl State {
         if queue.auto_delete && queue.consumers.is_empty() {
             self.remove_queue(&name);
         } else if !is_lost {
-            // Another may be the one active consumer from now on. Where the channel is lost, what it
-            // held comes first.
+            // A standby may become the single active consumer. A lost channel's deliveries are
+            // requeued first.
             self.run(&name);
         } else {
-            self.note_deadline(&name);
+            self.schedule_deadline(&name);
         }
     }
 
-    /// Ends the channels of these consumers, and only then puts back what they had not settled:
-    /// it would otherwise go from one to the next.
+    /// Closes all these channels before requeueing their deliveries, which would otherwise pass
+    /// from one to the next.
     pub(super) fn lose(&mut self, consumers: &[Id], reason: &str) {
         for &id in consumers {
             self.end_consumer(id, ConsumeEnd::Lost(reason.to_owned()));
@@ -288,8 +288,8 @@ impl State {
             let Some(consumer) = self.consumers.get_mut(&id) else { continue };
             let unsettled = std::mem::take(&mut consumer.unsettled);
             if let Some((queue, queue_id)) = self.queue_of(id) {
-                // The last first: each then comes in at the front.
-                self.put_back(&queue, queue_id, unsettled.into_values().rev());
+                // In reverse, so that each is inserted at the front.
+                self.reinsert(&queue, queue_id, unsettled.into_values().rev());
                 self.run(&queue);
             }
         }
@@ -297,13 +297,13 @@ impl State {
 }
 
 /// How many unsettled deliveries a prefetch allows.
-fn most(prefetch: u16) -> usize {
+fn max_unsettled(prefetch: u16) -> usize {
     if prefetch == 0 { usize::MAX } else { usize::from(prefetch) }
 }
 
 pub(super) fn ended(what: &str) -> Error {
     Error::new(
         ErrorKind::Lost,
-        format!("{what}: its channel has ended, and the broker has cancelled it"),
+        format!("cannot {what}: its channel has ended, and the broker has cancelled it"),
     )
 }

@@ -28,8 +28,7 @@ impl Reason {
     }
 }
 
-/// The copy of a message that goes to a dead-letter exchange: without its expiration, with one
-/// more entry in `x-death`.
+/// The dead-lettered copy of a message: no expiration, and one more `x-death` entry.
 pub(super) fn dead_letter(
     message: &Outgoing,
     queue: &str,
@@ -108,9 +107,9 @@ pub(super) fn copy_keys<'a>(headers: &'a Headers, name: &str) -> impl Iterator<I
     keys.iter().filter_map(HeaderValue::as_str)
 }
 
-/// Whether a dead letter that comes to `queue` goes round in a circle: it was there before, and
-/// nobody rejected it since. RabbitMQ drops such a message, since nothing would ever stop it.
-pub(super) fn goes_round(letter: &Outgoing, queue: &str) -> bool {
+/// Whether a dead letter has been in `queue` before, with no rejection since. RabbitMQ drops such a
+/// message, which would cycle forever.
+pub(super) fn is_dead_letter_cycle(letter: &Outgoing, queue: &str) -> bool {
     let Some(HeaderValue::List(deaths)) = letter.properties.headers.get(DEATHS) else {
         return false;
     };

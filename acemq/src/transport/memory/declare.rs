@@ -30,12 +30,12 @@ impl State {
             self.exchanges.insert(spec.name.clone(), Exchange::new(spec, alternate));
             return Ok(());
         };
-        let shown = |value: bool| value.to_string();
+        let display = |value: bool| value.to_string();
         let differs = [
             ("type", spec.kind.as_str().to_owned(), existing.kind.as_str().to_owned()),
-            ("durable", shown(spec.durable), shown(existing.durable)),
-            ("auto_delete", shown(spec.auto_delete), shown(existing.auto_delete)),
-            ("internal", shown(spec.internal), shown(existing.internal)),
+            ("durable", display(spec.durable), display(existing.durable)),
+            ("auto_delete", display(spec.auto_delete), display(existing.auto_delete)),
+            ("internal", display(spec.internal), display(existing.internal)),
             (arguments::ALTERNATE, name_or_none(&alternate), name_or_none(&existing.alternate)),
         ];
         match differs.into_iter().find(|(_, declared, existing)| declared != existing) {
@@ -69,7 +69,7 @@ impl State {
                 return fail(ErrorKind::Refused, "exclusive differs from its first declaration");
             }
             return match arguments::conflict(spec, existing) {
-                None => Ok(existing.asked()),
+                None => Ok(existing.inspect()),
                 Some(conflict) => {
                     let Conflict { argument, declared, existing } = &conflict;
                     let why = conflict_text(argument, declared, existing);
@@ -86,14 +86,15 @@ impl State {
         let queue = Queue::new(self.next_id(), name.clone(), owner, spec, rules);
         let info = queue.info();
         self.queues.insert(name.clone(), queue);
-        self.note_deadline(&name);
+        self.schedule_deadline(&name);
         Ok(info)
     }
 
     pub(super) fn bind(&mut self, link: Id, binding: &BindingSpec) -> Result<()> {
         let BindingSpec { target, exchange, routing_key, .. } = binding;
         let fail = |kind, why: &str| {
-            let error = Error::new(kind, format!("bind {target} to exchange {exchange:?}: {why}"));
+            let error =
+                Error::new(kind, format!("cannot bind {target} to exchange {exchange:?}: {why}"));
             Err(binding.annotate(error).with_routing_key(routing_key))
         };
         if exchange.is_empty() || target.is_exchange("") {
@@ -113,7 +114,7 @@ impl State {
         source.bind(binding).or_else(|(kind, why)| fail(kind, &why))
     }
 
-    /// As in RabbitMQ, unbinding what is not there is no error.
+    /// As in RabbitMQ, a missing binding is not an error.
     pub(super) fn unbind(&mut self, link: Id, binding: &BindingSpec) -> Result<()> {
         let BindingSpec { target, exchange, .. } = binding;
         if let BindTarget::Queue(queue) = target
@@ -133,7 +134,7 @@ impl State {
         if !self.queues.contains_key(name) {
             return Ok(None);
         }
-        Ok(Some(self.queue_for(link, name, "inspect")?.asked()))
+        Ok(Some(self.queue_for(link, name, "inspect")?.inspect()))
     }
 
     pub(super) fn purge(&mut self, link: Id, name: &str) -> Result<u64> {
@@ -187,7 +188,7 @@ impl State {
         }
     }
 
-    /// The queue, if it is there and not another link's alone.
+    /// Returns the queue, unless it is missing or exclusive to another link.
     pub(super) fn queue_for(&mut self, link: Id, name: &str, doing: &str) -> Result<&mut Queue> {
         match self.queues.get_mut(name) {
             None => Err(queue_error(ErrorKind::NotFound, doing, name, NOT_FOUND)),
@@ -207,11 +208,11 @@ fn name_or_none(name: &Option<String>) -> String {
 const NOT_FOUND: &str = "it does not exist; declare it";
 
 fn queue_error(kind: ErrorKind, doing: &str, queue: &str, why: &str) -> Error {
-    Error::new(kind, format!("{doing} queue {queue:?}: {why}")).with_queue(queue)
+    Error::new(kind, format!("cannot {doing} queue {queue:?}: {why}")).with_queue(queue)
 }
 
 fn exchange_error(kind: ErrorKind, doing: &str, exchange: &str, why: &str) -> Error {
-    Error::new(kind, format!("{doing} exchange {exchange:?}: {why}")).with_exchange(exchange)
+    Error::new(kind, format!("cannot {doing} exchange {exchange:?}: {why}")).with_exchange(exchange)
 }
 
 fn conflict_text(argument: &str, declared: &str, existing: &str) -> String {

@@ -9,7 +9,7 @@ use crate::{
     transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
 };
 
-/// How many routing keys an exchange remembers the routes of.
+/// The capacity of the route cache.
 const ROUTES_KEPT: usize = 1_024;
 
 pub(super) struct Exchange {
@@ -17,7 +17,7 @@ pub(super) struct Exchange {
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
     pub(super) internal: bool,
-    /// Where what it has no queue for goes.
+    /// The alternate exchange, for unroutable messages.
     pub(super) alternate: Option<String>,
     bindings: Vec<Binding>,
     /// A cache by routing key, since most applications use few keys.
@@ -34,7 +34,7 @@ pub(super) struct Routes {
 struct Binding {
     target: BindTarget,
     key: String,
-    /// They tell one binding from another also where they mean nothing.
+    /// Part of the binding's identity, even if routing ignores them.
     arguments: Headers,
     /// For a headers exchange.
     by_headers: Option<HeaderMatch>,
@@ -103,7 +103,7 @@ impl Exchange {
         let by_headers = match self.kind {
             ExchangeKind::Headers => Some(HeaderMatch::of(&binding.arguments)?),
             _ => {
-                arguments::mean_nothing(&binding.arguments)?;
+                arguments::reject_known_arguments(&binding.arguments)?;
                 None
             }
         };
@@ -140,7 +140,7 @@ impl Binding {
             ExchangeKind::Direct => self.key == key,
             ExchangeKind::Fanout => true,
             ExchangeKind::Topic => topic_matches(&self.key, key),
-            // By headers, not by the key.
+            // Matched by headers instead.
             ExchangeKind::Headers => false,
         }
     }
@@ -148,12 +148,12 @@ impl Binding {
 
 /// Whether a routing key matches a topic pattern: `*` is one word, `#` any number of words.
 ///
-/// Words are what stands between dots, also nothing (`a..b` has three); the empty key has none.
+/// Dots separate the words, which may be empty: `a..b` has three. The empty key has none.
 fn topic_matches(pattern: &str, key: &str) -> bool {
     let pattern: Vec<&str> = words(pattern).collect();
     let key: Vec<&str> = words(key).collect();
     let (mut p, mut k) = (0, 0);
-    // The last `#` and the first word it does not cover yet: where matching goes back to.
+    // The backtracking point: the last `#` and the first word that it does not cover.
     let mut retry: Option<(usize, usize)> = None;
     loop {
         match pattern.get(p) {
@@ -188,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// The definition, word by word.
+    /// The recursive reference implementation.
     fn defined(pattern: &[&str], key: &[&str]) -> bool {
         match (pattern.split_first(), key.split_first()) {
             (None, None) => true,

@@ -1,4 +1,4 @@
-//! How a headers exchange compares a message's headers with a binding's.
+//! Matching for headers exchanges.
 
 use crate::{
     envelope::{HeaderValue, Headers},
@@ -7,15 +7,15 @@ use crate::{
 
 const MATCH: &str = "x-match";
 
-/// What a binding to a headers exchange asks for.
+/// The condition of one binding.
 pub(super) struct HeaderMatch {
-    /// One of them is enough.
+    /// Whether one matching header suffices.
     any: bool,
     headers: Vec<(String, HeaderValue)>,
 }
 
 impl HeaderMatch {
-    /// Reads a binding's arguments. `all` and `any` leave out what begins with `x-`.
+    /// Parses a binding's arguments. `all` and `any` ignore names that start with `x-`.
     pub(super) fn of(arguments: &Headers) -> Result<Self, (ErrorKind, String)> {
         let (any, with_x) = match arguments.get(MATCH) {
             None => (false, false),
@@ -51,14 +51,13 @@ fn wrong(what: &str) -> (ErrorKind, String) {
     (ErrorKind::Config, why)
 }
 
-/// Whether a header has the value that a binding asks for, as RabbitMQ 4 compares them: integers of
-/// every width are alike, and so are both widths of floats, text and bytes; a number is never a text.
-/// Asking for nothing is asking for any value.
+/// Compares values as RabbitMQ 4 does. Integer and float widths do not matter, text equals bytes,
+/// and a number never equals text. A void argument matches any value.
 fn is_same(asked: &HeaderValue, value: &HeaderValue) -> bool {
     use HeaderValue::{Null, Timestamp};
     match (asked, value) {
         (Null, _) => true,
-        // It counts the seconds of a message's timestamp in milliseconds, and not those of a binding's.
+        // RabbitMQ converts a message's timestamp to milliseconds, but not a binding's.
         (_, Timestamp(seconds)) => {
             integer(asked).is_some_and(|asked| asked == i128::from(*seconds) * 1_000)
         }

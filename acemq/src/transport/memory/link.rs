@@ -13,23 +13,23 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     transport::{
-        BindingSpec, ConsumeChannel, DialOptions, ExchangeSpec, Limits, Link, LinkState, Publish,
-        PublishAnswer, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream, Streams,
+        BindingSpec, ConfirmSender, ConsumeChannel, DialOptions, ExchangeSpec, Limits, Link,
+        LinkState, Publish, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream, Streams,
         Subscription, limits,
     },
     util::BoxFuture,
 };
 
-/// What RabbitMQ 4 allows by default.
+/// RabbitMQ 4's defaults.
 const FRAME_MAX: usize = 128 * 1024;
 const BODY_MAX: usize = 16 * 1024 * 1024;
 
-/// A link as the broker sees it.
+/// The broker's state of one link.
 pub(super) struct Attached {
     state: watch::Sender<LinkState>,
-    /// Whether it has ever published: RabbitMQ pauses such connections only.
+    /// RabbitMQ blocks only connections that have published.
     published: bool,
-    /// What was handed over while publishing was paused.
+    /// Publishes that wait for the end of a block.
     held: VecDeque<Publish>,
 }
 
@@ -40,13 +40,12 @@ impl State {
         id
     }
 
-    /// Publishes for a link, or keeps the message while publishing is paused; the verdict is then
-    /// for later.
-    fn hand_over(
+    /// Publishes a message and returns the result, or holds it during a block.
+    fn publish_or_hold(
         &mut self,
         id: Id,
         publish: Publish,
-    ) -> Option<(PublishAnswer, Result<(), PublishFailure>)> {
+    ) -> Option<(ConfirmSender, Result<(), PublishFailure>)> {
         let Some(link) = self.links.get_mut(&id) else {
             return Some((publish.answer, Err(not_written("the connection has ended"))));
         };
@@ -91,7 +90,7 @@ impl State {
         self.effects.changed.extend(publishers.map(|(&id, _)| id));
     }
 
-    /// Ends links: their consumers are lost, their exclusive queues go.
+    /// Ends links, which closes their consumers and deletes their exclusive queues.
     pub(super) fn end_links(&mut self, links: &[Id], reason: &str) {
         for id in links {
             let Some(link) = self.links.remove(id) else { continue };
@@ -121,7 +120,7 @@ impl State {
         self.end_links(&links, reason);
     }
 
-    /// Ends every link and loses what is not durable.
+    /// Ends every link and deletes everything that is not durable.
     pub(super) fn restart(&mut self) {
         self.drop_connections("the memory broker was restarted");
         self.blocked = None;
@@ -166,9 +165,9 @@ impl MemoryLink {
         }
     }
 
-    /// Asks the broker for something. A connection whose publishing is paused is not read at all,
-    /// so its questions wait as well, up to the step timeout.
-    async fn ask<T>(
+    /// Runs a request. RabbitMQ does not read from a blocked connection, so it waits up to the step
+    /// timeout.
+    async fn request<T>(
         &self,
         what: impl FnOnce() -> String,
         ask: impl FnOnce(&mut State, Id) -> Result<T>,
@@ -181,7 +180,7 @@ impl MemoryLink {
                 return Err(Error::new(
                     ErrorKind::Timeout,
                     format!(
-                        "{what}: no answer within {:?}, publishing is paused",
+                        "cannot {what}: no answer within {:?}, publishing is paused",
                         self.step_timeout
                     ),
                 ));
@@ -190,7 +189,7 @@ impl MemoryLink {
                 LinkState::Ended(reason) => Some(reason.clone()),
                 LinkState::Open | LinkState::Blocked { .. } => None,
             },
-            // The sender is ours, so it is there.
+            // Cannot happen: `self` owns the sender.
             Ok(Err(_)) => None,
         };
         let answer = self
@@ -231,7 +230,7 @@ impl Link for MemoryLink {
             Err(not_written("the connection was not made for publishing"))
         };
         let done = match checked {
-            Ok(()) => self.broker.act(|state| state.hand_over(self.id, publish)),
+            Ok(()) => self.broker.act(|state| state.publish_or_hold(self.id, publish)),
             Err(failure) => Some((publish.answer, Err(failure))),
         };
         if let Some((answer, verdict)) = done {
@@ -247,7 +246,7 @@ impl Link for MemoryLink {
             limits::check_subscription(&subscription, self.limits)?;
             let what = || format!("consume from queue {:?}", subscription.queue);
             let subscribe = |state: &mut State, link| state.subscribe(link, &subscription);
-            let id = self.ask(what, subscribe).await?;
+            let id = self.request(what, subscribe).await?;
             let channel: Box<dyn ConsumeChannel> = Box::new(MemoryChannel::new(&self.broker, id));
             Ok(channel)
         })
@@ -264,7 +263,7 @@ impl Link for MemoryLink {
     fn declare_exchange<'a>(&'a self, exchange: &'a ExchangeSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_exchange(exchange, self.limits)?;
-            self.ask(
+            self.request(
                 move || format!("declare exchange {:?}", exchange.name),
                 move |state, _| state.declare_exchange(exchange),
             )
@@ -275,7 +274,7 @@ impl Link for MemoryLink {
     fn declare_queue<'a>(&'a self, queue: &'a QueueSpec) -> BoxFuture<'a, Result<QueueInfo>> {
         Box::pin(async move {
             limits::check_queue(queue, self.limits)?;
-            self.ask(
+            self.request(
                 move || format!("declare queue {:?}", queue.name),
                 move |state, link| state.declare_queue(link, queue),
             )
@@ -286,7 +285,7 @@ impl Link for MemoryLink {
     fn bind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_binding("bind", binding, self.limits)?;
-            self.ask(
+            self.request(
                 move || format!("bind {} to exchange {:?}", binding.target, binding.exchange),
                 move |state, link| state.bind(link, binding),
             )
@@ -297,7 +296,7 @@ impl Link for MemoryLink {
     fn unbind<'a>(&'a self, binding: &'a BindingSpec) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_binding("unbind", binding, self.limits)?;
-            self.ask(
+            self.request(
                 move || format!("unbind {} from exchange {:?}", binding.target, binding.exchange),
                 move |state, link| state.unbind(link, binding),
             )
@@ -308,7 +307,7 @@ impl Link for MemoryLink {
     fn inspect_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueInfo>>> {
         Box::pin(async move {
             limits::check_queue_name("inspect", queue)?;
-            self.ask(
+            self.request(
                 move || format!("inspect queue {queue:?}"),
                 move |state, link| state.inspect(link, queue),
             )
@@ -317,7 +316,7 @@ impl Link for MemoryLink {
     }
 
     fn queue_type<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueType>>> {
-        Box::pin(self.ask(
+        Box::pin(self.request(
             move || format!("inspect the type of queue {queue:?}"),
             move |state, _| {
                 let is_quorum = state.queues.get(queue).map(|queue| queue.rules.quorum);
@@ -327,13 +326,13 @@ impl Link for MemoryLink {
     }
 
     fn ping(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async { self.ask(|| "ping the broker".to_owned(), |_, _| Ok(())).await })
+        Box::pin(async { self.request(|| "ping the broker".to_owned(), |_, _| Ok(())).await })
     }
 
     fn exchange_exists<'a>(&'a self, exchange: &'a str) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             limits::check_exchange_name("look for", exchange)?;
-            self.ask(
+            self.request(
                 move || format!("look for exchange {exchange:?}"),
                 move |state, _| Ok(exchange.is_empty() || state.exchanges.contains_key(exchange)),
             )
@@ -344,7 +343,7 @@ impl Link for MemoryLink {
     fn delete_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_queue_name("delete", queue)?;
-            self.ask(
+            self.request(
                 move || format!("delete queue {queue:?}"),
                 move |state, link| state.delete_queue(link, queue),
             )
@@ -355,7 +354,7 @@ impl Link for MemoryLink {
     fn delete_exchange<'a>(&'a self, exchange: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             limits::check_exchange_name("delete", exchange)?;
-            self.ask(
+            self.request(
                 move || format!("delete exchange {exchange:?}"),
                 move |state, _| state.delete_exchange(exchange),
             )
@@ -366,7 +365,7 @@ impl Link for MemoryLink {
     fn purge_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<u64>> {
         Box::pin(async move {
             limits::check_queue_name("purge", queue)?;
-            self.ask(
+            self.request(
                 move || format!("purge queue {queue:?}"),
                 move |state, link| state.purge(link, queue),
             )

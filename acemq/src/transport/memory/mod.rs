@@ -29,7 +29,7 @@ mod undelivered;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use self::{broker::Broker, link::MemoryLink};
@@ -37,16 +37,15 @@ pub use self::{message::MemoryMessage, testing::MemoryBroker};
 use super::{DialOptions, Link, Transport};
 use crate::{
     error::{Error, ErrorKind, Result},
-    util::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
-/// The brokers of this process by name, for as long as somebody uses them.
+/// The live brokers of this process, by name.
 static BROKERS: OnceLock<Mutex<HashMap<String, Weak<Broker>>>> = OnceLock::new();
 
-/// The broker of this name: the one there is, or a new one.
+/// Returns the broker with this name, and creates it if necessary.
 fn broker(name: &str) -> Arc<Broker> {
-    let mut brokers =
-        BROKERS.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner);
+    let mut brokers = BROKERS.get_or_init(Mutex::default).lock();
     if let Some(broker) = brokers.get(name).and_then(Weak::upgrade) {
         return broker;
     }
@@ -56,8 +55,8 @@ fn broker(name: &str) -> Arc<Broker> {
     broker
 }
 
-/// Dials the broker of one name. The broker lives as long as a transport, a link or a
-/// [`MemoryBroker`] does, so a client that lost its connection finds its messages again.
+/// Connects to a named broker. That lives as long as any transport, link or [`MemoryBroker`] of it,
+/// so messages survive a reconnect.
 #[derive(Debug)]
 pub(crate) struct MemoryTransport {
     broker: Arc<Broker>,
@@ -67,12 +66,14 @@ impl MemoryTransport {
     /// The transport for `memory://NAME`.
     ///
     /// # Errors
-    /// `Config` for a name that is empty or is more than a name.
+    /// `Config` if the name is empty or contains other parts of a URL.
     pub(crate) fn new(name: &str) -> Result<Self> {
         if name.is_empty() || name.contains(['/', '?', '#', '@']) {
             return Err(Error::new(
                 ErrorKind::Config,
-                format!("connect to memory broker {name:?}: invalid name; expected memory://NAME"),
+                format!(
+                    "cannot connect to memory broker {name:?}: invalid name; expected memory://NAME"
+                ),
             ));
         }
         Ok(Self { broker: broker(name) })

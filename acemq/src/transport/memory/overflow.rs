@@ -5,15 +5,15 @@ use super::{
     ready::Stored,
 };
 
-/// What `x-overflow` says.
+/// The argument `x-overflow`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Overflow {
-    /// The oldest messages go.
+    /// Drops the oldest messages.
     #[default]
     DropHead,
-    /// What is published is refused.
+    /// Nacks new messages.
     Reject,
-    /// It is refused, and becomes a dead letter; of classic queues only.
+    /// Nacks and dead-letters new messages. Only classic queues support it.
     RejectToDeadLetters,
 }
 
@@ -22,15 +22,14 @@ impl Rules {
         self.max_length.is_some() || self.max_bytes.is_some()
     }
 
-    /// Whether this many messages and bytes are more than the queue may hold.
-    fn are_too_many(&self, messages: u64, bytes: u64) -> bool {
-        self.max_length.is_some_and(|most| messages > most)
-            || self.max_bytes.is_some_and(|most| bytes > most)
+    fn exceeds_limits(&self, messages: u64, bytes: u64) -> bool {
+        self.max_length.is_some_and(|max| messages > max)
+            || self.max_bytes.is_some_and(|max| bytes > max)
     }
 }
 
 impl Queue {
-    /// Whether a message of this size is taken in. One that is not is refused to its publisher.
+    /// Whether the queue accepts a body of this size. Otherwise the publish is nacked.
     pub(super) fn admits(&mut self, body: usize) -> bool {
         let rules = &self.rules;
         if rules.overflow == Overflow::DropHead || !rules.has_limits() {
@@ -38,12 +37,12 @@ impl Queue {
         }
         let (messages, bytes) = self.held();
         if !rules.quorum {
-            return !rules.are_too_many(messages + 1, bytes.saturating_add(body as u64));
+            return !rules.exceeds_limits(messages + 1, bytes.saturating_add(body as u64));
         }
-        // A quorum queue looks at its length after it took a message, so that there is one more than
-        // it may have, and takes none until four fifths of the limit are left.
-        let low = |held: u64, most: Option<u64>| {
-            most.is_none_or(|most| u128::from(held) * 5 <= u128::from(most) * 4)
+        // A quorum queue checks its length after accepting a message, so it exceeds the limit by
+        // one. It then rejects messages until it has shrunk to four fifths of the limit.
+        let low = |held: u64, max: Option<u64>| {
+            max.is_none_or(|max| u128::from(held) * 5 <= u128::from(max) * 4)
         };
         if self.refuses && low(messages, rules.max_length) && low(bytes, rules.max_bytes) {
             self.refuses = false;
@@ -51,23 +50,24 @@ impl Queue {
         !self.refuses
     }
 
-    /// Takes out the first message if there are more than there may be.
+    /// Removes the head if the queue exceeds a limit.
     pub(super) fn pop_surplus(&mut self) -> Option<Stored> {
         let (rules, ready) = (&self.rules, &self.ready);
-        let is_full =
-            rules.overflow == Overflow::DropHead && rules.are_too_many(ready.len(), ready.bytes());
+        let is_full = rules.overflow == Overflow::DropHead
+            && rules.exceeds_limits(ready.len(), ready.bytes());
         if is_full { self.ready.pop() } else { None }
     }
 
-    /// Remembers that nothing more is to be taken.
-    pub(super) fn note_length(&mut self) {
+    /// Makes a quorum queue that exceeds a limit reject messages.
+    pub(super) fn update_overflow(&mut self) {
         if self.rules.quorum && self.rules.overflow == Overflow::Reject && self.rules.has_limits() {
             let (messages, bytes) = self.held();
-            self.refuses |= self.rules.are_too_many(messages, bytes);
+            self.refuses |= self.rules.exceeds_limits(messages, bytes);
         }
     }
 
-    /// What counts towards the limits: what is ready, and the dead letters that have not arrived.
+    /// The messages and bytes that count towards the limits: ready ones and undelivered dead
+    /// letters.
     fn held(&self) -> (u64, u64) {
         let letters =
             self.undelivered.iter().map(|undelivered| undelivered.letter.body.len() as u64);

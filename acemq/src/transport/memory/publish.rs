@@ -17,11 +17,11 @@ use crate::{
 /// The one user of a memory broker, for the `user-id` property.
 pub(super) const USER: &str = "guest";
 
-/// The longest lifetime that RabbitMQ takes, in milliseconds: ten years.
+/// RabbitMQ's maximum TTL in milliseconds: ten years.
 pub(super) const TTL_MAX: u64 = 10 * 365 * 86_400_000;
 
 impl State {
-    /// Publishes one message and says what RabbitMQ would answer.
+    /// Publishes one message and returns the confirm that RabbitMQ would send.
     pub(super) fn publish(&mut self, message: &Arc<Outgoing>) -> Result<(), PublishFailure> {
         self.check(message)?;
         let queues = self.route(message, &["CC", "BCC"]);
@@ -140,8 +140,8 @@ impl State {
         exchange.map(|exchange| exchange.route(key, headers)).unwrap_or_default()
     }
 
-    /// RabbitMQ 4's quorum queues look at a message's priority without having been asked to; a
-    /// classic queue does only where it was declared with priorities, which is refused.
+    /// RabbitMQ 4's quorum queues always honour priorities. A classic queue needs `x-max-priority`,
+    /// which this broker rejects.
     fn cannot_order(&self, queue: &str, message: &Outgoing) -> bool {
         message.properties.priority.is_some()
             && self.queues.get(queue).is_some_and(|queue| queue.rules.quorum)
@@ -156,7 +156,7 @@ fn refused(message: &Outgoing, kind: ErrorKind, why: &str) -> PublishFailure {
     PublishFailure::Refused(limits::about(message, kind, why))
 }
 
-/// Blind copies are not for the readers to see.
+/// Consumers must not see the `BCC` header.
 fn without_blind_copies(message: &Arc<Outgoing>) -> Arc<Outgoing> {
     if !message.properties.headers.others().contains_key("BCC") {
         return message.clone();

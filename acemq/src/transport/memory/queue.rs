@@ -20,7 +20,7 @@ pub(super) struct Queue {
     pub(super) name: QueueName,
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
-    /// The link that declared it for itself.
+    /// The owner of an exclusive queue.
     pub(super) owner: Option<Id>,
     /// As declared, for comparing with another declaration.
     pub(super) arguments: Headers,
@@ -28,38 +28,38 @@ pub(super) struct Queue {
     pub(super) ready: Ready,
     /// Every consumer that has not been cancelled.
     pub(super) consumers: Vec<Id>,
-    /// Whether the one consumer there is wants no other beside it.
+    /// Whether it has an exclusive consumer.
     pub(super) taken: bool,
-    /// Consumers that have room for a delivery, in their turn.
+    /// Consumers with free prefetch, in round-robin order.
     pub(super) waiting: VecDeque<Id>,
-    /// Whether a quorum queue takes nothing until there is room again.
+    /// Whether a full quorum queue is rejecting messages.
     pub(super) refuses: bool,
-    /// Dead letters that have not arrived.
+    /// Dead letters that no target has accepted yet.
     pub(super) undelivered: Vec<Undelivered>,
-    /// When it was last used, for a queue that goes when it is not.
+    /// The last use, for `x-expires`.
     used: Instant,
     /// This queue's entry among the broker's deadlines.
     pub(super) deadline: Option<Instant>,
     next_position: u64,
 }
 
-/// What a queue's arguments ask for.
+/// A queue's parsed arguments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rules {
     pub(super) ttl: Option<Duration>,
     pub(super) dead_letter_exchange: Option<String>,
     pub(super) dead_letter_routing_key: Option<String>,
-    /// Whether a dead letter is kept until it has arrived.
+    /// Whether a dead letter is kept until its target accepts it.
     pub(super) at_least_once: bool,
     pub(super) max_length: Option<u64>,
     pub(super) max_bytes: Option<u64>,
     pub(super) overflow: Overflow,
-    /// How long the queue may be unused before it goes.
+    /// The argument `x-expires`.
     pub(super) expires: Option<Duration>,
     pub(super) quorum: bool,
-    /// Only one consumer at a time is given messages: the one that has been there longest.
+    /// Whether only the oldest consumer receives messages.
     pub(super) single_active: bool,
-    /// How many times a message may be returned; for quorum queues only.
+    /// The most redeliveries. Only quorum queues have one.
     pub(super) delivery_limit: Option<u32>,
 }
 
@@ -91,8 +91,8 @@ impl Queue {
         }
     }
 
-    /// Gives a message the next position and the time at which it expires: the shorter of the
-    /// queue's lifetime and its own.
+    /// Assigns the next position and the expiry, from the shorter of the queue's and the message's
+    /// TTL.
     pub(super) fn store(&mut self, message: Arc<Outgoing>) -> Stored {
         let own = message.properties.expiration.as_deref().and_then(|text| text.parse().ok());
         let ttl = match (self.rules.ttl, own.map(Duration::from_millis)) {
@@ -110,8 +110,8 @@ impl Queue {
         }
     }
 
-    /// Takes out the first message if it has expired. One that expired further back waits for
-    /// its turn, as in RabbitMQ.
+    /// Removes the head if it has expired. As in RabbitMQ, other messages expire only once they
+    /// reach it.
     pub(super) fn pop_expired(&mut self) -> Option<Stored> {
         let expires = self.ready.first()?.expires?;
         if expires > Instant::now() {
@@ -120,17 +120,17 @@ impl Queue {
         self.ready.pop()
     }
 
-    /// Gives a message that its consumer returned its place: the one it had, or the last one in a quorum
-    /// queue that would take it back for ever, so that others have their turn.
-    pub(super) fn place_anew(&mut self, stored: &mut Stored) {
+    /// A nacked message keeps its position, except in a quorum queue without a delivery limit,
+    /// where it moves to the tail.
+    pub(super) fn assign_requeue_position(&mut self, stored: &mut Stored) {
         if self.rules.quorum && self.rules.delivery_limit.is_none() {
             stored.position = self.next_position;
             self.next_position += 1;
         }
     }
 
-    /// Puts a message back where it was. `Err` gives back one that was returned too often.
-    pub(super) fn put_back(&mut self, mut stored: Stored) -> Result<(), Stored> {
+    /// Requeues a message at its position. `Err` returns one that exceeds the delivery limit.
+    pub(super) fn reinsert(&mut self, mut stored: Stored) -> Result<(), Stored> {
         stored.redelivered = true;
         if self.rules.quorum {
             stored.returns += 1;
@@ -138,11 +138,11 @@ impl Queue {
         if self.rules.delivery_limit.is_some_and(|limit| stored.returns > limit) {
             return Err(stored);
         }
-        self.ready.put_back(stored);
+        self.ready.reinsert(stored);
         Ok(())
     }
 
-    /// The consumer that is to have the next message, out of those with room.
+    /// The consumer that gets the next message.
     pub(super) fn next_consumer(&mut self) -> Option<Id> {
         if !self.rules.single_active {
             return self.waiting.pop_front();
@@ -158,8 +158,8 @@ impl Queue {
         self.taken &= !self.consumers.is_empty();
     }
 
-    /// What is said to who asks. A classic queue takes the question for a use of it.
-    pub(super) fn asked(&mut self) -> QueueInfo {
+    /// Answers a declaration. For a classic queue, that counts as a use.
+    pub(super) fn inspect(&mut self) -> QueueInfo {
         if !self.rules.quorum {
             self.touch();
         }
@@ -174,32 +174,30 @@ impl Queue {
         }
     }
 
-    /// Notes that the queue was used.
+    /// Restarts `x-expires`.
     pub(super) fn touch(&mut self) {
         if self.rules.expires.is_some() {
             self.used = Instant::now();
         }
     }
 
-    /// When the queue goes if nobody uses it until then.
-    fn goes_at(&self) -> Option<Instant> {
+    fn expires_at(&self) -> Option<Instant> {
         let expires = self.rules.expires.filter(|_| self.consumers.is_empty())?;
         self.used.checked_add(expires)
     }
 
-    /// Whether nobody has used the queue for as long as it may be unused.
-    pub(super) fn is_over(&self, now: Instant) -> bool {
-        self.goes_at().is_some_and(|at| at <= now)
+    pub(super) fn is_expired(&self, now: Instant) -> bool {
+        self.expires_at().is_some_and(|at| at <= now)
     }
 
-    /// When something has to be done about the queue, whatever else happens.
+    /// The queue's next timer.
     pub(super) fn due(&self) -> Option<Instant> {
         let head = self.ready.first().and_then(|head| head.expires);
-        let letter = self.undelivered.first().map(|undelivered| undelivered.again);
-        [head, letter, self.goes_at()].into_iter().flatten().min()
+        let letter = self.undelivered.first().map(|undelivered| undelivered.resend_at);
+        [head, letter, self.expires_at()].into_iter().flatten().min()
     }
 
-    /// Loses what does not survive a restart of the broker.
+    /// Drops the messages that a broker restart loses.
     pub(super) fn restart(&mut self) {
         self.touch();
         if !self.rules.quorum {

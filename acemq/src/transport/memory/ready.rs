@@ -6,19 +6,19 @@ use tokio::time::Instant;
 
 use crate::transport::Outgoing;
 
-/// A message in a queue, or out of it and not settled yet.
+/// A ready or unacknowledged message.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) message: Arc<Outgoing>,
-    /// Where in the queue it belongs; it comes back there.
+    /// The position to which it is requeued.
     pub(super) position: u64,
     pub(super) expires: Option<Instant>,
     pub(super) redelivered: bool,
-    /// How many times it was returned to the queue.
+    /// The number of redeliveries.
     pub(super) returns: u32,
 }
 
-/// First in line first, with the sum of their bodies, which a queue may have a limit of.
+/// In delivery order, with their total body size for `x-max-length-bytes`.
 #[derive(Debug, Default)]
 pub(super) struct Ready {
     messages: VecDeque<Stored>,
@@ -57,10 +57,10 @@ impl Ready {
         Some(stored)
     }
 
-    /// Puts a message back where it was.
-    pub(super) fn put_back(&mut self, stored: Stored) {
+    /// Inserts a message at its original position.
+    pub(super) fn reinsert(&mut self, stored: Stored) {
         self.bytes += size(&stored);
-        // What is out was taken from the head, so its place is at or near the front.
+        // It came from the head, so the insertion is near the front and cheap.
         let place = self.messages.partition_point(|ready| ready.position < stored.position);
         self.messages.insert(place, stored);
     }

@@ -16,12 +16,11 @@ use crate::{
     util::clock::Clock,
 };
 
-/// How many of the last publishes [`MemoryBroker::published`](super::MemoryBroker::published)
-/// remembers.
+/// The number of publishes that [`MemoryBroker::published`](super::MemoryBroker::published) keeps.
 pub(super) const PUBLISHED_KEPT: usize = 10_000;
 
-/// Names a link, a consumer or a queue for as long as the broker lives. A queue has one because
-/// another may take its name while deliveries of the first are still unsettled.
+/// Identifies a link, consumer or queue. A queue needs one because its name may be reused while its
+/// deliveries are unsettled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(u64);
 
@@ -34,9 +33,9 @@ pub(super) struct State {
     pub(super) consumers: BTreeMap<Id, Consumer>,
     /// Links that have not ended.
     pub(super) links: BTreeMap<Id, Attached>,
-    /// Why publishing is paused, while it is.
+    /// The reason of the current resource alarm.
     pub(super) blocked: Option<String>,
-    /// When something is due in a queue; at most one entry a queue.
+    /// The timers, at most one per queue.
     pub(super) deadlines: BTreeSet<(Instant, QueueName)>,
     pub(super) published: VecDeque<MemoryMessage>,
     pub(super) effects: Effects,
@@ -73,12 +72,11 @@ impl State {
         Id(self.last_id)
     }
 
-    /// The time at which something has to be done next.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Lets everything expire whose time has come.
+    /// Runs all due timers.
     pub(super) fn expire_due(&mut self) {
         if self.deadlines.is_empty() {
             return;
@@ -86,17 +84,17 @@ impl State {
         let now = Instant::now();
         while self.next_deadline().is_some_and(|deadline| deadline <= now) {
             if let Some((_, queue)) = self.deadlines.pop_first() {
-                self.look_after(&queue, now);
+                self.run_due_timers(&queue, now);
             }
         }
     }
 
-    /// Does what is due in a queue.
-    fn look_after(&mut self, name: &str, now: Instant) {
+    /// Expires the queue or its messages, and resends its dead letters.
+    fn run_due_timers(&mut self, name: &str, now: Instant) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         queue.deadline = None;
-        if queue.is_over(now) {
-            // A quorum queue is in use as well while somebody holds messages of it.
+        if queue.is_expired(now) {
+            // Unacknowledged messages keep a quorum queue from expiring.
             let (id, is_quorum) = (queue.id, queue.rules.quorum);
             if !is_quorum || !self.holds_any_of(id) {
                 return self.remove_queue(name);
@@ -109,19 +107,18 @@ impl State {
         self.run(name);
     }
 
-    /// Puts a message into a queue, if the queue is there. `false` if the queue is full and refuses
+    /// Adds a message to a queue, if that exists. Returns `false` if the queue is full and rejects
     /// it.
     pub(super) fn enqueue(&mut self, name: &str, message: Arc<Outgoing>) -> bool {
         let Some(queue) = self.queues.get_mut(name) else { return true };
         if !queue.admits(message.body.len()) {
             if queue.rules.overflow == Overflow::RejectToDeadLetters {
-                self.bury(name, &message, Reason::MaxLength);
+                self.route_dead_letter(name, &message, Reason::MaxLength);
             }
             return false;
         }
         let stored = queue.store(message);
-        // Straight to a consumer that waits, so that a message with a lifetime of zero reaches
-        // it; otherwise in line, where such a message expires at once.
+        // A message with a TTL of zero reaches only a consumer that is already waiting.
         if queue.ready.is_empty()
             && let Some(consumer) = queue.next_consumer()
         {
@@ -133,13 +130,13 @@ impl State {
         true
     }
 
-    /// Does what there is to do in a queue: drops what has expired at its head, delivers while
-    /// consumers have room, drops what is too much, and notes when something is due again.
+    /// Expires messages at the head, delivers to consumers with free prefetch, applies the length
+    /// limits and schedules the next timer.
     pub(super) fn run(&mut self, name: &str) {
         loop {
             let Some(queue) = self.queues.get_mut(name) else { return };
             if let Some(expired) = queue.pop_expired() {
-                self.bury(name, &expired.message, Reason::Expired);
+                self.route_dead_letter(name, &expired.message, Reason::Expired);
             } else if queue.ready.is_empty() {
                 break;
             } else if let Some(consumer) = queue.next_consumer()
@@ -147,18 +144,17 @@ impl State {
             {
                 self.deliver(consumer, stored);
             } else if let Some(surplus) = queue.pop_surplus() {
-                self.bury(name, &surplus.message, Reason::MaxLength);
+                self.route_dead_letter(name, &surplus.message, Reason::MaxLength);
             } else {
                 break;
             }
         }
         if let Some(queue) = self.queues.get_mut(name) {
-            queue.note_length();
+            queue.update_overflow();
         }
-        self.note_deadline(name);
+        self.schedule_deadline(name);
     }
 
-    /// Gives a message to a consumer that was waiting for one.
     fn deliver(&mut self, id: Id, stored: Stored) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         self.effects.wake.extend(consumer.take(stored));
@@ -169,10 +165,10 @@ impl State {
         }
     }
 
-    pub(super) fn note_deadline(&mut self, name: &str) {
+    pub(super) fn schedule_deadline(&mut self, name: &str) {
         let Some(queue) = self.queues.get_mut(name) else { return };
-        // A deadline that is too early costs one look at the queue; most heads are taken before
-        // theirs, so moving it with every head would cost more.
+        // An early timer only causes a needless check. Rescheduling for every head would cost more,
+        // since most are consumed in time.
         let due = queue.due().filter(|&at| queue.deadline.is_none_or(|noted| at < noted));
         let Some(due) = due else { return };
         if let Some(noted) = queue.deadline.replace(due) {
@@ -182,7 +178,7 @@ impl State {
         self.effects.new_deadline = true;
     }
 
-    /// Remembers a publish for users' tests.
+    /// Records a publish for application tests.
     pub(super) fn remember(&mut self, message: MemoryMessage) {
         if self.published.len() == PUBLISHED_KEPT {
             self.published.pop_front();

@@ -11,9 +11,9 @@ use crate::{
     envelope::{HeaderValue, Headers},
     error::ErrorKind,
     transport::{
-        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions, ExchangeKind,
-        ExchangeSpec, Link, LinkState, Outgoing, Properties, Publish, PublishAnswer,
-        PublishFailure, QueueSpec, Subscription, Transport,
+        ConfirmSender, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions,
+        ExchangeKind, ExchangeSpec, Link, LinkState, Outgoing, Properties, Publish, PublishFailure,
+        QueueSpec, Subscription, Transport,
     },
 };
 
@@ -63,7 +63,7 @@ fn hand_over(
     message: Outgoing,
 ) -> oneshot::Receiver<Result<(), PublishFailure>> {
     let (sender, verdict) = oneshot::channel();
-    let answer = PublishAnswer { sender, permit: None };
+    let answer = ConfirmSender { sender, permit: None };
     link.publish(Publish::new(Arc::new(message), answer));
     verdict
 }

@@ -10,22 +10,21 @@ use super::{
 };
 use crate::transport::Outgoing;
 
-/// After how long RabbitMQ sends a dead letter again that has not arrived.
-const AGAIN: Duration = Duration::from_mins(3);
+/// RabbitMQ's interval for resending an unconfirmed dead letter.
+const RESEND_AFTER: Duration = Duration::from_mins(3);
 
-/// A dead letter of a queue that keeps them until they have arrived.
+/// An at-least-once dead letter that a target has not accepted yet.
 pub(super) struct Undelivered {
     pub(super) letter: Arc<Outgoing>,
     reason: Reason,
     /// The queues that refused it; none if no queue was bound for it.
     refused: Vec<QueueName>,
-    /// When it is sent again.
-    pub(super) again: Instant,
+    pub(super) resend_at: Instant,
 }
 
 impl State {
-    /// What a queue does with a message that it gives up.
-    pub(super) fn bury(&mut self, name: &str, message: &Outgoing, reason: Reason) {
+    /// Dead-letters a message, or drops it if the queue has no dead-letter exchange.
+    pub(super) fn route_dead_letter(&mut self, name: &str, message: &Outgoing, reason: Reason) {
         let Some(rules) = self.queues.get(name).map(|queue| &queue.rules) else { return };
         let Some(exchange) = rules.dead_letter_exchange.as_deref() else { return };
         let target = (exchange, rules.dead_letter_routing_key.as_deref());
@@ -34,17 +33,17 @@ impl State {
         self.send_letter(name, letter, reason, &[]);
     }
 
-    /// Sends again what has not arrived, as far as it is time.
+    /// Resends the dead letters that are due.
     pub(super) fn send_undelivered(&mut self, name: &str, now: Instant) {
         while let Some(queue) = self.queues.get_mut(name)
-            && queue.undelivered.first().is_some_and(|first| first.again <= now)
+            && queue.undelivered.first().is_some_and(|first| first.resend_at <= now)
         {
             let Undelivered { letter, reason, refused, .. } = queue.undelivered.remove(0);
             self.send_letter(name, letter, reason, &refused);
         }
     }
 
-    /// Sends a dead letter of a queue to those that refused it before, or else to where it is routed.
+    /// Sends a dead letter to the queues that rejected it, or routes it if there are none.
     fn send_letter(
         &mut self,
         name: &str,
@@ -56,7 +55,8 @@ impl State {
         let queues = if refused.is_empty() { &*routed } else { refused };
         let mut refused = Vec::new();
         for queue in queues {
-            let goes_there = reason == Reason::Rejected || !death::goes_round(&letter, queue);
+            let goes_there =
+                reason == Reason::Rejected || !death::is_dead_letter_cycle(&letter, queue);
             if goes_there && !self.enqueue(queue, letter.clone()) {
                 refused.push(queue.clone());
             }
@@ -64,10 +64,10 @@ impl State {
         if (queues.is_empty() || !refused.is_empty())
             && let Some(queue) = self.queues.get_mut(name).filter(|queue| queue.rules.at_least_once)
         {
-            let again = Instant::now() + AGAIN;
-            queue.undelivered.push(Undelivered { letter, reason, refused, again });
-            queue.note_length();
-            self.note_deadline(name);
+            let resend_at = Instant::now() + RESEND_AFTER;
+            queue.undelivered.push(Undelivered { letter, reason, refused, resend_at });
+            queue.update_overflow();
+            self.schedule_deadline(name);
         }
     }
 }

@@ -15,7 +15,7 @@ mod exchanges;
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use bytes::BytesMut;
@@ -43,6 +43,7 @@ use crate::{
             limits,
         },
     },
+    util::sync::Mutex,
 };
 
 /// The reply code for a missing exchange.
@@ -178,7 +179,7 @@ impl Publisher {
                 (Phase::Open(_), Some(_)) => Some(Error::new(
                     ErrorKind::Unsupported,
                     format!(
-                        "{WHAT}: another requester of this client already uses direct \
+                        "cannot {WHAT}: another requester of this client already uses direct \
                          reply-to; share that requester, or use a reply queue"
                     ),
                 )),
@@ -271,7 +272,7 @@ impl Publisher {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Synchronous requests. Each has a channel to itself, because a refusal closes the channel.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::BytesMut;
 use tokio::{sync::oneshot, time::timeout};
@@ -25,6 +25,7 @@ use crate::{
             },
         },
     },
+    util::sync::Mutex,
 };
 
 /// A successful reply.
@@ -51,7 +52,7 @@ pub(super) async fn call(
         .await
 }
 
-/// Closes a channel that nobody has reused in time.
+/// Closes a channel that was not reused in time.
 async fn close_idle(connection: Arc<Connection>) {
     if timeout(IDLE_TIMEOUT, connection.ended()).await.is_err()
         && let Some(id) = connection.ids.take_expired()
@@ -168,7 +169,7 @@ impl RpcChannel {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -171,7 +171,7 @@ impl ChannelIds {
         Error::new(
             ErrorKind::LimitReached,
             format!(
-                "{action}: no channel left ({cause}); publishing uses one, as does each consumer, stream consumer and requester. Close some, {remedy}"
+                "cannot {action}: no channel left ({cause}); publishing uses one, as does each consumer, stream consumer and requester. Close some, {remedy}"
             ),
         )
     }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::Context,
     thread::{self, Thread},
 };
@@ -11,7 +11,7 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::oneshot;
 
 use super::ids::ChannelId;
-use crate::transport::amqp::frame::buffer::WriteBuffer;
+use crate::{transport::amqp::frame::buffer::WriteBuffer, util::sync::Mutex};
 
 /// The driver's view of a channel. The watchdog calls it too, outside any runtime.
 pub(crate) trait Channel: Send + Sync {
@@ -69,7 +69,7 @@ impl ChannelRegistry {
     /// Adds a channel, or ends it if the connection has ended.
     pub(crate) fn register(&self, id: ChannelId, channel: Arc<dyn Channel>) {
         let reason = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let Some(reason) = state.ended.clone() else {
                 let number = id.number();
                 state.registered.insert(number, Registered { channel, id, closed: false });
@@ -82,19 +82,19 @@ impl ChannelRegistry {
 
     /// Records the broker's `channel.open-ok`.
     pub(super) fn mark_open(&self, number: u16) {
-        if let Some(registered) = self.lock().registered.get_mut(&number) {
+        if let Some(registered) = self.state.lock().registered.get_mut(&number) {
             registered.id.is_open = true;
         }
     }
 
     /// The number of registered channels that the broker has opened.
     pub(super) fn count_open(&self) -> usize {
-        self.lock().registered.values().filter(|it| it.id.is_open && !it.closed).count()
+        self.state.lock().registered.values().filter(|it| it.id.is_open && !it.closed).count()
     }
 
     /// Removes a channel that has no pending frames, and leaves it open for the next user.
     pub(crate) fn release_open(&self, number: u16) {
-        let registered = self.lock().registered.remove(&number);
+        let registered = self.state.lock().registered.remove(&number);
         if let Some(registered) = registered {
             registered.id.release_open();
         }
@@ -103,13 +103,13 @@ impl ChannelRegistry {
     /// Starts a round trip on the first channel that can make one.
     pub(crate) fn ping(&self) -> Option<oneshot::Receiver<()>> {
         let channels: Vec<_> =
-            self.lock().registered.values().map(|it| Arc::clone(&it.channel)).collect();
+            self.state.lock().registered.values().map(|it| Arc::clone(&it.channel)).collect();
         channels.into_iter().find_map(Channel::ping)
     }
 
     /// See [`ChannelId::mark_closing`].
     pub(crate) fn mark_closing(&self, number: u16) {
-        if let Some(registered) = self.lock().registered.get(&number) {
+        if let Some(registered) = self.state.lock().registered.get(&number) {
             registered.id.mark_closing();
         }
     }
@@ -117,7 +117,7 @@ impl ChannelRegistry {
     /// Stops routing to a channel, and frees its number once its final frames are taken.
     pub(crate) fn unregister(&self, number: u16) {
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let Some(registered) = state.registered.get_mut(&number) else { return };
             registered.closed = true;
             registered.id.mark_closing();
@@ -142,12 +142,12 @@ impl ChannelRegistry {
 
     /// Ends the wait of all deferred acks. Returns whether there were any.
     pub(crate) fn announce_deferred(&self) -> bool {
-        self.lock().announce_deferred()
+        self.state.lock().announce_deferred()
     }
 
     fn notify(&self, update: impl FnOnce(&mut State)) {
         let watchdog = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             update(&mut state);
             state.active = true;
             state.idle_watchdog.take()
@@ -161,7 +161,7 @@ impl ChannelRegistry {
     /// Tells every channel that the link has ended.
     pub(crate) fn end(&self, reason: &str) {
         let channels = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.ended.get_or_insert_with(|| reason.to_owned());
             std::mem::take(&mut state.registered)
         };
@@ -179,7 +179,7 @@ impl ChannelRegistry {
     pub(crate) fn take_outgoing(&self, out: &mut WriteBuffer) {
         loop {
             let (channel, left) = {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let Some(number) = state.announced.pop_front() else { return };
                 let Entry::Occupied(registered) = state.registered.entry(number) else { continue };
                 let channel = Arc::clone(&registered.get().channel);
@@ -193,7 +193,7 @@ impl ChannelRegistry {
 
     /// Returns the open channel with this number.
     pub(crate) fn get(&self, number: u16) -> Option<Arc<dyn Channel>> {
-        let state = self.lock();
+        let state = self.state.lock();
         let registered = state.registered.get(&number)?;
         (!registered.closed).then(|| Arc::clone(&registered.channel))
     }
@@ -205,12 +205,8 @@ impl ChannelRegistry {
     /// Returns whether frames were announced since the last call. If not, the next announcement
     /// unparks the calling thread.
     pub(crate) fn take_activity(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.idle_watchdog = (!state.active).then(thread::current);
         std::mem::take(&mut state.active)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

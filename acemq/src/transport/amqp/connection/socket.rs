@@ -64,7 +64,7 @@ impl TlsSetup {
         let name = tls.name_for(&address.host).to_owned();
         let server = ServerName::try_from(name.clone()).map_err(|cause| {
             let text = format!(
-                "connect to {address}: {name:?} is not a valid TLS server name; set Tls::server_name"
+                "cannot connect to {address}: {name:?} is not a valid TLS server name; set Tls::server_name"
             );
             Error::new(ErrorKind::Config, text).with_source(cause)
         })?;
@@ -72,8 +72,9 @@ impl TlsSetup {
         // Reading files may block.
         let config = tokio::task::spawn_blocking(move || settings.client_config()).await;
         let config = config.map_err(|cause| {
-            let text =
-                format!("connect to {address}: loading the TLS configuration was interrupted");
+            let text = format!(
+                "cannot connect to {address}: loading the TLS configuration was interrupted"
+            );
             Error::new(ErrorKind::Connect, text).with_source(cause)
         })??;
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name, server })
@@ -83,7 +84,7 @@ impl TlsSetup {
 /// Tries each resolved address in turn, dividing the remaining time among them.
 async fn connect_tcp(address: &Address, deadline: Instant) -> Result<Tcp> {
     let failed = |error: io::Error, remedy: &str| {
-        Error::new(ErrorKind::Connect, format!("connect to {address}: {error}; {remedy}"))
+        Error::new(ErrorKind::Connect, format!("cannot connect to {address}: {error}; {remedy}"))
             .with_quoted_source(error)
     };
     let found: Vec<SocketAddr> = lookup_host((&*address.host, address.port))

@@ -7,7 +7,7 @@
 use std::{
     future::poll_fn,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::Poll,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -18,7 +18,10 @@ use super::{
     handle::Connection,
     socket::Socket,
 };
-use crate::transport::{LinkState, stall::timeout};
+use crate::{
+    transport::{LinkState, stall::timeout},
+    util::sync::Mutex,
+};
 
 /// The watchdog's check interval on an active connection. It backs off on an idle one.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -94,7 +97,7 @@ impl DriverHandle {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Driver>> {
-        self.driver.lock().unwrap_or_else(PoisonError::into_inner)
+        self.driver.lock()
     }
 }
 

@@ -193,7 +193,7 @@ async fn a_lost_connection_ends_the_link_and_gives_every_permit_back() {
         for number in 0..500 {
             let (sender, verdict) = oneshot::channel();
             let permit = Arc::clone(&permits).try_acquire_owned().ok();
-            let answer = PublishAnswer { sender, permit };
+            let answer = ConfirmSender { sender, permit };
             let message = Arc::new(message("", &queue, &format!("m-{number}")));
             link.publish(Publish::new(message, answer));
             verdicts.push(verdict);

@@ -21,8 +21,8 @@ use super::AmqpTransport;
 use crate::{
     envelope::Headers,
     transport::{
-        ConsumeChannel, ConsumeEvent, DialOptions, Link, Outgoing, Properties, Publish,
-        PublishAnswer, PublishFailure, QueueSpec, Subscription, Transport as _,
+        ConfirmSender, ConsumeChannel, ConsumeEvent, DialOptions, Link, Outgoing, Properties,
+        Publish, PublishFailure, QueueSpec, Subscription, Transport as _,
     },
 };
 
@@ -78,7 +78,7 @@ type Verdict = oneshot::Receiver<Result<(), PublishFailure>>;
 
 fn send(link: &Arc<dyn Link>, message: Outgoing) -> Verdict {
     let (sender, verdict) = oneshot::channel();
-    link.publish(Publish::new(Arc::new(message), PublishAnswer { sender, permit: None }));
+    link.publish(Publish::new(Arc::new(message), ConfirmSender { sender, permit: None }));
     verdict
 }
 

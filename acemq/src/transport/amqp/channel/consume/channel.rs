@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     task::Waker,
@@ -15,20 +15,23 @@ use bytes::BytesMut;
 use tokio::sync::oneshot;
 
 use super::ledger::Ledger;
-use crate::transport::{
-    ConsumeEnd, Delivery, Subscription,
-    amqp::{
-        channel::close_reason::CloseReason,
-        connection::{handle::Connection, ids::ChannelId, registry::Channel},
-        error,
-        frame::{
-            NOT_AMQP,
-            assembly::Assembly,
-            buffer::WriteBuffer,
-            decode::{self, Method, Payload},
-            encode,
+use crate::{
+    transport::{
+        ConsumeEnd, Delivery, Subscription,
+        amqp::{
+            channel::close_reason::CloseReason,
+            connection::{handle::Connection, ids::ChannelId, registry::Channel},
+            error,
+            frame::{
+                NOT_AMQP,
+                assembly::Assembly,
+                buffer::WriteBuffer,
+                decode::{self, Method, Payload},
+                encode,
+            },
         },
     },
+    util::sync::Mutex,
 };
 
 pub(super) struct SubscriptionChannel {
@@ -280,7 +283,7 @@ impl SubscriptionChannel {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -5,9 +5,9 @@
 
 use std::collections::VecDeque;
 
-use crate::transport::{Publish, PublishAnswer, PublishFailure};
+use crate::transport::{ConfirmSender, Publish, PublishFailure};
 
-pub(super) type Settled = (PublishAnswer, Result<(), PublishFailure>);
+pub(super) type Settled = (ConfirmSender, Result<(), PublishFailure>);
 
 #[derive(Debug)]
 pub(super) struct ConfirmWindow {
@@ -139,7 +139,7 @@ mod tests {
             let to = ("".into(), "key".into());
             let message =
                 Outgoing::new(to, (*id).into(), "".into(), Headers::new().into(), Bytes::new());
-            let answer = PublishAnswer { sender, permit: None };
+            let answer = ConfirmSender { sender, permit: None };
             window.push(Publish::new(Arc::new(message), answer));
             verdict
         });

@@ -3,15 +3,18 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
 };
 
 use tokio::sync::oneshot;
 
-use crate::transport::{
-    ConsumeEnd, ConsumeEvent, Delivery, Properties, ReplyStream, Settler,
-    amqp::frame::{assembly::Assembly, decode::Method},
+use crate::{
+    transport::{
+        ConsumeEnd, ConsumeEvent, Delivery, Properties, ReplyStream, Settler,
+        amqp::frame::{assembly::Assembly, decode::Method},
+    },
+    util::sync::Mutex,
 };
 
 /// Assembles replies and puts them in the inbox.
@@ -85,7 +88,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Arrived> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
