@@ -5,18 +5,18 @@ use std::pin::pin;
 use futures_util::{StreamExt, stream::FuturesOrdered};
 
 /// Awaits many confirms concurrently, while their messages are written one at a time and in order.
-pub(crate) struct Flight<F: Future> {
+pub(crate) struct ConfirmQueue<F: Future> {
     pending: FuturesOrdered<F>,
     done: Vec<F::Output>,
 }
 
-impl<F: Future> Flight<F> {
+impl<F: Future> ConfirmQueue<F> {
     pub(crate) fn new() -> Self {
         Self { pending: FuturesOrdered::new(), done: Vec::new() }
     }
 
     /// Awaits `next`, and polls the pending confirms during that time.
-    pub(crate) async fn meanwhile<T>(&mut self, next: impl Future<Output = T>) -> T {
+    pub(crate) async fn poll_during<T>(&mut self, next: impl Future<Output = T>) -> T {
         let mut next = pin!(next);
         loop {
             tokio::select! {

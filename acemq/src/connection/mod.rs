@@ -44,10 +44,10 @@ use self::{
 };
 pub(crate) use self::{
     close::HealthCheck,
-    confirms::Flight,
+    confirms::ConfirmQueue,
     connect::Options,
-    probe::Probed,
-    publish::{InFlight, Patience},
+    probe::ProbeResult,
+    publish::{PendingConfirm, WaitBudget},
     resubscribe::ResubscribeBackoff,
 };
 pub use self::{
@@ -257,7 +257,7 @@ impl Client {
     }
 
     /// The declared objects that are redeclared after the broker has deleted them.
-    pub(crate) fn owned_topology(&self) -> &RecordedTopology {
+    pub(crate) fn recorded_topology(&self) -> &RecordedTopology {
         self.0.consuming.topology()
     }
 }

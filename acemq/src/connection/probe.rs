@@ -9,20 +9,20 @@ use crate::{error::ErrorKind, transport::stall::timeout};
 
 /// The result of probing one connection.
 #[derive(Debug)]
-pub(crate) enum Probed {
+pub(crate) enum ProbeResult {
     /// The round-trip time.
     Answered(Duration),
     /// Not probed, because the broker does not read from a blocked connection. Holds its reason.
     Blocked(String),
     /// Connected, but no channel was free for the probe.
-    Unasked(String),
+    NoFreeChannel(String),
     Failed(String),
 }
 
 impl Client {
     /// Probes both connections within `bound`, and returns each result with the connection's name.
     /// A lazy client starts connecting.
-    pub(crate) async fn probe(&self, bound: Duration) -> [(String, Probed); 2] {
+    pub(crate) async fn probe(&self, bound: Duration) -> [(String, ProbeResult); 2] {
         let named = |supervisor: &ConnectionSupervisor| supervisor.name().to_owned();
         let (publishing, consuming) = (&self.0.publishing, &self.0.consuming);
         let (published, consumed) =
@@ -47,22 +47,22 @@ impl Client {
     }
 
     /// Whether a connection's task has stopped although the client is open.
-    pub(crate) fn has_lost_a_keeper(&self) -> bool {
+    pub(crate) fn supervisor_exited(&self) -> bool {
         self.0.publishing.has_exited() || self.0.consuming.has_exited()
     }
 }
 
-async fn probe_within(supervisor: &ConnectionSupervisor, bound: Duration) -> Probed {
+async fn probe_within(supervisor: &ConnectionSupervisor, bound: Duration) -> ProbeResult {
     match timeout(bound, probe(supervisor)).await {
         Ok(probed) => probed,
-        Err(_) => Probed::Failed(match supervisor.watch().current() {
+        Err(_) => ProbeResult::Failed(match supervisor.watch().current() {
             ConnectionState::Idle => format!("connecting timed out after {bound:?}"),
             _ => format!("the broker did not answer within {bound:?}"),
         }),
     }
 }
 
-async fn probe(supervisor: &ConnectionSupervisor) -> Probed {
+async fn probe(supervisor: &ConnectionSupervisor) -> ProbeResult {
     let mut states = supervisor.watch();
     supervisor.start();
     states.wait_for(|state| *state != ConnectionState::Idle).await;
@@ -77,25 +77,25 @@ async fn probe(supervisor: &ConnectionSupervisor) -> Probed {
             from_state(states.current())
         }
         answer = link.ping() => match answer {
-            Ok(()) => Probed::Answered(started.elapsed()),
+            Ok(()) => ProbeResult::Answered(started.elapsed()),
             Err(error) if error.kind() == ErrorKind::LimitReached => {
-                Probed::Unasked(error.to_string())
+                ProbeResult::NoFreeChannel(error.to_string())
             }
-            Err(error) => Probed::Failed(error.to_string()),
+            Err(error) => ProbeResult::Failed(error.to_string()),
         },
     }
 }
 
 /// The result for a connection that cannot be probed.
-fn from_state(state: ConnectionState) -> Probed {
+fn from_state(state: ConnectionState) -> ProbeResult {
     match state {
-        ConnectionState::Blocked(reason) => Probed::Blocked(reason),
-        ConnectionState::Lost(reason) => Probed::Failed(format!("not connected: {reason}")),
+        ConnectionState::Blocked(reason) => ProbeResult::Blocked(reason),
+        ConnectionState::Lost(reason) => ProbeResult::Failed(format!("not connected: {reason}")),
         ConnectionState::Recovering { attempt, reason } => {
-            Probed::Failed(format!("not connected: {reason}; attempt {attempt} is next"))
+            ProbeResult::Failed(format!("not connected: {reason}; attempt {attempt} is next"))
         }
-        ConnectionState::Closed => Probed::Failed("closed".to_owned()),
+        ConnectionState::Closed => ProbeResult::Failed("closed".to_owned()),
         // The link has ended, and the state has not changed yet.
-        _ => Probed::Failed("not connected".to_owned()),
+        _ => ProbeResult::Failed("not connected".to_owned()),
     }
 }

@@ -22,30 +22,30 @@ impl Client {
     /// The permit is held until the broker answers, even if this future is dropped. A message that
     /// was not written when its link ended is resent on the next one.
     pub(crate) async fn publish(&self, message: Arc<Outgoing>) -> Result<()> {
-        self.hand_over(message, &mut Patience::default()).await?.confirmed().await
+        self.start_publish(message, &mut WaitBudget::default()).await?.confirmed().await
     }
 
     /// Like [`publish`](Self::publish), for a message that the application sends.
     pub(crate) async fn publish_for_user(&self, message: Arc<Outgoing>) -> Result<()> {
-        self.hand_over(message, &mut Patience::user()).await?.confirmed().await
+        self.start_publish(message, &mut WaitBudget::user()).await?.confirmed().await
     }
 
     /// Queues a message for writing. Successive calls keep their order, so await these in sequence
     /// and the confirms concurrently.
-    pub(crate) async fn hand_over(
+    pub(crate) async fn start_publish(
         &self,
         message: Arc<Outgoing>,
-        patience: &mut Patience,
-    ) -> Result<InFlight> {
+        budget: &mut WaitBudget,
+    ) -> Result<PendingConfirm> {
         let options = self.options();
-        let confirm_timeout = patience.allow(options.confirm_timeout);
+        let confirm_timeout = budget.allow(options.confirm_timeout);
         let started = async {
-            let mut blocked = patience.blocked_deadline(options.blocked_timeout);
+            let mut blocked = budget.blocked_deadline(options.blocked_timeout);
             let permit = self.acquire_permit(&message, confirm_timeout, &mut blocked).await?;
             self.write(message, permit, Instant::now() + confirm_timeout, blocked).await
         }
         .await;
-        patience.is_exhausted = started.is_err();
+        budget.is_exhausted = started.is_err();
         started
     }
 
@@ -55,7 +55,7 @@ impl Client {
         permit: OwnedSemaphorePermit,
         mut deadline: Instant,
         mut blocked: BlockedDeadline,
-    ) -> Result<InFlight> {
+    ) -> Result<PendingConfirm> {
         let link = match self.0.publishing.current() {
             Some(link) => link,
             None => {
@@ -70,7 +70,7 @@ impl Client {
         let (sender, confirm) = oneshot::channel();
         let answer = ConfirmSender { sender, permit: Some(permit) };
         link.publish(Publish::new(Arc::clone(&message), answer));
-        Ok(InFlight { client: self.clone(), message, link, confirm, deadline, blocked })
+        Ok(PendingConfirm { client: self.clone(), message, link, confirm, deadline, blocked })
     }
 
     async fn acquire_permit(
@@ -146,7 +146,7 @@ impl Client {
 }
 
 /// A message that is queued for writing or written. Dropping this does not cancel the publish.
-pub(crate) struct InFlight {
+pub(crate) struct PendingConfirm {
     client: Client,
     message: Arc<Outgoing>,
     link: Arc<dyn Link>,
@@ -156,7 +156,7 @@ pub(crate) struct InFlight {
     blocked: BlockedDeadline,
 }
 
-impl InFlight {
+impl PendingConfirm {
     /// Waits for the confirm, across reconnects while the message is unwritten.
     pub(crate) async fn confirmed(mut self) -> Result<()> {
         loop {
@@ -227,12 +227,12 @@ impl InFlight {
 /// The time that a sequence of messages may wait. After one has failed, the following ones do not
 /// wait until one succeeds, so that their timeouts do not add up.
 #[derive(Default)]
-pub(crate) struct Patience {
+pub(crate) struct WaitBudget {
     is_exhausted: bool,
     is_user: bool,
 }
 
-impl Patience {
+impl WaitBudget {
     /// For the application's sends. They share one `blocked_timeout` per block, so that callers do
     /// not pile up during a long alarm. The library's own messages each get the full timeout,
     /// because failing them sooner would use up the delivery limit of their originals.

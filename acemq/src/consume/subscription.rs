@@ -33,7 +33,7 @@ impl Subscribed {
         let Settings { client, queue, exclusive, .. } = settings;
         let link = client.consuming_link().await?;
         // The broker deletes an exclusive or auto-delete queue with its last consumer.
-        client.owned_topology().restore(&*link, queue).await?;
+        client.recorded_topology().restore(&*link, queue).await?;
         if settings.declares {
             match declare(settings, processor, &*link).await {
                 // RabbitMQ does not respond for a classic queue on an unresponsive node. If the

@@ -2,7 +2,7 @@
 
 use super::{ack::Forward, job::Job, verdict::Verdict};
 use crate::{
-    connection::Patience,
+    connection::WaitBudget,
     error::{ErrorKind, chain},
 };
 
@@ -14,9 +14,9 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
     let publish = async {
         // The slot is kept until the message is written, which preserves the order. Only the
         // confirms are awaited concurrently.
-        let in_flight = message.hand_over(&mut Patience::default()).await?;
+        let pending = message.start_publish(&mut WaitBudget::default()).await?;
         job.source.release_slot();
-        in_flight.finish().await
+        pending.finish().await
     };
     let error = tokio::select! {
         biased;

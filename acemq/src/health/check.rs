@@ -97,7 +97,7 @@ impl Client {
     #[must_use]
     pub fn is_live(&self) -> bool {
         let has_ended = |report: &Report| report.condition == Condition::Exited;
-        !self.has_lost_a_keeper() && !self.reports().iter().any(has_ended)
+        !self.supervisor_exited() && !self.reports().iter().any(has_ended)
     }
 
     /// Adds an application check, such as a database ping, to [`health`](Self::health). The check

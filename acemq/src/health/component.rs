@@ -4,23 +4,23 @@ use std::collections::HashMap;
 
 use super::{HealthComponent, HealthStatus};
 use crate::{
-    connection::Probed,
+    connection::ProbeResult,
     runtime::{ComponentKind, Condition, Report},
 };
 
 /// The two connections.
-pub(super) fn connection((name, probed): (String, Probed)) -> HealthComponent {
+pub(super) fn connection((name, probed): (String, ProbeResult)) -> HealthComponent {
     let of = |status| HealthComponent::new(ComponentKind::Connection, name, status);
     match probed {
-        Probed::Answered(round_trip) => {
+        ProbeResult::Answered(round_trip) => {
             HealthComponent { round_trip: Some(round_trip), ..of(HealthStatus::Up) }
         }
-        Probed::Blocked(reason) => of(HealthStatus::Up).detail(format!(
+        ProbeResult::Blocked(reason) => of(HealthStatus::Up).detail(format!(
             "the broker has blocked this connection; publishing is paused: {reason}"
         )),
-        Probed::Unasked(reason) => of(HealthStatus::Up)
+        ProbeResult::NoFreeChannel(reason) => of(HealthStatus::Up)
             .detail(format!("probe skipped because all channels are in use: {reason}")),
-        Probed::Failed(reason) => of(HealthStatus::Down).detail(reason),
+        ProbeResult::Failed(reason) => of(HealthStatus::Down).detail(reason),
     }
 }
 

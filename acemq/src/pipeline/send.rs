@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{name, plan::Plan};
 use crate::{
-    connection::Patience,
+    connection::WaitBudget,
     envelope::{self, Envelope, Route},
     error::{Error, ErrorKind, Result},
     itinerary::Itinerary,
@@ -102,7 +102,7 @@ impl<'a> SendRun<'a> {
         let message_id = envelope.id().to_owned();
         let body = encode.await.map_err(|error| error.with_message_id(&*message_id))?;
         let prepared = publisher.prepare(envelope, (content_type, body), |_| ())?;
-        let receipt = prepared.hand_over(&mut Patience::user()).await?.finish().await?;
+        let receipt = prepared.start_publish(&mut WaitBudget::user()).await?.finish().await?;
         entered.fetch_add(1, Ordering::Relaxed);
         Ok(RunReceipt { run_id, message_id: receipt.message_id().to_owned() })
     }

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, future, poll, stream::FuturesOrdered};
 
 use super::{SendMessage, prepared::Prepared};
 use crate::{
-    connection::{Flight, Patience},
+    connection::{ConfirmQueue, WaitBudget},
     error::{Error, Result},
     interceptor::Receipt,
     util::{BoxFuture, counted},
@@ -43,8 +43,8 @@ where
         Box::pin(async move {
             let mut messages = self.payloads.map(self.send);
             let mut encoding = FuturesOrdered::<Prepare<'a>>::new();
-            let mut flight = Flight::new();
-            let mut patience = Patience::user();
+            let mut confirms = ConfirmQueue::new();
+            let mut budget = WaitBudget::user();
             let mut spare = None;
             loop {
                 let mut ready = None;
@@ -70,14 +70,14 @@ where
                         None => encoding.next().await?,
                     };
                     match prepared {
-                        Ok(prepared) => Some(prepared.hand_over(&mut patience).await),
+                        Ok(prepared) => Some(prepared.start_publish(&mut budget).await),
                         Err(error) => Some(Err(error)),
                     }
                 };
-                let Some(pending) = flight.meanwhile(start).await else { break };
-                flight.push(async { pending?.finish().await });
+                let Some(pending) = confirms.poll_during(start).await else { break };
+                confirms.push(async { pending?.finish().await });
             }
-            let results: Vec<Result<Receipt>> = flight.finish().await;
+            let results: Vec<Result<Receipt>> = confirms.finish().await;
             if results.iter().any(Result::is_err) {
                 return Err(BatchError { results });
             }

@@ -11,7 +11,7 @@ use super::{
     target::{SendOptions, Target},
 };
 use crate::{
-    connection::{Client, InFlight, Patience},
+    connection::{Client, PendingConfirm, WaitBudget},
     envelope::{self, Envelope},
     error::Result,
     interceptor::Receipt,
@@ -90,10 +90,10 @@ impl Prepared {
     }
 
     /// Queues the message for writing. Successive calls keep their order.
-    pub(crate) async fn hand_over(self, patience: &mut Patience) -> Result<PendingPublish> {
+    pub(crate) async fn start_publish(self, budget: &mut WaitBudget) -> Result<PendingPublish> {
         let Self { mut observer, message } = self;
-        match observer.client.hand_over(message, patience).await {
-            Ok(in_flight) => Ok(PendingPublish { observer, in_flight }),
+        match observer.client.start_publish(message, budget).await {
+            Ok(pending) => Ok(PendingPublish { observer, pending }),
             Err(error) => Err(observer.failed(error)),
         }
     }
@@ -102,15 +102,15 @@ impl Prepared {
 /// A message that is queued for writing or written.
 pub(crate) struct PendingPublish {
     observer: PublishObserver,
-    in_flight: InFlight,
+    pending: PendingConfirm,
 }
 
 impl PendingPublish {
     /// Waits for the confirm, unless the sender has opted out.
     pub(crate) async fn finish(self) -> Result<Receipt> {
-        let Self { mut observer, in_flight } = self;
+        let Self { mut observer, pending } = self;
         if observer.confirmed {
-            in_flight.confirmed().await.map_err(|error| observer.failed(error))?;
+            pending.confirmed().await.map_err(|error| observer.failed(error))?;
         }
         Ok(observer.sent())
     }
@@ -120,11 +120,11 @@ impl PendingPublish {
         self,
         answer: impl Future<Output = Result<T>>,
     ) -> Result<Option<T>> {
-        let Self { mut observer, in_flight } = self;
+        let Self { mut observer, pending } = self;
         let answered = tokio::select! {
             biased;
             answer = answer => Some(answer.map_err(|error| observer.failed(error))?),
-            confirm = in_flight.confirmed() => {
+            confirm = pending.confirmed() => {
                 confirm.map_err(|error| observer.failed(error))?;
                 None
             }

@@ -17,7 +17,7 @@ use super::{
     target::{SendOptions, Target},
 };
 use crate::{
-    connection::{Client, Patience},
+    connection::{Client, WaitBudget},
     error::{Error, ErrorKind, Result},
     interceptor::Receipt,
     telemetry::{MessageSpan, Operation},
@@ -129,7 +129,7 @@ impl<'a> SendMessage<'a> {
     /// steps in between.
     async fn run(self) -> Result<Receipt> {
         let prepared = self.prepare().await?;
-        let pending = prepared.hand_over(&mut Patience::user()).await?;
+        let pending = prepared.start_publish(&mut WaitBudget::user()).await?;
         pending.finish().await
     }
 

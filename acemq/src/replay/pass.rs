@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     codec::remove_compression_header,
-    connection::{InFlight, Patience},
+    connection::{PendingConfirm, WaitBudget},
     consume::RateLimit,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
@@ -96,7 +96,7 @@ async fn open(
     let from = Arc::clone(&settings.from);
     let max_prefetch = settings.rate_limit.as_ref().map(RateLimit::max_prefetch);
     let pull = Pull::open(client, link, from, bound, !settings.dry_run, max_prefetch).await?;
-    let (patience, unconfirmed) = (Patience::default(), Vec::new());
+    let (patience, unconfirmed) = (WaitBudget::default(), Vec::new());
     Ok(Some(Pass { core, deadline, viewer, pull, keep, patience, unconfirmed, selected: 0 }))
 }
 
@@ -106,9 +106,9 @@ struct Pass<'a> {
     viewer: Option<Viewer>,
     pull: Pull,
     keep: Keep,
-    patience: Patience,
+    patience: WaitBudget,
     /// Messages of the current window whose copies are in flight.
-    unconfirmed: Vec<(Delivery, Target, InFlight)>,
+    unconfirmed: Vec<(Delivery, Target, PendingConfirm)>,
     selected: u64,
 }
 
@@ -168,7 +168,7 @@ impl Pass<'_> {
         } else if let Some(into) = &settings.into {
             self.pace().await?;
             let copy = Arc::new(replayed(self.core, into, delivery));
-            let published = client.hand_over(copy, &mut self.patience);
+            let published = client.start_publish(copy, &mut self.patience);
             let in_flight = until_stopped(self.core, self.deadline, published).await?;
             self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
         } else {
@@ -194,7 +194,7 @@ impl Pass<'_> {
         if self.keep.republishes(&delivery) {
             let Core { client, settings, .. } = self.core;
             let copy = Arc::new(keep::republished(&settings.from, &delivery, client.frame_max()));
-            let published = client.hand_over(copy, &mut self.patience).await;
+            let published = client.start_publish(copy, &mut self.patience).await;
             let in_flight = published.inspect_err(|_| self.pull.hold(delivery.tag))?;
             self.unconfirmed.push((delivery, Target::SameQueue, in_flight));
         } else {

@@ -17,7 +17,7 @@ use super::{
     replies::Replies,
 };
 use crate::{
-    connection::Patience,
+    connection::WaitBudget,
     envelope::{self, DEADLINE, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, Usual},
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
@@ -207,7 +207,7 @@ async fn send_and_wait(
         let why = "the reply address was lost; the request was not sent";
         return Err(Error::new(ErrorKind::Lost, format!("{what} failed: {why}")));
     }
-    let pending = prepared.hand_over(&mut Patience::user()).await?;
+    let pending = prepared.start_publish(&mut WaitBudget::user()).await?;
     progress.losses_at_publish = Some(losses);
     let delivery = match pending.finish_or(reply(&mut slot, replies, &what)).await? {
         Some(delivery) => delivery,

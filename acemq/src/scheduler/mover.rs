@@ -13,7 +13,7 @@ use super::{
     scheduled::{self, Scheduled},
 };
 use crate::{
-    connection::{Client, Patience},
+    connection::{Client, WaitBudget},
     error::{Error, ErrorKind, Result},
     handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
     runtime::Backoff,
@@ -155,14 +155,14 @@ async fn publish(job: &Job<'_>, copy: Outgoing) -> Option<Result<()>> {
     if !job.source.is_open() {
         return None;
     }
-    let (lifecycle, mut patience) = (&job.cx.lifecycle, Patience::default());
-    let written = job.cx.client.hand_over(Arc::new(copy), &mut patience);
-    let in_flight = match lifecycle.unless_closing(written).await? {
-        Ok(in_flight) => in_flight,
+    let (lifecycle, mut budget) = (&job.cx.lifecycle, WaitBudget::default());
+    let written = job.cx.client.start_publish(Arc::new(copy), &mut budget);
+    let pending = match lifecycle.unless_closing(written).await? {
+        Ok(pending) => pending,
         Err(error) => return Some(Err(error)),
     };
     job.source.release_slot();
-    lifecycle.abort.run_until_cancelled(in_flight.confirmed()).await
+    lifecycle.abort.run_until_cancelled(pending.confirmed()).await
 }
 
 /// Whether a delay queue, its binding or the exchange is missing.

@@ -36,14 +36,14 @@ impl Client {
         let link = self.consuming_link().await?;
         for exchange in &topology.exchanges {
             link.declare_exchange(&exchange.0).await?;
-            self.owned_topology().add_exchange(&exchange.0);
+            self.recorded_topology().add_exchange(&exchange.0);
         }
         for queue in &topology.queues {
             declare_queue(self, &*link, queue).await?;
         }
         for binding in &topology.bindings {
             link.bind(binding).await?;
-            self.owned_topology().add_binding(binding);
+            self.recorded_topology().add_binding(binding);
         }
         Ok(())
     }
@@ -97,7 +97,7 @@ impl Client {
     }
 
     pub(super) async fn remove_binding(&self, binding: &BindingSpec) -> Result<()> {
-        self.owned_topology().remove_binding(binding);
+        self.recorded_topology().remove_binding(binding);
         self.consuming_link().await?.unbind(binding).await
     }
 
@@ -106,7 +106,7 @@ impl Client {
     /// # Errors
     /// A connection error.
     pub async fn delete_queue(&self, queue: &str) -> Result<()> {
-        self.owned_topology().remove_queue(queue);
+        self.recorded_topology().remove_queue(queue);
         self.consuming_link().await?.delete_queue(queue).await
     }
 
@@ -115,7 +115,7 @@ impl Client {
     /// # Errors
     /// A connection error.
     pub async fn delete_exchange(&self, exchange: &str) -> Result<()> {
-        self.owned_topology().remove_exchange(exchange);
+        self.recorded_topology().remove_exchange(exchange);
         self.consuming_link().await?.delete_exchange(exchange).await
     }
 
@@ -145,7 +145,7 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     warn_about_retention(&spec);
     let info = declare_primary(link, &spec).await?;
     after.declare(link).await?;
-    client.owned_topology().add_queue(spec);
+    client.recorded_topology().add_queue(spec);
     Ok(info)
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use super::super::{ClaimedRecord, FailedRecord, RecordClaim};
 use crate::{
-    connection::{Client, InFlight, Patience},
+    connection::{Client, PendingConfirm, WaitBudget},
     error::{Error, ErrorKind, Result},
     telemetry::{MessageSpan, Operation, OutboxMeter, OutboxOutcome, SpanEvent},
     util::clock::Clock,
@@ -33,7 +33,7 @@ pub(super) enum Fate {
 pub(super) struct HandedOver {
     claim: RecordClaim,
     attempts: u32,
-    sent: Result<(InFlight, SystemTime)>,
+    sent: Result<(PendingConfirm, SystemTime)>,
     clock: Clock,
     meter: OutboxMeter,
     span: MessageSpan,
@@ -42,7 +42,7 @@ pub(super) struct HandedOver {
 pub(super) async fn hand_over(
     client: &Client,
     record: ClaimedRecord,
-    patience: &mut Patience,
+    patience: &mut WaitBudget,
 ) -> HandedOver {
     let (claim, attempts, content) = record.into_parts();
     let meter = match &content {
@@ -55,7 +55,7 @@ pub(super) async fn hand_over(
         let created_at = record.created_at();
         let mut message = record.into_outgoing();
         span = MessageSpan::send(Operation::Relay, client.server(), &mut message);
-        Ok((client.hand_over(Arc::new(message), patience).await?, created_at))
+        Ok((client.start_publish(Arc::new(message), patience).await?, created_at))
     }
     .await;
     HandedOver { claim, attempts, sent, clock: client.clock(), meter, span }

@@ -10,7 +10,7 @@ use super::{
     turns::Turns,
 };
 use crate::{
-    connection::{Client, Flight, Patience},
+    connection::{Client, ConfirmQueue, WaitBudget},
     error::Result,
 };
 
@@ -82,11 +82,11 @@ impl Batch {
 }
 
 async fn side_by_side(client: &Client, records: Vec<ClaimedRecord>) -> Vec<Fate> {
-    let mut flight = Flight::new();
-    let mut patience = Patience::default();
+    let mut flight = ConfirmQueue::new();
+    let mut patience = WaitBudget::default();
     for record in records {
         let begin = hand_over(client, record, &mut patience);
-        let handed_over = flight.meanwhile(begin).await;
+        let handed_over = flight.poll_during(begin).await;
         flight.push(handed_over.fate());
     }
     flight.finish().await

@@ -13,7 +13,7 @@ use super::{
     hold::Hold,
 };
 use crate::{
-    connection::{Client, Patience},
+    connection::{Client, WaitBudget},
     error::{Error, ErrorKind},
 };
 
@@ -61,7 +61,7 @@ impl Turns<'_> {
                 continue;
             }
             let publish = async {
-                hand_over(self.client, record, &mut Patience::default()).await.fate().await
+                hand_over(self.client, record, &mut WaitBudget::default()).await.fate().await
             };
             let fate = tokio::select! {
                 biased;
