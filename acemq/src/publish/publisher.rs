@@ -133,7 +133,8 @@ impl<T, C> Publisher<T, C> {
         self.change(|target| target.options.persistent = false)
     }
 
-    /// Sets the message priority, for priority queues.
+    /// Sets the message priority. Quorum queues honour it from RabbitMQ 4.0, and classic queues if
+    /// they have `x-max-priority`.
     pub fn priority(self, priority: u8) -> Self {
         self.change(|target| target.options.priority = Some(priority))
     }

@@ -55,7 +55,8 @@ impl<'a> SendMessage<'a> {
         self
     }
 
-    /// Sets the message priority, for priority queues.
+    /// Sets the message priority. Quorum queues honour it from RabbitMQ 4.0, and classic queues if
+    /// they have `x-max-priority`.
     pub fn priority(mut self, priority: u8) -> Self {
         self.options.priority = Some(priority);
         self

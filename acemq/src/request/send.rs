@@ -93,7 +93,8 @@ impl<'a, A> SendRequest<'a, A> {
         self.change(SendMessage::transient)
     }
 
-    /// Sets the request priority, for priority queues.
+    /// Sets the request priority. Quorum queues honour it from RabbitMQ 4.0, and classic queues if
+    /// they have `x-max-priority`.
     pub fn priority(self, priority: u8) -> Self {
         self.change(|message| message.priority(priority))
     }

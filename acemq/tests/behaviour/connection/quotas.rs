@@ -136,7 +136,7 @@ on_every_broker! {
         bench.eventually_ready(&bench.dead_letters(), 1).await;
         consumer.close().await.unwrap();
         assert_eq!(consumer.counters().retried, 1);
-        mq.replay(&*bench.queue).await.unwrap();
+        assert_eq!(mq.replay(&*bench.queue).await.unwrap().moved, 1);
         bench.eventually_ready(&bench.queue, 1).await;
         mq.close().await.unwrap();
         bench.mq.close().await.unwrap();

@@ -318,24 +318,6 @@ async fn after_a_lost_connection_a_running_batch_is_not_overtaken_or_handled_aga
     assert_eq!(calls.all(), ["a1 b1", "a2 b2"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn after_the_brokers_timeout_no_message_is_blamed_and_redeliveries_run_alone() {
-    let (bench, calls) = in_memory("a hang").await;
-    let running = calls.start(consumer(&bench), 3, SOON).await.unwrap();
-    // RabbitMQ 4.3 reports its consumer timeout as it reports a deleted queue.
-    sleep(SOON * 10).await;
-    bench.mq.delete_queue(&bench.queue).await.unwrap();
-    bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
-    bench.eventually_consumers(1).await;
-    send(&bench, "a b").await;
-    sleep(MOMENT).await;
-    running.pause().await.unwrap();
-    running.resume().await.unwrap();
-    sleep(SOON).await;
-    settled(&running, 2).await;
-    assert_eq!(calls.all(), ["a hang", "a", "b"]);
-}
-
 // promise: RT-8
 #[tokio::test(start_paused = true)]
 async fn an_outage_opens_the_circuit_breaker_and_uses_no_attempt() {

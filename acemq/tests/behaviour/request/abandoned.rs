@@ -62,7 +62,7 @@ async fn replayed_request_is_handled_after_its_deadline() {
     failing.close().await.unwrap();
 
     let responder = bench.shouter().await;
-    bench.mq.replay(&*bench.queue).await.unwrap();
+    assert_eq!(bench.mq.replay(&*bench.queue).await.unwrap().moved, 1);
     eventually("it is answered", SOON, async || responder.counters().answered == 1).await;
     bench.mq.close().await.unwrap();
 }

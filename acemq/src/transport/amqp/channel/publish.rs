@@ -485,7 +485,7 @@ impl Channel for Publisher {
     fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
         let mut answer = None;
         self.update(|state, _| {
-            if matches!(state.phase, Phase::Open(_)) && state.pong.is_none() {
+            if !matches!(state.phase, Phase::Ended(_)) && state.pong.is_none() {
                 let (sender, receiver) = oneshot::channel();
                 encode::basic_qos(&mut state.out.tail, self.number, 0);
                 (state.pong, answer) = (Some(sender), Some(receiver));

@@ -2,7 +2,7 @@
 
 use tokio::{
     net::TcpListener,
-    sync::mpsc::{UnboundedReceiver, unbounded_channel},
+    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     time::timeout,
 };
 
@@ -10,41 +10,52 @@ use super::{
     peer::{ACK, CANCEL, CLOSE_OK, CONSUME, Peer, QOS, close, deliver, method},
     *,
 };
-use crate::{Consumer, HandlerError, Message};
+use crate::{Consumer, ConsumerBuilder, HandlerError, Message, StartConsumer, util::BoxFuture};
 
 const INSPECT: (u16, u16) = (50, 10);
+
+/// A started handler. Sending finishes it, and the sender is closed if the handler is cancelled.
+type Job = oneshot::Sender<()>;
+
+fn run(started: &UnboundedSender<Job>) -> BoxFuture<'static, Result<(), HandlerError>> {
+    let (finish, finished) = oneshot::channel();
+    started.send(finish).unwrap();
+    Box::pin(async { finished.await.map_err(HandlerError::transient) })
+}
 
 /// A consumer with one handler at a time, and two deliveries.
 struct Fixture {
     peer: Peer,
     channel: u16,
-    /// One per started handler. Sending finishes it, and it is closed if the handler is cancelled.
-    jobs: UnboundedReceiver<oneshot::Sender<()>>,
+    jobs: UnboundedReceiver<Job>,
     _consumer: Consumer,
 }
 
 impl Fixture {
     async fn new(version: &str) -> Self {
+        Self::with(version, |builder, started| builder.start(move |_| run(&started))).await
+    }
+
+    async fn with(
+        version: &str,
+        start: impl FnOnce(ConsumerBuilder<String>, UnboundedSender<Job>) -> StartConsumer,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mq = crate::connect_lazy(format!("amqp://{}", listener.local_addr().unwrap())).unwrap();
         let (started, jobs) = unbounded_channel();
-        let handler = move |_: Message<String>| {
-            let (finish, finished) = oneshot::channel();
-            started.send(finish).unwrap();
-            async { finished.await.map_err(HandlerError::transient) }
-        };
-        let start = mq.consumer::<String>("jobs").declare(false).start(handler).into_future();
+        let start = start(mq.consumer("jobs").declare(false), started).into_future();
         let script = async {
             let mut peer = Peer::accept(&listener, version).await;
             let channel = subscribed(&mut peer).await;
-            peer.say(&[deliver(channel, 1, 0), deliver(channel, 2, 0)].concat()).await;
+            peer.say(&[deliver(channel, 1, false, 0), deliver(channel, 2, false, 0)].concat())
+                .await;
             (peer, channel)
         };
         let (consumer, (peer, channel)) = tokio::join!(start, script);
         Self { peer, channel, jobs, _consumer: consumer.unwrap() }
     }
 
-    async fn next_job(&mut self) -> oneshot::Sender<()> {
+    async fn next_job(&mut self) -> Job {
         timeout(BOUND, self.jobs.recv()).await.unwrap().unwrap()
     }
 
@@ -115,5 +126,25 @@ async fn cancel_for_an_unavailable_queue_spares_the_handler() {
         subscribed(&mut fixture.peer).await;
         pass_minutes(60).await;
         assert!(!job.is_closed(), "{version}");
+    }
+}
+
+#[tokio::test]
+async fn after_the_brokers_timeout_no_message_is_blamed_and_redeliveries_run_alone() {
+    let mut fixture = Fixture::with("4.3.5", |builder, started| {
+        builder.batch(2, BOUND).start(move |_: Vec<Message<String>>| run(&started))
+    })
+    .await;
+    let mut batch = fixture.next_job().await;
+    pass_minutes(10).await;
+    fixture.cancel().await;
+    fixture.confirm_queue_exists().await;
+    let channel = subscribed(&mut fixture.peer).await;
+    timeout(BOUND, batch.closed()).await.unwrap();
+
+    fixture.peer.say(&[deliver(channel, 1, true, 0), deliver(channel, 2, true, 0)].concat()).await;
+    for _ in 0..2 {
+        fixture.next_job().await.send(()).unwrap();
+        fixture.peer.hear(ACK).await;
     }
 }

@@ -170,8 +170,9 @@ pub(super) fn method(channel: u16, (class, name): Name, arguments: &[u8]) -> Vec
 }
 
 /// A delivery of the JSON string `"job"`, with a text header of `padding` bytes.
-pub(super) fn deliver(channel: u16, tag: u8, padding: usize) -> Vec<u8> {
-    let mut frames = method(channel, (60, 60), &[0, 0, 0, 0, 0, 0, 0, 0, tag, 0, 0, 0]);
+pub(super) fn deliver(channel: u16, tag: u8, redelivered: bool, padding: usize) -> Vec<u8> {
+    let mut frames =
+        method(channel, (60, 60), &[0, 0, 0, 0, 0, 0, 0, 0, tag, redelivered.into(), 0, 0]);
     let mut header = vec![0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0x20, 0];
     header.put_u32(7 + padding as u32);
     header.put_slice(b"\x01pS");

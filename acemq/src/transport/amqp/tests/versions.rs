@@ -97,7 +97,7 @@ async fn an_unavailable_queue_is_not_reported_as_missing() {
 async fn content_header_larger_than_frame_max_is_delivered() {
     let (link, mut peer) = Peer::dialled(false).await;
     let (mut channel, number) = consume(&link, &mut peer).await;
-    peer.say(&deliver(number, 1, 1_100_000)).await;
+    peer.say(&deliver(number, 1, false, 1_100_000)).await;
     let ConsumeEvent::Delivery(delivery) = next(&mut channel).await else { panic!() };
     assert_eq!(delivery.properties.headers.get("p").unwrap().as_str().unwrap().len(), 1_100_000);
 }

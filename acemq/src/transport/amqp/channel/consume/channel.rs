@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::ledger::Ledger;
 use crate::{
     transport::{
-        ConsumeEnd, Delivery, Subscription,
+        ConsumeEnd, Delivery, QueueInfo, Subscription,
         amqp::{
             channel::close_reason::CloseReason,
             connection::{handle::Connection, ids::ChannelId, registry::Channel},
@@ -28,6 +28,7 @@ use crate::{
                 buffer::WriteBuffer,
                 decode::{self, Method, Payload},
                 encode,
+                request::Request,
             },
         },
     },
@@ -69,8 +70,8 @@ pub(super) struct State {
     pub(super) credit: u64,
     /// Set once a cancel has completed.
     pub(super) drain: Option<Drain>,
-    /// The number of consumers in the last `queue.declare-ok`.
-    pub(super) queue_consumers: u32,
+    /// The last `queue.declare-ok`.
+    queue: Option<QueueInfo>,
     /// See [`ConsumeChannel::ack_timeout`](crate::transport::ConsumeChannel::ack_timeout).
     pub(super) ack_timeout: Option<Duration>,
 }
@@ -133,6 +134,17 @@ impl SubscriptionChannel {
         Ok(Pending(answer))
     }
 
+    /// Declares the queue passively on this channel, because opening another could exceed a channel
+    /// limit. `None` if the broker might refuse, which would close this channel.
+    pub(super) async fn inspect_queue(&self) -> Result<Option<QueueInfo>, CloseReason> {
+        if self.connection.quirks.inspect_needs_configure {
+            return Ok(None);
+        }
+        let inspect = Request::find_queue(&self.subscription.queue);
+        self.reply(self.request(|state, number| inspect.write(&mut state.out, number))?).await?;
+        Ok(self.lock().queue.take())
+    }
+
     /// Queues a `basic.qos` that changes nothing.
     pub(super) fn request_qos(&self) -> Result<Pending, CloseReason> {
         self.request(|state, number| encode::basic_qos(&mut state.out, number, state.prefetch))
@@ -189,9 +201,10 @@ impl SubscriptionChannel {
                 state.partial.begin(method);
             }
             Method::QosOk | Method::ConsumeOk => self.lock().answer(),
-            Method::Queue { consumers, .. } => {
+            Method::Queue { name, messages, consumers } => {
+                let (name, messages) = (name.into_owned(), messages.into());
                 let mut state = self.lock();
-                state.queue_consumers = consumers;
+                state.queue = Some(QueueInfo { name, messages, consumers });
                 state.answer();
             }
             Method::CloseOk => {

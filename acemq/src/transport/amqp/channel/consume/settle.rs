@@ -8,10 +8,7 @@
 use std::time::{Duration, Instant};
 
 use super::channel::{Drain, SubscriptionChannel};
-use crate::transport::{
-    Settler,
-    amqp::{channel::close_reason::CloseReason, frame::request::Request},
-};
+use crate::transport::{Settler, amqp::channel::close_reason::CloseReason};
 
 impl SubscriptionChannel {
     /// Ack and nack frames that the channel process forwards without buffering, with a margin.
@@ -56,18 +53,10 @@ impl SubscriptionChannel {
         self.round_trip().await
     }
 
-    /// Asks on this channel: at a channel limit, opening another would cost the connection.
     async fn is_only_consumer(&self) -> Result<bool, CloseReason> {
-        if self.subscription.exclusive {
-            return Ok(true);
-        }
-        // A refusal would close the channel before it is flushed.
-        if self.connection.quirks.inspect_needs_configure {
-            return Ok(false);
-        }
-        let inspect = Request::find_queue(&self.subscription.queue);
-        self.reply(self.request(|state, number| inspect.write(&mut state.out, number))?).await?;
-        Ok(self.lock().queue_consumers <= 1)
+        // An exclusive consumer would refuse a second one.
+        Ok(self.subscription.exclusive
+            || self.inspect_queue().await?.is_some_and(|queue| queue.consumers <= 1))
     }
 
     /// Waits several commit times. This is best effort: a lost ack causes a redelivery.
