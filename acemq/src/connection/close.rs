@@ -8,7 +8,7 @@ use super::Client;
 use crate::{
     error::{BoxError, Result},
     runtime::{Component, Phase},
-    util::{BoxFuture, counted, sync::Mutex},
+    util::{BoxFuture, counted},
 };
 
 pub(crate) type HealthCheck =

@@ -7,8 +7,8 @@ use std::{
 
 use acemq::{
     Claim, ConsumeContext, ConsumeInterceptor, Consumer, ConsumerBuilder, ConsumerState, ErrorKind,
-    HandlerError, IdempotencyStore as _, MemoryIdempotencyStore, Message, OnFailure, Queue,
-    RawBytes, RetryPolicy, Settlement, StartConsumer, consume::RateLimit,
+    HandlerError, IdempotencyStore as _, MemoryIdempotencyStore, Message, OnFailure, RawBytes,
+    RetryPolicy, Settlement, StartConsumer, consume::RateLimit,
 };
 use bytes::Bytes;
 use testkit::eventually;
