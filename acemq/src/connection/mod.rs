@@ -17,36 +17,37 @@
 //! ```
 
 mod close;
+mod confirms;
 mod connect;
 mod events;
-mod flight;
-mod keeper;
-mod owned;
 mod pause;
-mod pauses;
 mod probe;
 mod publish;
+mod reconnect;
+mod recovery;
 mod resubscribe;
 mod signal;
 mod state;
+mod supervisor;
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-};
+use std::{fmt, sync::Arc};
 
 use tokio::{
     sync::{Semaphore, watch},
-    time::Instant,
+    time::{Instant, timeout},
 };
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use self::{
+    close::ComponentRegistry, events::EventSender, recovery::RecordedTopology,
+    supervisor::ConnectionSupervisor,
+};
 pub(crate) use self::{
-    close::{HealthCheck, Owned},
+    close::HealthCheck,
+    confirms::ConfirmQueue,
     connect::Options,
-    flight::Flight,
-    probe::Probed,
-    publish::{InFlight, Patience},
+    probe::ProbeResult,
+    publish::{PendingConfirm, WaitBudget},
     resubscribe::ResubscribeBackoff,
 };
 pub use self::{
@@ -55,14 +56,17 @@ pub use self::{
     signal::{RunUntilSignal, StopAsked},
     state::{ConnectionState, StateWatch},
 };
-use self::{events::Announcer, keeper::LinkKeeper, owned::OwnedTopology};
 pub use crate::runtime::ComponentKind;
 use crate::{
     error::Result,
     interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
     transport::{Link, Transport},
-    util::{SmallString, clock::Clock, sync::TryLock},
+    util::{
+        SmallString,
+        clock::Clock,
+        sync::{Mutex, TryLock},
+    },
 };
 
 /// A broker client, returned by [`connect()`]. Clones are cheap and share the same connections.
@@ -77,18 +81,22 @@ pub(crate) struct Inner {
     options: Options,
     origin: SmallString,
     clock: Clock,
-    announcer: Arc<Announcer>,
-    publishing: LinkKeeper,
-    consuming: LinkKeeper,
+    event_sender: Arc<EventSender>,
+    publishing: ConnectionSupervisor,
+    consuming: ConnectionSupervisor,
     permits: Arc<Semaphore>,
     publish_interceptors: Vec<Arc<dyn PublishInterceptor>>,
     consume_interceptors: Vec<Arc<dyn ConsumeInterceptor>>,
     meters: Meters,
-    owned: Mutex<Owned>,
+    registry: Mutex<ComponentRegistry>,
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
     moving_suspects: TaskTracker,
-    last_suspect: crate::util::sync::Mutex<Option<Instant>>,
+    /// Has a token for each consumer and requester that is resubscribing.
+    recoveries: TaskTracker,
+    /// See [`Connect::wait_for_broker`].
+    startup_deadline: Option<Instant>,
+    last_suspect: Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -157,7 +165,7 @@ impl Client {
         &self.0.origin
     }
 
-    /// The origin as an envelope keeps it.
+    /// The origin, cloned without allocating.
     pub(crate) fn shared_origin(&self) -> SmallString {
         self.0.origin.clone()
     }
@@ -189,7 +197,7 @@ impl Client {
     }
 
     /// When a consumer of this client last received a suspect.
-    pub(crate) fn last_suspect(&self) -> &crate::util::sync::Mutex<Option<Instant>> {
+    pub(crate) fn last_suspect(&self) -> &Mutex<Option<Instant>> {
         &self.0.last_suspect
     }
 
@@ -205,30 +213,52 @@ impl Client {
         &self.0.consume_interceptors
     }
 
-    /// The consuming connection's live link, waited for within the connect timeout.
     pub(crate) async fn consuming_link(&self) -> Result<Arc<dyn Link>> {
-        self.0.consuming.link(Instant::now() + self.options().connect_timeout).await
+        self.link_of(&self.0.consuming).await
     }
 
-    /// The publishing connection's live link, waited for within the connect timeout.
     pub(crate) async fn publishing_link(&self) -> Result<Arc<dyn Link>> {
-        self.0.publishing.link(Instant::now() + self.options().connect_timeout).await
+        self.link_of(&self.0.publishing).await
     }
 
-    /// The headers of a message may not be larger than this, where it is known already.
+    /// Waits for a link, up to the connect timeout or the startup deadline.
+    async fn link_of(&self, connection: &ConnectionSupervisor) -> Result<Arc<dyn Link>> {
+        let deadline = Instant::now() + self.options().connect_timeout;
+        if let Some(startup_deadline) = self.0.startup_deadline {
+            connection.wait_for_broker(startup_deadline).await;
+        }
+        connection.link(deadline).await
+    }
+
+    /// Marks the caller as resubscribing until the token is dropped.
+    pub(crate) fn recovering(&self) -> TaskTrackerToken {
+        self.0.recoveries.token()
+    }
+
+    /// Keeps a new subscription from taking the channel of one that is recovering.
+    pub(crate) async fn yield_to_recoveries(&self) -> Result<()> {
+        if self.consuming_link().await?.is_at_channel_limit() {
+            self.0.recoveries.close();
+            // One whose queue is gone may never finish.
+            let _ = timeout(self.options().connect_timeout, self.0.recoveries.wait()).await;
+        }
+        Ok(())
+    }
+
+    /// The negotiated frame size, which limits a message's headers. `None` while disconnected.
     pub(crate) fn frame_max(&self) -> Option<usize> {
         self.0.publishing.current().map(|link| link.limits().frame_max)
     }
 
-    /// What the broker knows of streams, while it is connected.
+    /// The broker's stream support. `None` while disconnected.
     #[cfg(feature = "actuator")]
     pub(crate) fn streams(&self) -> Option<crate::transport::Streams> {
         self.0.publishing.current().map(|link| link.limits().streams)
     }
 
-    /// What this client has declared and brings back when the broker has deleted it.
-    pub(crate) fn owned_topology(&self) -> &OwnedTopology {
-        self.0.consuming.owned()
+    /// The declared objects that are redeclared after the broker has deleted them.
+    pub(crate) fn recorded_topology(&self) -> &RecordedTopology {
+        self.0.consuming.topology()
     }
 }
 

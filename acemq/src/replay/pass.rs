@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     codec::remove_compression_header,
-    connection::{InFlight, Patience},
+    connection::{PendingConfirm, WaitBudget},
     consume::RateLimit,
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
@@ -125,7 +125,7 @@ async fn open(
         mark: Mark::new(),
         max_requeues: None,
         coverage: Coverage::default(),
-        patience: Patience::default(),
+        budget: WaitBudget::default(),
         targets: settings.into.iter().cloned().collect(),
         unconfirmed: Vec::new(),
         unsaved: Vec::new(),
@@ -144,11 +144,11 @@ struct Pass<'a> {
     /// Looked up on first use, because the broker logs the probe as an error.
     max_requeues: Option<u32>,
     coverage: Coverage,
-    patience: Patience,
+    budget: WaitBudget,
     /// The target queues that are known to exist.
     targets: HashSet<String>,
     /// Messages of the current window whose copies are in flight.
-    unconfirmed: Vec<(Delivery, Target, InFlight)>,
+    unconfirmed: Vec<(Delivery, Target, PendingConfirm)>,
     /// Messages of the current window to discard once they are saved.
     unsaved: Vec<QueuedMessage>,
     selected: u64,
@@ -239,7 +239,7 @@ impl Pass<'_> {
             }
             self.pace().await?;
             let copy = Arc::new(replayed(self.core, &target, delivery));
-            let published = client.hand_over(copy, &mut self.patience);
+            let published = client.start_publish(copy, &mut self.budget);
             let in_flight = until_stopped(self.core, self.deadline, published).await?;
             self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
         } else if settings.dry_run {
@@ -290,7 +290,7 @@ impl Pass<'_> {
         let Core { client, settings, .. } = self.core;
         let mut copy = keep::republished(&settings.from, &delivery, client.frame_max());
         self.mark.put(&mut copy.properties, client.frame_max());
-        match client.hand_over(Arc::new(copy), &mut self.patience).await {
+        match client.start_publish(Arc::new(copy), &mut self.budget).await {
             Ok(in_flight) => self.unconfirmed.push((delivery, Target::SameQueue, in_flight)),
             Err(error) => self.requeue_instead(&delivery, error).await?,
         }

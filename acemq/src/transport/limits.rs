@@ -3,10 +3,10 @@
 //! Oversized headers close the connection, an oversized body closes the channel, and a short string
 //! over 255 bytes cannot be encoded. Checking first fails only the offending message.
 
-mod questions;
+mod methods;
 
-pub(super) use self::questions::{check_binding, check_exchange, check_queue, check_subscription};
-pub(crate) use self::questions::{check_exchange_name, check_queue_name};
+pub(super) use self::methods::{check_binding, check_exchange, check_queue, check_subscription};
+pub(crate) use self::methods::{check_exchange_name, check_queue_name};
 use super::{Limits, Outgoing, Properties};
 use crate::{
     envelope::{HeaderValue, Headers},
@@ -20,8 +20,8 @@ const FRAME_OVERHEAD: usize = 8;
 const CONTENT_HEADER: usize = 12;
 const SHORT_STRING_MAX: usize = 255;
 
-/// Checks everything about a message that would make the broker close the channel or the
-/// connection and that can be seen from here. `user` is `None` where only the broker knows it.
+/// Rejects a message that would make the broker close the channel or connection, as far as the
+/// client can know. `user` is `None` if only the broker knows it.
 pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> Result<()> {
     check_texts(message)?;
     let properties = &message.properties;
@@ -48,27 +48,27 @@ pub(super) fn check(message: &Outgoing, user: Option<&str>, limits: Limits) -> R
             ),
         ));
     }
-    if message.body.len() > limits.body_max {
-        return Err(about(
-            message,
-            ErrorKind::TooLarge,
-            &format!(
-                "its body has {}, but the broker's limit is {}; raise both limits or use a claim \
-                 check",
-                counted(message.body.len(), "byte"),
-                limits.body_max
-            ),
-        ));
+    if message.body.len() > limits.body_max && !message.is_copy {
+        return Err(body_too_large(message, limits.body_max));
     }
     Ok(())
 }
 
-/// How many bytes the frame has in which these properties go.
+pub(super) fn body_too_large(message: &Outgoing, limit: usize) -> Error {
+    let why = format!(
+        "its body has {}, but the broker's limit is {limit}; use a claim check, or raise \
+         max_message_size on the broker and any largest_body of the client",
+        counted(message.body.len(), "byte")
+    );
+    about(message, ErrorKind::TooLarge, &why)
+}
+
+/// The size of the content header frame, in bytes.
 pub(crate) fn properties_frame_len(properties: &Properties) -> usize {
     FRAME_OVERHEAD + CONTENT_HEADER + encoded_header_length(properties)
 }
 
-/// Checks what AMQP carries as short strings.
+/// Checks the length of every short string.
 pub(crate) fn check_texts(message: &Outgoing) -> Result<()> {
     let properties = &message.properties;
     let texts = [
@@ -134,14 +134,16 @@ pub(super) fn about(message: &Outgoing, kind: ErrorKind, why: &str) -> Error {
     let key = shorten(&message.routing_key);
     Error::new(
         kind,
-        format!("publish message {id} to exchange {exchange:?} with routing key {key:?}: {why}"),
+        format!(
+            "cannot publish message {id} to exchange {exchange:?} with routing key {key:?}: {why}"
+        ),
     )
     .with_message_id(id)
     .with_exchange(exchange)
     .with_routing_key(key)
 }
 
-/// How many bytes these properties take in a content header, flags included.
+/// The encoded size of the properties, including their flags.
 fn encoded_header_length(properties: &Properties) -> usize {
     let flags = 2;
     let texts = [

@@ -1,24 +1,25 @@
-//! Messages as a transport carries them.
+//! Outgoing and incoming messages.
 
 use bytes::Bytes;
 
 use super::Properties;
 use crate::{envelope::HeaderTable, util::SmallString};
 
-/// A message on its way to an exchange.
+/// A message to publish.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Outgoing {
     /// Empty for the default exchange, which routes to the queue named by the routing key.
     pub(crate) exchange: SmallString,
     pub(crate) routing_key: SmallString,
     pub(crate) mandatory: bool,
+    /// Whether the broker has delivered this body, so that the client's size limit does not apply.
+    pub(crate) is_copy: bool,
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
 }
 
 impl Outgoing {
-    /// A message as the library makes every one: persistent, mandatory, with its id, its content
-    /// type and its headers. Who needs more sets it afterwards.
+    /// A persistent, mandatory message.
     pub(crate) fn new(
         (exchange, routing_key): (SmallString, SmallString),
         message_id: SmallString,
@@ -30,6 +31,7 @@ impl Outgoing {
             exchange,
             routing_key,
             mandatory: true,
+            is_copy: false,
             properties: Properties {
                 content_type: Some(content_type),
                 delivery_mode: Some(Properties::PERSISTENT),
@@ -42,10 +44,10 @@ impl Outgoing {
     }
 }
 
-/// A message that arrived.
+/// A delivered message.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Delivery {
-    /// What the channel's settler calls this delivery.
+    /// The delivery tag, which is valid only on its channel.
     pub(crate) tag: u64,
     pub(crate) redelivered: bool,
     pub(crate) exchange: SmallString,

@@ -13,7 +13,7 @@ use super::{
     outcome::{PendingRecord, RecordOutcome},
 };
 use crate::{
-    connection::{Client, Flight, Patience},
+    connection::{Client, ConfirmQueue, WaitBudget},
     error::{Error, ErrorKind, Result},
     outbox::{
         erased::ErasedOutboxStore,
@@ -135,11 +135,11 @@ impl BatchLease {
 }
 
 async fn publish_pipelined(client: &Client, records: Vec<ClaimedRecord>) -> Vec<RecordOutcome> {
-    let mut confirms = Flight::new();
-    let mut budget = Patience::default();
+    let mut confirms = ConfirmQueue::new();
+    let mut budget = WaitBudget::default();
     for record in records {
         let send = PendingRecord::send(client, record, &mut budget);
-        let pending = confirms.meanwhile(send).await;
+        let pending = confirms.poll_during(send).await;
         confirms.push(pending.outcome());
     }
     confirms.finish().await
@@ -189,7 +189,7 @@ impl OrderedPublisher<'_> {
                 continue;
             }
             let publish = async {
-                let mut budget = Patience::default();
+                let mut budget = WaitBudget::default();
                 PendingRecord::send(self.client, record, &mut budget).await.outcome().await
             };
             let outcome = tokio::select! {

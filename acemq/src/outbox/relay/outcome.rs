@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    connection::{Client, InFlight, Patience},
+    connection::{Client, PendingConfirm, WaitBudget},
     error::{Error, ErrorKind, Result},
     outbox::store::{ClaimedRecord, FailedRecord, RecordClaim},
     telemetry::{MessageSpan, Operation, OutboxMeter, OutboxOutcome, SpanEvent},
@@ -38,7 +38,7 @@ impl RecordOutcome {
 pub(super) struct PendingRecord {
     claim: RecordClaim,
     attempts: u32,
-    sent: Result<(InFlight, SystemTime)>,
+    sent: Result<(PendingConfirm, SystemTime)>,
     clock: Clock,
     meter: OutboxMeter,
     span: MessageSpan,
@@ -49,7 +49,7 @@ impl PendingRecord {
     pub(super) async fn send(
         client: &Client,
         record: ClaimedRecord,
-        budget: &mut Patience,
+        budget: &mut WaitBudget,
     ) -> Self {
         let (claim, attempts, content) = record.into_parts();
         let meter = match &content {
@@ -62,7 +62,7 @@ impl PendingRecord {
             let created_at = record.created_at();
             let mut message = record.into_outgoing();
             span = MessageSpan::send(Operation::Relay, client.server(), &mut message);
-            Ok((client.hand_over(Arc::new(message), budget).await?, created_at))
+            Ok((client.start_publish(Arc::new(message), budget).await?, created_at))
         }
         .await;
         Self { claim, attempts, sent, clock: client.clock(), meter, span }

@@ -13,8 +13,8 @@ use crate::{
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind},
     transport::{
-        BindTarget, BindingSpec, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions,
-        ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish, PublishAnswer,
+        BindTarget, BindingSpec, ConfirmSender, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery,
+        DialOptions, ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish,
         PublishFailure, QueueSpec, Subscription, Transport,
     },
 };
@@ -254,6 +254,7 @@ pub(super) fn message(exchange: &str, routing_key: &str, body: &str) -> Outgoing
         exchange: exchange.into(),
         routing_key: routing_key.into(),
         mandatory: true,
+        is_copy: false,
         properties: Properties {
             delivery_mode: Some(Properties::PERSISTENT),
             message_id: Some(testkit::unique("m").into()),
@@ -280,7 +281,7 @@ pub(super) fn with_header(
 /// Hands a message over; the verdict is for later.
 pub(super) fn hand_over(link: &Arc<dyn Link>, message: Outgoing) -> oneshot::Receiver<Verdict> {
     let (sender, verdict) = oneshot::channel();
-    let answer = PublishAnswer { sender, permit: None };
+    let answer = ConfirmSender { sender, permit: None };
     link.publish(Publish::new(Arc::new(message), answer));
     verdict
 }

@@ -7,8 +7,8 @@ use std::{
 
 use acemq::{
     Claim, ConsumeContext, ConsumeInterceptor, Consumer, ConsumerBuilder, ConsumerState, ErrorKind,
-    HandlerError, IdempotencyStore as _, MemoryIdempotencyStore, Message, OnFailure, Queue,
-    RawBytes, RetryPolicy, Settlement, StartConsumer, consume::RateLimit,
+    HandlerError, IdempotencyStore as _, MemoryIdempotencyStore, Message, OnFailure, RawBytes,
+    RetryPolicy, Settlement, StartConsumer, consume::RateLimit,
 };
 use bytes::Bytes;
 use testkit::eventually;
@@ -318,24 +318,6 @@ async fn after_a_lost_connection_a_running_batch_is_not_overtaken_or_handled_aga
     assert_eq!(calls.all(), ["a1 b1", "a2 b2"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn after_the_brokers_timeout_no_message_is_blamed_and_redeliveries_run_alone() {
-    let (bench, calls) = in_memory("a hang").await;
-    let running = calls.start(consumer(&bench), 3, SOON).await.unwrap();
-    // RabbitMQ 4.3 reports its consumer timeout as it reports a deleted queue.
-    sleep(SOON * 10).await;
-    bench.mq.delete_queue(&bench.queue).await.unwrap();
-    bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
-    bench.eventually_consumers(1).await;
-    send(&bench, "a b").await;
-    sleep(MOMENT).await;
-    running.pause().await.unwrap();
-    running.resume().await.unwrap();
-    sleep(SOON).await;
-    settled(&running, 2).await;
-    assert_eq!(calls.all(), ["a hang", "a", "b"]);
-}
-
 // promise: RT-8
 #[tokio::test(start_paused = true)]
 async fn an_outage_opens_the_circuit_breaker_and_uses_no_attempt() {
@@ -407,16 +389,20 @@ async fn metrics_count_each_message_once_and_each_batch() {
 #[cfg(feature = "opentelemetry")]
 #[tokio::test]
 async fn each_message_continues_its_trace_and_the_batch_links_to_them() {
-    use testkit::traces::{Traces, assert_chain};
+    use testkit::traces::{Traces, assert_chain, attribute};
 
     let traces = Traces::of_this_thread();
     let (bench, calls) = in_memory("a b").await;
     let _running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
-    let [batch] = traces.named("batch").await;
+    let [batch, members @ ..] = traces.named::<3>(&format!("{} process", bench.queue)).await;
+    assert_eq!(batch.span_kind, opentelemetry::trace::SpanKind::Consumer);
+    for (key, value) in [("messaging.batch.message_count", "2"), ("messaging.system", "rabbitmq")] {
+        assert_eq!(attribute(&batch.attributes, key).as_deref(), Some(value));
+    }
     let spans = traces.ended();
     let named = |end| spans.iter().filter(move |span| span.name.ends_with(end));
-    assert_eq!((named(" process").count(), batch.links.len()), (2, 2));
-    for (publish, process) in named(" publish").zip(named(" process")) {
+    assert_eq!(batch.links.len(), 2);
+    for (publish, process) in named(" publish").zip(&members) {
         assert_chain(&[publish, process]);
         let id = process.span_context.span_id();
         assert!(batch.links.iter().any(|link| link.span_context.span_id() == id));

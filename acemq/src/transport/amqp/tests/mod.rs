@@ -1,5 +1,6 @@
 //! What only a real broker can show.
 
+mod ack_timeout;
 mod channels;
 mod consuming;
 mod crossing;
@@ -20,8 +21,8 @@ use super::AmqpTransport;
 use crate::{
     envelope::Headers,
     transport::{
-        ConsumeChannel, ConsumeEvent, DialOptions, Link, Outgoing, Properties, Publish,
-        PublishAnswer, PublishFailure, QueueSpec, Subscription, Transport as _,
+        ConfirmSender, ConsumeChannel, ConsumeEvent, DialOptions, Link, Outgoing, Properties,
+        Publish, PublishFailure, QueueSpec, Subscription, Transport as _,
     },
 };
 
@@ -63,6 +64,7 @@ fn message(exchange: &str, routing_key: &str, id: &str) -> Outgoing {
         exchange: exchange.into(),
         routing_key: routing_key.into(),
         mandatory: true,
+        is_copy: false,
         properties: Properties {
             message_id: Some(id.into()),
             delivery_mode: Some(Properties::PERSISTENT),
@@ -76,7 +78,7 @@ type Verdict = oneshot::Receiver<Result<(), PublishFailure>>;
 
 fn send(link: &Arc<dyn Link>, message: Outgoing) -> Verdict {
     let (sender, verdict) = oneshot::channel();
-    link.publish(Publish::new(Arc::new(message), PublishAnswer { sender, permit: None }));
+    link.publish(Publish::new(Arc::new(message), ConfirmSender { sender, permit: None }));
     verdict
 }
 

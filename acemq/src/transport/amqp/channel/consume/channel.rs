@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     task::Waker,
@@ -15,19 +15,24 @@ use bytes::BytesMut;
 use tokio::sync::oneshot;
 
 use super::ledger::Ledger;
-use crate::transport::{
-    ConsumeEnd, Delivery, Subscription,
-    amqp::{
-        channel::close_reason::CloseReason,
-        connection::{handle::Connection, ids::ChannelId, registry::Channel},
-        frame::{
-            NOT_AMQP,
-            assembly::Assembly,
-            buffer::WriteBuffer,
-            decode::{self, Method, Payload},
-            encode,
+use crate::{
+    transport::{
+        ConsumeEnd, Delivery, QueueInfo, Subscription,
+        amqp::{
+            channel::close_reason::CloseReason,
+            connection::{handle::Connection, ids::ChannelId, registry::Channel},
+            error,
+            frame::{
+                NOT_AMQP,
+                assembly::Assembly,
+                buffer::WriteBuffer,
+                decode::{self, Method, Payload},
+                encode,
+                request::Request,
+            },
         },
     },
+    util::sync::Mutex,
 };
 
 pub(super) struct SubscriptionChannel {
@@ -65,6 +70,10 @@ pub(super) struct State {
     pub(super) credit: u64,
     /// Set once a cancel has completed.
     pub(super) drain: Option<Drain>,
+    /// The last `queue.declare-ok`.
+    queue: Option<QueueInfo>,
+    /// See [`ConsumeChannel::ack_timeout`](crate::transport::ConsumeChannel::ack_timeout).
+    pub(super) ack_timeout: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +101,9 @@ impl SubscriptionChannel {
             open: AtomicBool::new(true),
             state: Mutex::new(State { ledger: Ledger::new(id.number()), ..State::default() }),
         });
-        encode::channel_open(&mut inner.lock().out, inner.number);
+        if !id.is_open {
+            encode::channel_open(&mut inner.lock().out, inner.number);
+        }
         connection.registry.register(id, Arc::clone(&inner) as Arc<dyn Channel>);
         inner
     }
@@ -121,6 +132,22 @@ impl SubscriptionChannel {
             request(state, number);
         })?;
         Ok(Pending(answer))
+    }
+
+    /// Declares the queue passively on this channel, because opening another could exceed a channel
+    /// limit. `None` if the broker might refuse, which would close this channel.
+    pub(super) async fn inspect_queue(&self) -> Result<Option<QueueInfo>, CloseReason> {
+        if self.connection.quirks.inspect_needs_configure {
+            return Ok(None);
+        }
+        let inspect = Request::find_queue(&self.subscription.queue);
+        self.reply(self.request(|state, number| inspect.write(&mut state.out, number))?).await?;
+        Ok(self.lock().queue.take())
+    }
+
+    /// Queues a `basic.qos` that changes nothing.
+    pub(super) fn request_qos(&self) -> Result<Pending, CloseReason> {
+        self.request(|state, number| encode::basic_qos(&mut state.out, number, state.prefetch))
     }
 
     pub(super) async fn reply(&self, Pending(answer): Pending) -> Result<(), CloseReason> {
@@ -174,6 +201,12 @@ impl SubscriptionChannel {
                 state.partial.begin(method);
             }
             Method::QosOk | Method::ConsumeOk => self.lock().answer(),
+            Method::Queue { name, messages, consumers } => {
+                let (name, messages) = (name.into_owned(), messages.into());
+                let mut state = self.lock();
+                state.queue = Some(QueueInfo { name, messages, consumers });
+                state.answer();
+            }
             Method::CloseOk => {
                 self.lock().answer();
                 // Keeps `out`, which may hold the reply to a crossed close.
@@ -191,6 +224,9 @@ impl SubscriptionChannel {
             Method::Cancel => {
                 let mut state = self.lock();
                 state.cancelled.get_or_insert(ConsumeEnd::CancelledByBroker);
+                if self.connection.quirks.cancels_on_ack_timeout {
+                    state.ack_timeout = state.ledger.oldest_age();
+                }
                 state.wake();
             }
             Method::Close { code, text } => self.closed(code, text.into_owned()),
@@ -212,6 +248,9 @@ impl SubscriptionChannel {
             return self
                 .connection
                 .after_crossed_close(move || channel.finish(CloseReason::Closed, |_| {}));
+        }
+        if error::is_ack_timeout(&text) {
+            state.ack_timeout = error::stated_ack_timeout(&text).or(state.ledger.oldest_age());
         }
         drop(state);
         let closed = CloseReason::ClosedByBroker { code, text };
@@ -257,7 +296,7 @@ impl SubscriptionChannel {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -314,6 +353,12 @@ impl Channel for SubscriptionChannel {
 
     fn end(self: Arc<Self>, reason: &str) {
         self.finish(CloseReason::Link(reason.to_owned()), BytesMut::clear);
+    }
+
+    fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
+        // An earlier request may be waiting for an unavailable queue.
+        let is_free = self.lock().pending.is_empty();
+        is_free.then(|| self.request_qos().ok())?.map(|Pending(answer)| answer)
     }
 }
 

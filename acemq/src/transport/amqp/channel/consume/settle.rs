@@ -7,14 +7,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::channel::{Drain, State, SubscriptionChannel};
-use crate::transport::{
-    Order, Settler,
-    amqp::{
-        channel::{close_reason::CloseReason, declare},
-        frame::encode,
-    },
-};
+use super::channel::{Drain, SubscriptionChannel};
+use crate::transport::{Order, Settler, amqp::channel::close_reason::CloseReason};
 
 impl SubscriptionChannel {
     /// Ack and nack frames that the channel process forwards without buffering, with a margin.
@@ -48,7 +42,7 @@ impl SubscriptionChannel {
             match order {
                 // A second consumer waits for a commit too, and receives nothing here.
                 Order::SingleActive => self.begin(1).await?,
-                Order::Preferred if self.is_drained().await => return self.flush().await,
+                Order::Preferred if self.is_drained().await? => return self.flush().await,
                 // No other request waits for a commit without moving a message.
                 Order::Preferred | Order::Required => self.wait_for_commit(Self::PAUSE).await?,
             }
@@ -57,10 +51,9 @@ impl SubscriptionChannel {
     }
 
     /// Whether neither the queue nor this channel holds a message.
-    async fn is_drained(&self) -> bool {
-        let queue = declare::inspect(&self.connection, &self.subscription.queue).await;
-        queue.is_ok_and(|queue| queue.is_none_or(|queue| queue.messages == 0))
-            && self.lock().ledger.is_settled()
+    async fn is_drained(&self) -> Result<bool, CloseReason> {
+        let is_empty = self.inspect_queue().await?.is_some_and(|queue| queue.messages == 0);
+        Ok(is_empty && self.lock().ledger.is_settled())
     }
 
     /// Waits several commit times. This is best effort: a lost ack causes a redelivery.
@@ -74,9 +67,7 @@ impl SubscriptionChannel {
 
     /// Returns once all earlier frames have reached the channel process.
     async fn round_trip(&self) -> Result<(), CloseReason> {
-        let qos =
-            |state: &mut State, number| encode::basic_qos(&mut state.out, number, state.prefetch);
-        self.reply(self.request(qos)?).await
+        self.reply(self.request_qos()?).await
     }
 }
 
