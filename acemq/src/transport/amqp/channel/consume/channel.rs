@@ -250,7 +250,8 @@ impl SubscriptionChannel {
                 .after_crossed_close(move || channel.finish(CloseReason::Closed, |_| {}));
         }
         if error::is_ack_timeout(&text) {
-            state.ack_timeout = error::stated_ack_timeout(&text).or(state.ledger.oldest_age());
+            state.ack_timeout =
+                error::stated_ack_timeout(&text).or_else(|| state.ledger.oldest_age());
         }
         drop(state);
         let closed = CloseReason::ClosedByBroker { code, text };
