@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_database_that_cannot_be_opened_is_told_by_what_is_wrong_with_it() {
+    async fn database_open_failure_maps_to_exit_code() {
         let end = async |url: &str| opened(url).await.map_err(|failure| failure.exit());
         assert_eq!(end("sqlite:/nonexistent/shop.db").await, Err(Exit::NotFound));
         assert_eq!(end("postgres://ada@127.0.0.1:1/shop").await, Err(Exit::Unreachable));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scheme_says_which_database_it_is() {
+    fn url_scheme_selects_database() {
         let kind = |url: &str| match url.parse() {
             Ok(Options::MySql(_)) => Ok("mysql"),
             Ok(Options::Postgres(_)) => Ok("postgres"),

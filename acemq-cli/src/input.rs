@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_content_type_is_guessed_by_the_name_and_else_by_the_body() {
+    fn content_type_is_guessed_from_name_then_body() {
         for (file, body, expected) in [
             ("a.xml", &b"{}"[..], XML),
             ("a.JSON", b"{", JSON),

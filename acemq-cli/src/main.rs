@@ -155,12 +155,12 @@ mod tests {
     use super::command_line;
 
     #[test]
-    fn the_command_line_contradicts_itself_nowhere() {
+    fn clap_definition_is_consistent() {
         command_line().debug_assert();
     }
 
     #[test]
-    fn the_help_of_every_command_has_examples_that_can_be_parsed() {
+    fn help_examples_of_every_command_parse() {
         fn check(command: &clap::Command, path: &str, found: &mut Vec<String>) {
             let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             if command.get_name() != "help" {

@@ -121,7 +121,7 @@ mod tests {
     use super::port_and_vhost;
 
     #[test]
-    fn port_and_virtual_host_are_read_from_an_address_as_it_is_shown() {
+    fn port_and_vhost_parse_from_displayed_url() {
         assert_eq!(port_and_vhost("amqp://ada@rabbit:5672/"), Some(("5672", "/")));
         assert_eq!(port_and_vhost("amqps://a/da@[::1]:1234//a:1/b"), Some(("1234", "/a:1/b")));
     }

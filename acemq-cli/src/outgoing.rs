@@ -275,7 +275,7 @@ mod tests {
     use crate::output;
 
     #[test]
-    fn a_header_is_text_or_json() {
+    fn header_argument_parses_text_or_json() {
         let header = |text: &str| text.parse::<Header>().map(|header| (header.name, header.value));
         assert_eq!(header("tenant=acme=1"), Ok(("tenant".to_owned(), "acme=1".into())));
         assert_eq!(header("tries:=3"), Ok(("tries".to_owned(), 3_i64.into())));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_printed_of_a_header_is_read_as_the_same() {
+    fn printed_header_value_parses_back() {
         for value in [
             HeaderValue::Null,
             true.into(),

@@ -69,7 +69,7 @@ mod tests {
     use super::Secret;
 
     #[test]
-    fn an_address_with_a_password_is_told_from_one_without() {
+    fn secret_detects_password_in_url() {
         for (address, holds) in [
             ("amqp://ada:secret@host/vhost", true),
             ("postgres://ada:secret@host", true),

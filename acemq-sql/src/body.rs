@@ -29,7 +29,7 @@ mod tests {
 
     // promise: OB-17
     #[test]
-    fn text_is_kept_as_text_and_anything_else_as_base64() {
+    fn body_is_stored_as_text_or_base64() {
         assert_eq!(write("grüße".as_bytes()), ("grüße".to_owned(), "utf-8"));
         assert_eq!(write(b""), (String::new(), "utf-8"));
         assert_eq!(write(b"\xff\xfe"), ("//4=".to_owned(), "base64"));

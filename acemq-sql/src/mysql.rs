@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn plans_on_mariadb() {
+    async fn query_plans_use_indexes_on_mariadb() {
         let Some(database) = MariaDbDatabase::create().await else { return };
         claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
     }
 
     #[tokio::test]
-    async fn plans_on_mysql() {
+    async fn query_plans_use_indexes_on_mysql() {
         let Some(database) = MySqlDatabase::create().await else { return };
         claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
     }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_fits_its_column_and_carries_its_holders_name() {
+    fn token_fits_column_and_contains_holder_name() {
         let name = HolderName::new();
         let token = name.token();
         assert!(token.len() <= 64, "{token}");

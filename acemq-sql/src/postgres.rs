@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn plans_do_not_depend_on_what_is_believed_of_a_table_that_was_just_drained() {
+    async fn query_plans_use_indexes_despite_stale_statistics() {
         let Some(database) = PostgresDatabase::create().await else { return };
         let mut connection = PgConnection::connect(database.url()).await.unwrap();
         let table = Table::new("o");

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn claims_read_the_index_of_due_records_and_marks_go_by_id() {
+    async fn claims_use_due_index_and_marks_use_id() {
         let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fraction_of_a_millisecond_is_rounded_away_from_zero() {
+    async fn millisecond_fraction_rounds_away_from_zero() {
         let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
         let days = format!("julianday({}) - julianday({NOW})", later("$1"));
         let sql: Arc<str> = format!("SELECT CAST(round(({days}) * 86400000) AS INTEGER)").into();

@@ -157,7 +157,7 @@ mod tests {
 
     // promise: ID-14
     #[test]
-    fn a_name_that_is_not_a_plain_identifier_is_refused() {
+    fn table_name_must_be_plain_identifier() {
         let mut table = Table::new("acemq_outbox");
         for name in ["", "1st", "a b", "a\"b", "a;b", "ä", "public.outbox", &"n".repeat(51)] {
             let error = table.set_name(name).unwrap_err();

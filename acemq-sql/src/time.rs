@@ -65,7 +65,7 @@ mod tests {
 
     #[cfg(any(feature = "mysql", feature = "sqlite"))]
     #[test]
-    fn text_round_trips_and_foreign_forms_are_read() {
+    fn time_text_round_trips_and_parses_foreign_forms() {
         for micros in [0, 1, 1_790_380_800_000_000, 1_790_380_800_123_456] {
             let time = from_micros(micros).unwrap();
             assert_eq!(text(time).len(), 26);
@@ -86,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn a_span_without_end_is_cut_to_what_a_database_can_add() {
+    fn duration_max_is_capped_for_database() {
         assert_eq!(micros(Duration::from_millis(1)), 1_000);
         assert_eq!(micros(Duration::MAX), 3_153_600_000_000_000);
     }
 
     #[test]
-    fn a_fraction_of_a_microsecond_is_rounded_up() {
+    fn microsecond_fraction_rounds_up() {
         for (nanos, expected) in [(0, 0), (1, 1), (1_000, 1), (1_001, 2)] {
             assert_eq!(micros(Duration::from_nanos(nanos)), expected);
         }

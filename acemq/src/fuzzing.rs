@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_private_parsers_pass_their_kept_corpus() {
+    async fn private_parsers_pass_fuzz_corpus() {
         let client = crate::connect("memory://fuzzing").await.unwrap();
         replay("amqp_stream", amqp_stream);
         replay("amqp_handshake", amqp_handshake);

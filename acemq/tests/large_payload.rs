@@ -31,7 +31,7 @@ async fn check(message: Message<String>) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn a_payload_of_100_mb_takes_less_than_250_mb_to_send_and_to_receive() {
+async fn payload_of_100_mb_peaks_under_250_mb() {
     let broker = MemoryBroker::new();
     let folder = tempfile::tempdir().unwrap();
     let mq = acemq::connect(broker.url()).await.unwrap();

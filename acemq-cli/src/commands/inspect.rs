@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_known_by_its_first_bytes() {
+    fn body_layers_are_detected_by_prefix() {
         let kinds = |body: &[u8], content_type| layers(body, content_type).0;
         assert_eq!(kinds(b"\xac\x01\x01abc", None), [Layer::ClaimCheck { key: "abc".to_owned() }]);
         assert_eq!(

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_acts_on_a_terminal_is_shown_and_the_rest_stays() {
+    fn terminal_control_characters_are_escaped() {
         assert_eq!(one_line("Größe 漢字 🎉"), "Größe 漢字 🎉");
         assert_eq!(
             one_line("a\x1b[2Jb\x07\u{9b}31m\u{202e}x\n"),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_run_of_carriage_returns_only_the_last_belongs_to_the_line_break() {
+    fn only_last_carriage_return_joins_line_break() {
         assert!(lines(&("\r".repeat(100_001) + "\n")) == "\\r".repeat(100_000) + "\n");
     }
 

@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_of_header_has_a_form_in_json() {
+    fn every_header_type_has_json_form() {
         for (value, shown) in [
             (HeaderValue::Null, json!(null)),
             (HeaderValue::I64(-5), json!(-5)),

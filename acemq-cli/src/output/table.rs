@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_a_line_where_nothing_bounds_it() {
+    fn unbounded_table_has_one_line_per_row() {
         assert_eq!(
             table().render(None),
             "queue            messages  reason\n\
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn no_line_is_wider_than_the_terminal() {
+    fn table_lines_fit_terminal_width() {
         for width in [20, 40, 50, 60, 80, 200] {
             let text = table().render(Some(width));
             for line in text.lines() {

@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn each_variable_that_names_a_database_or_a_config_file_is_read() {
+async fn database_and_config_variables_are_read() {
     let (database, home) = (Database::sqlite(), tempfile::tempdir().unwrap());
     database.with_table().await;
     let home = home.path().display();

@@ -47,7 +47,7 @@ fn refused(ended: &Ended, parts: &[&str]) {
 }
 
 #[test]
-fn text_is_decoded_line_by_line_or_refused_with_its_line() {
+fn text_file_decodes_by_line_and_names_bad_line() {
     // In UTF-16 these have the byte of a line feed, also next to a zero byte.
     let text = "\u{a0a}\u{100}\u{a05}\u{100}\u{10a}\r\n🦀\n\nend";
     for bytes in saved(text) {
@@ -74,7 +74,7 @@ fn text_is_decoded_line_by_line_or_refused_with_its_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_arrive_the_same_however_their_file_was_saved() {
+async fn message_files_are_read_in_any_encoding() {
     on_every_broker("files", async |broker: Arc<Broker>| {
         let folder = Folder::new();
         let publish = || broker.acemq(["publish", "--queue", &broker.queue]);
@@ -138,7 +138,7 @@ async fn messages_arrive_the_same_however_their_file_was_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_and_credentials_are_read_however_their_file_was_saved() {
+async fn config_and_credentials_are_read_in_any_encoding() {
     on_every_broker("settings", async |broker: Arc<Broker>| {
         let (folder, url) = (Folder::new(), url::Url::parse(broker.url()).unwrap());
         let (user, password) = (url.username(), url.password().unwrap());
@@ -176,7 +176,7 @@ async fn settings_and_credentials_are_read_however_their_file_was_saved() {
 }
 
 #[test]
-fn a_certificate_is_read_however_its_file_was_saved() {
+fn certificate_file_is_read_in_any_encoding() {
     let (folder, (port, _reserved)) = (Folder::new(), closed_port());
     let connect = |pem: &[u8]| {
         let url = format!("amqps://127.0.0.1:{port}");
@@ -195,7 +195,7 @@ fn a_certificate_is_read_however_its_file_was_saved() {
 }
 
 #[test]
-fn schemas_and_outbox_records_use_the_same_reader() {
+fn schema_and_outbox_files_use_same_reader() {
     let (folder, database) = (Folder::new(), Database::sqlite());
     let run = |line: &str, name: &str, contents: &[u8]| {
         let mut command = acemq([]);
@@ -234,7 +234,7 @@ fn input_over_the_limit_is_refused() {
 }
 
 #[test]
-fn a_topology_is_read_however_its_file_was_saved_or_refused_with_its_line() {
+fn topology_file_is_read_in_any_encoding() {
     let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
     let folder = Folder::new();
     let plan = |name: &str, contents: &[u8]| {
@@ -289,7 +289,7 @@ fn a_topology_is_read_however_its_file_was_saved_or_refused_with_its_line() {
 }
 
 #[test]
-fn definitions_name_what_is_skipped() {
+fn definitions_file_reports_skipped_objects() {
     let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
     let own = Management::beside(&url).build().unwrap().virtual_host().to_owned();
     let folder = Folder::new();

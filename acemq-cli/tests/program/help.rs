@@ -28,19 +28,19 @@ fn keep(path: &[String]) -> usize {
 }
 
 #[test]
-fn every_command_says_what_it_does_with_an_example() {
+fn every_command_has_help_with_example() {
     assert!(keep(&[]) >= 8);
 }
 
 #[test]
-fn help_does_not_show_what_the_environment_holds() {
+fn help_does_not_leak_environment_values() {
     let mut command = acemq(["publish", "--help"]);
     let ended = command.env("ACEMQ_URL", "amqp://ada:s3cret@host").ended().done();
     assert!(!ended.text().contains("s3cret"));
 }
 
 #[test]
-fn completions_and_manual_pages_are_made_for_every_command() {
+fn completions_and_man_pages_are_generated() {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().to_str().unwrap();
     acemq(["man", "--out", out]).ended().done();

@@ -13,7 +13,7 @@ use crate::{
 const THREADS: &str = "a runtime that goes on while the program is waited for";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_field_of_an_envelope_is_sent_and_shown() {
+async fn publish_and_consume_keep_every_envelope_field() {
     on_every_broker("fields", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let ended = broker
@@ -64,7 +64,7 @@ async fn every_field_of_an_envelope_is_sent_and_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn properties_and_compression_are_sent_shown_and_survive_a_pipe() {
+async fn properties_and_compression_survive_pipe() {
     on_every_broker("properties", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         broker
@@ -105,7 +105,7 @@ async fn properties_and_compression_are_sent_shown_and_survive_a_pipe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_come_from_files_standard_input_and_lines() {
+async fn publish_reads_files_stdin_and_lines() {
     on_every_broker("bodies", async |broker: Arc<Broker>| {
         let folder = tempfile::tempdir().unwrap();
         let queue = &*broker.queue;
@@ -149,7 +149,7 @@ async fn bodies_come_from_files_standard_input_and_lines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_is_no_message_stops_the_rest_and_is_named() {
+async fn invalid_line_stops_publish_and_is_named() {
     on_every_broker("lines", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let ended = broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n2\nthree\n4\n");
@@ -162,7 +162,7 @@ async fn a_line_that_is_no_message_stops_the_rest_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_consumed_as_json_is_published_as_the_same_messages() {
+async fn consumed_json_republishes_unchanged() {
     on_every_broker("again", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let publish = ["publish", "--queue", queue];
@@ -186,7 +186,7 @@ async fn what_was_consumed_as_json_is_published_as_the_same_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_count_takes_exactly_so_many_messages_and_touches_no_other() {
+async fn consume_count_takes_exactly_that_many() {
     on_every_broker("count", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n2\n3\n4\n5\n").done();
@@ -202,7 +202,7 @@ async fn a_count_takes_exactly_so_many_messages_and_touches_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn looking_leaves_every_message_in_the_queue() {
+async fn consume_peek_leaves_messages_in_queue() {
     on_every_broker("peek", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n2\n3\n").done();
@@ -221,7 +221,7 @@ async fn looking_leaves_every_message_in_the_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_ends_with_5_and_what_is_not_allowed_with_4() {
+async fn not_found_exits_5_and_refused_exits_4() {
     on_every_broker("missing", async |broker: Arc<Broker>| {
         let missing = testkit::unique("missing");
         for arguments in [
@@ -246,7 +246,7 @@ async fn what_does_not_exist_ends_with_5_and_what_is_not_allowed_with_4() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_and_headers_cannot_act_on_the_terminal() {
+async fn names_and_headers_are_escaped_for_terminal() {
     on_every_broker("Größe 漢字 \u{1b}[31m queue ", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let body = "a\x1b]0;title\x07b\u{9b}2J\u{202e}c\nd";
@@ -274,7 +274,7 @@ async fn names_and_headers_cannot_act_on_the_terminal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_of_many_megabytes_is_shown_in_part_and_sent_whole() {
+async fn large_body_is_shown_truncated_and_sent_whole() {
     on_every_broker("large", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let body = format!("\"{}\"", "x".repeat(14 << 20));
@@ -294,7 +294,7 @@ async fn a_body_of_many_megabytes_is_shown_in_part_and_sent_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_prints_its_reply_and_ends_with_6_where_none_comes() {
+async fn request_prints_reply_or_exits_6_on_timeout() {
     on_every_broker("ask", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let ended = broker.acemq(["request", "--queue", queue, "1", "--timeout", "500ms"]).ended();
@@ -322,7 +322,7 @@ async fn a_request_prints_its_reply_and_ends_with_6_where_none_comes() {
 
 /// Not a message of ours: written by another client, with nothing of the family's in it.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_of_other_clients_are_shown_and_theirs_are_ours() {
+async fn consume_shows_third_party_messages() {
     let Some(python) = testkit::python() else { return };
     on_every_broker("pika", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -371,7 +371,7 @@ connection.close()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_is_shown_to_people_in_a_block() {
+async fn message_text_output_matches_snapshot() {
     on_every_broker("block", async |broker: Arc<Broker>| {
         let publisher = broker
             .mq
@@ -393,7 +393,7 @@ async fn a_message_is_shown_to_people_in_a_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_of_another_kind_is_read_as_well() {
+async fn consume_reads_classic_queue() {
     on_every_broker("classic", async |broker: Arc<Broker>| {
         let classic = format!("{}.classic", broker.queue);
         broker.mq.declare_queue(&Queue::new(&*classic).classic()).await.unwrap();
@@ -406,7 +406,7 @@ async fn a_queue_of_another_kind_is_read_as_well() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_responder_on_pika_reads_a_request_and_its_reply_is_printed() {
+async fn request_to_pika_responder_prints_reply() {
     const RESPONDER: &str = r#"
 import json, sys, pika
 connection = pika.BlockingConnection(pika.URLParameters(sys.argv[1]))

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::support::{Run as _, acemq, closed_port};
 
 #[test]
-fn a_command_line_that_cannot_be_used_ends_with_2_and_says_why() {
+fn usage_error_exits_2_with_reason() {
     for (arguments, why) in [
         (&["publsh"][..], "publish"),
         (&["publish", "--no-such-flag"], "--no-such-flag"),
@@ -41,7 +41,7 @@ fn a_command_line_that_cannot_be_used_ends_with_2_and_says_why() {
 }
 
 #[test]
-fn an_error_is_json_where_the_output_is() {
+fn json_flag_formats_errors_as_json() {
     let ended = acemq(["consume", "orders", "--json"]).ended();
     let error: serde_json::Value = serde_json::from_str(&ended.stderr).unwrap();
     assert_eq!(error["error"]["exit_code"], 2);
@@ -53,7 +53,7 @@ fn an_error_is_json_where_the_output_is() {
 }
 
 #[test]
-fn a_file_of_settings_is_the_last_to_be_asked_and_never_quoted() {
+fn config_file_is_last_resort_and_never_quoted() {
     let (closed, _reserved) = closed_port();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("config.toml");
@@ -83,7 +83,7 @@ fn a_file_of_settings_is_the_last_to_be_asked_and_never_quoted() {
 }
 
 #[test]
-fn a_password_on_the_command_line_is_warned_of_and_not_shown() {
+fn password_argument_warns_and_is_hidden() {
     let (closed, _reserved) = closed_port();
     let ended =
         acemq(["consume", "q", "--url", &format!("amqp://ada:s3cret@127.0.0.1:{closed}")]).ended();
@@ -93,7 +93,7 @@ fn a_password_on_the_command_line_is_warned_of_and_not_shown() {
 }
 
 #[test]
-fn a_body_is_inspected_without_a_server() {
+fn inspect_works_without_server() {
     let inspect = |body: &[u8]| {
         let ended = acemq(["inspect", "--json"]).fed(body).done();
         ended.objects().remove(0)
@@ -117,7 +117,7 @@ fn a_body_is_inspected_without_a_server() {
 }
 
 #[test]
-fn certificates_are_made_where_they_are_wanted() {
+fn certs_writes_to_out_directory() {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("certs");
     let ended =
@@ -133,7 +133,7 @@ fn certificates_are_made_where_they_are_wanted() {
 }
 
 #[test]
-fn a_warning_is_json_where_the_output_is() {
+fn json_flag_formats_warnings_as_json() {
     let (closed, _reserved) = closed_port();
     let ended =
         acemq(["consume", "q", "--json", "--url", &format!("amqp://ada:pw@127.0.0.1:{closed}")])
@@ -144,7 +144,7 @@ fn a_warning_is_json_where_the_output_is() {
 }
 
 #[test]
-fn an_argument_that_is_refused_cannot_act_on_the_terminal() {
+fn rejected_argument_is_escaped_for_terminal() {
     let mut command = acemq(["consume", "q", "--count", "\x1b]0;title\x07\u{202e}"]);
     let ended = command.env("CLICOLOR_FORCE", "1").ended();
     assert!(ended.stderr.contains("--count"), "{ended:?}");
@@ -152,7 +152,7 @@ fn an_argument_that_is_refused_cannot_act_on_the_terminal() {
 }
 
 #[test]
-fn bytes_are_dumped_within_40_columns() {
+fn hex_dump_fits_40_columns() {
     let body = b"\xae\x01\x02k1\x1b[2J\x07\x00\xff and what else was sealed";
     let text = acemq(["inspect"]).env("COLUMNS", "40").fed(body).done().text();
     assert!(text.lines().all(|line| line.len() <= 40), "{text}");
@@ -160,7 +160,7 @@ fn bytes_are_dumped_within_40_columns() {
 }
 
 #[test]
-fn certificates_are_listed_with_what_they_are_for() {
+fn certs_lists_files_with_purpose() {
     let folder = tempfile::tempdir().unwrap();
     let text = acemq(["certs"]).current_dir(&folder).ended().done().text();
     insta::assert_snapshot!("certificates", text);

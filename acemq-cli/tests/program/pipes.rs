@@ -37,7 +37,7 @@ fn stalled(broker: &Broker) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_is_published_though_nobody_reads_the_receipts() {
+async fn publish_completes_with_closed_stdout() {
     on_every_broker("unread", async |broker: Arc<Broker>| {
         let mut publish = broker.acemq(["publish", "--queue", &broker.queue, "--lines", "--json"]);
         publish.stdout(broken()).fed("1\n".repeat(500)).done();
@@ -47,7 +47,7 @@ async fn everything_is_published_though_nobody_reads_the_receipts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topology_is_judged_and_applied_though_nobody_reads_the_plan() {
+async fn topology_commands_complete_with_closed_stdout() {
     on_every_broker("unread", async |broker: Arc<Broker>| {
         let queue = format!("{} größe 漢", broker.queue);
         let file = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
@@ -62,7 +62,7 @@ async fn a_topology_is_judged_and_applied_though_nobody_reads_the_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn publishing_ends_at_a_failure_though_its_input_stays_open() {
+async fn publish_exits_on_failure_with_stdin_open() {
     on_every_broker("open", async |broker: Arc<Broker>| {
         let mut publish = broker.acemq(["publish", "--queue", &testkit::unique("none"), "--lines"]);
         let mut publish = publish.stdin(Stdio::piped()).spawn().unwrap();
@@ -74,7 +74,7 @@ async fn publishing_ends_at_a_failure_though_its_input_stays_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_signal_ends_a_command_that_is_stuck_at_a_full_pipe_and_loses_nothing() {
+async fn second_signal_ends_consume_stuck_on_full_pipe() {
     on_every_broker("full", async |broker: Arc<Broker>| {
         let mut consume = stalled(&broker);
         // Two of one kind may arrive as one.
@@ -88,7 +88,7 @@ async fn a_second_signal_ends_a_command_that_is_stuck_at_a_full_pipe_and_loses_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ctrl_c_in_the_middle_of_a_queue_ends_in_order_and_leaves_all_that_was_not_printed() {
+async fn sigint_mid_consume_leaves_unprinted_messages() {
     on_every_broker("middle", async |broker: Arc<Broker>| {
         let consume = stalled(&broker);
         consume.signal("INT");
@@ -99,7 +99,7 @@ async fn ctrl_c_in_the_middle_of_a_queue_ends_in_order_and_leaves_all_that_was_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_is_no_text_passes_through_a_pipe_byte_for_byte() {
+async fn binary_body_passes_through_pipe_unchanged() {
     on_every_broker("bytes", async |broker: Arc<Broker>| {
         let (queue, body) = (&*broker.queue, b"\xac\x01\x01k-1");
         broker.acemq(["publish", "--queue", queue]).fed(body).done();

@@ -53,7 +53,7 @@ fn numbers(broker: &Broker) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_others_wrote_by_plain_sql_goes_out_and_the_relay_ends_on_sigterm() {
+async fn relay_publishes_sql_rows_and_stops_on_sigterm() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
             database.with_table().await;
@@ -78,7 +78,7 @@ async fn what_others_wrote_by_plain_sql_goes_out_and_the_relay_ends_on_sigterm()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_in_the_middle_loses_nothing_and_sends_nothing_twice() {
+async fn sigterm_mid_relay_neither_loses_nor_duplicates() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
             database.with_table().await;
@@ -100,7 +100,7 @@ async fn sigterm_in_the_middle_loses_nothing_and_sends_nothing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_databases_of_a_file_are_relayed_and_flags_go_before_it() {
+async fn config_relays_several_databases_and_flags_override() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let databases = Database::all().await;
         let folder = tempfile::tempdir().unwrap();
@@ -137,7 +137,7 @@ async fn several_databases_of_a_file_are_relayed_and_flags_go_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_cannot_go_out_are_named_and_end_a_run_with_1() {
+async fn failed_records_are_named_and_exit_1() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
         database.with_table().await;
@@ -156,7 +156,7 @@ async fn records_that_cannot_go_out_are_named_and_end_a_run_with_1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_that_is_missing_or_of_another_shape_is_said_at_the_start() {
+async fn missing_or_mismatched_table_fails_relay_start() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
             database.run("CREATE TABLE other (id VARCHAR(64) PRIMARY KEY, payload TEXT)").await;
@@ -174,7 +174,7 @@ async fn a_table_that_is_missing_or_of_another_shape_is_said_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_that_are_away_at_the_start_end_it_with_3_or_are_waited_for() {
+async fn unreachable_servers_exit_3_unless_wait() {
     let (closed, _reserved) = closed_port();
     let database = Database::sqlite();
     database.with_table().await;
@@ -200,7 +200,7 @@ async fn servers_that_are_away_at_the_start_end_it_with_3_or_are_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_comes_later_gets_what_was_waiting() {
+async fn relay_waits_for_late_broker() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
         database.with_table().await;

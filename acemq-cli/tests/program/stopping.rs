@@ -21,7 +21,7 @@ fn next_line(child: &mut Child) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn following_waits_for_more_until_it_is_interrupted() {
+async fn consume_follow_runs_until_signal() {
     on_every_broker("follow", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         for signal in ["INT", "TERM"] {
@@ -40,7 +40,7 @@ async fn following_waits_for_more_until_it_is_interrupted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_not_printed_goes_back_when_nobody_reads_any_more() {
+async fn closed_pipe_requeues_unprinted_messages() {
     on_every_broker("head", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         // More than a pipe holds.
@@ -66,7 +66,7 @@ async fn what_was_not_printed_goes_back_when_nobody_reads_any_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_few_messages_in_time_end_with_6() {
+async fn follow_timeout_below_count_exits_6() {
     on_every_broker("bound", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         broker.acemq(["publish", "--queue", queue, "1"]).ended().done();
@@ -80,7 +80,7 @@ async fn too_few_messages_in_time_end_with_6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn publishing_that_is_interrupted_ends_with_130_and_says_how_far_it_came() {
+async fn interrupted_publish_exits_130() {
     on_every_broker("halfway", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let mut publish = broker.acemq(["publish", "--queue", queue, "--lines", "--json"]);
@@ -100,7 +100,7 @@ async fn publishing_that_is_interrupted_ends_with_130_and_says_how_far_it_came()
 }
 
 #[test]
-fn connecting_is_interrupted_at_once() {
+fn sigint_interrupts_connect() {
     // It accepts, and says nothing.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("amqp://{}", silent.local_addr().unwrap());
@@ -114,7 +114,7 @@ fn connecting_is_interrupted_at_once() {
 }
 
 #[test]
-fn a_broker_that_is_not_there_ends_with_3() {
+fn unreachable_broker_exits_3() {
     let (closed, _reserved) = closed_port();
     for url in [
         format!("amqp://127.0.0.1:{closed}").as_str(),
@@ -132,7 +132,7 @@ fn a_broker_that_is_not_there_ends_with_3() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeout_in_the_middle_of_a_queue_ends_with_0_and_leaves_all_that_was_not_printed() {
+async fn timeout_mid_consume_exits_0_and_leaves_unprinted() {
     on_every_broker("middle", async |broker: Arc<Broker>| {
         let (queue, mut left) = (&*broker.queue, 1000);
         broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n".repeat(left)).done();

@@ -59,7 +59,7 @@ fn tables_fit_a_terminal_of_40_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_reaches_a_terminal_escaped_and_a_pipe_as_it_is() {
+async fn body_is_escaped_on_terminal_and_raw_in_pipe() {
     let Some(python) = testkit::python() else { return };
     on_every_broker("terminal", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;

@@ -30,7 +30,7 @@ fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topology_is_planned_applied_and_validated() {
+async fn topology_plan_apply_and_validate() {
     on_every_broker("topology", async |broker: Arc<Broker>| {
         let [exchange, queue] = ["x", "q"].map(|name| format!("{}.{name}", broker.queue));
         let (_folder, file) = file(
@@ -78,7 +78,7 @@ async fn a_topology_is_planned_applied_and_validated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_management_interface_tells_of_bindings() {
+async fn plan_reads_bindings_from_management_api() {
     let Some(host) = VirtualHost::create(BrokerVersion::V3).await else { return };
     let node = host.node();
     let mq = acemq::connect(host.url()).await.unwrap();
@@ -174,7 +174,7 @@ async fn export_is_accepted_when_a_policy_supplies_an_argument() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retries_wait_in_quorum_queues_unless_the_file_says_otherwise() {
+async fn topology_retries_default_to_quorum_queues() {
     on_every_broker("waits", async |broker: Arc<Broker>| {
         let queue = format!("{}.q", broker.queue);
         for (setting, waiting) in [
@@ -193,7 +193,7 @@ async fn retries_wait_in_quorum_queues_unless_the_file_says_otherwise() {
 }
 
 #[test]
-fn a_file_that_says_what_nobody_reads_is_refused_by_name_and_place() {
+fn unknown_topology_key_exits_2_with_line() {
     for (name, text) in [
         ("topology.toml", "[[queues]]\nname = 'q'\nmax-lenght = 3\n"),
         ("topology.yaml", "queues:\n- name: q\n  max-lenght: 3\n"),

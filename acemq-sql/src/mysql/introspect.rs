@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_old_server_is_refused_by_its_version() {
+    fn old_server_version_is_unsupported() {
         for version in ["8.0.23", "8.4.2-log", "9.6.0", "10.6.0-MariaDB", "11.4.2-MariaDB-ubu2404"]
         {
             assert_eq!(unsupported(version), None);

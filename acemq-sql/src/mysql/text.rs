@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_literal_holds_any_text_and_never_ends_early() {
+    fn literal_escapes_any_text() {
         assert_eq!(literal("order.placed {\"n\": 1}"), "'order.placed {\"n\": 1}'");
         assert_eq!(literal(""), "''");
         for (text, hexadecimal) in
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_put_in_by_number_and_are_not_looked_into() {
+    fn placeholders_are_substituted_once_by_number() {
         let sql = "a = $2 AND b IN ($1) AND c > $3 OR a = $2".into();
         let statement =
             Statement::new(&sql).list(vec!["x".into(), "$2".into()]).text("$1").integer(-7);

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_wait_is_rounded_up_and_stays_in_the_servers_range() {
+    fn lock_wait_rounds_up_within_server_range() {
         assert_eq!(seconds(Duration::ZERO), 1);
         assert_eq!(seconds(Duration::from_secs(2)), 2);
         assert_eq!(seconds(Duration::from_millis(2_001)), 3);

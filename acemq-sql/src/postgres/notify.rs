@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_channel_is_named_after_table_and_schema_and_is_not_too_long() {
+    fn notify_channel_uses_table_and_schema_within_limit() {
         let mut table = Table::new("acemq_outbox");
         assert_eq!(channel(&table), "acemq_outbox@");
         table.set_schema("shop").unwrap();

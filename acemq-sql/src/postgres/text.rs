@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_put_in_by_number_and_never_end_early() {
+    fn inlined_values_are_escaped_and_matched_by_number() {
         let sql = "a = $2 AND b = ANY($1) AND c > $3 OR a = $2".into();
         let statement = Statement::new(&sql)
             .list(vec!["it's".into(), "$2".into()])

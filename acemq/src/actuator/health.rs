@@ -144,7 +144,7 @@ mod tests {
     use crate::{Error, testing::MemoryBroker};
 
     #[tokio::test]
-    async fn requests_at_the_same_time_share_a_check_and_a_later_one_has_its_own() {
+    async fn concurrent_health_requests_share_one_check() {
         let mq = crate::connect(MemoryBroker::new().url()).await.unwrap();
         let asked = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&asked);

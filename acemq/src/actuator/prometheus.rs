@@ -150,7 +150,7 @@ mod tests {
 
     // promise: HE-10
     #[tokio::test]
-    async fn samples_are_sorted_into_buckets_though_nobody_scrapes_until_the_recorder_is_dropped() {
+    async fn histogram_upkeep_runs_until_recorder_drop() {
         let prometheus = Prometheus::new().unwrap();
         let labels: Arc<[Label]> = [Label::new("outcome", "published")].into();
         metrics::with_local_recorder(&prometheus, || {

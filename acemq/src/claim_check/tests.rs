@@ -82,7 +82,7 @@ impl ClaimCheckStore for Scripted {
 
 // promise: CC-1
 #[tokio::test]
-async fn a_body_goes_to_the_store_from_the_threshold_on() {
+async fn body_at_threshold_is_stored_and_below_is_inline() {
     let (codec, store) = in_memory();
     let (below, at) = (vec![7; 65_535], vec![7; 65_536]);
 
@@ -98,7 +98,7 @@ async fn a_body_goes_to_the_store_from_the_threshold_on() {
 
 // promise: CC-1
 #[tokio::test]
-async fn with_a_threshold_of_zero_even_an_empty_body_goes_to_the_store() {
+async fn zero_threshold_stores_empty_body() {
     let (codec, store) = in_memory();
     let codec = codec.threshold(0);
     for payload in [&b""[..], b"0"] {
@@ -113,7 +113,7 @@ async fn with_a_threshold_of_zero_even_an_empty_body_goes_to_the_store() {
 
 // promise: CC-2
 #[tokio::test]
-async fn bodies_in_a_frame_and_those_of_before_are_read() {
+async fn framed_and_unframed_bodies_decode() {
     let (codec, store) = in_memory();
     let key = store.put(Bytes::from_static(b"large")).await.unwrap();
     for (body, payload) in [
@@ -135,7 +135,7 @@ async fn bodies_in_a_frame_and_those_of_before_are_read() {
 
 // promise: CC-3
 #[test]
-fn the_key_of_a_body_is_told_without_a_store() {
+fn key_of_extracts_key_without_store() {
     assert_eq!(ClaimCheck::key_of(&stands_for(KEY)), Some(KEY));
     assert_eq!(ClaimCheck::key_of(&stands_for("../etc/passwd")), Some("../etc/passwd"));
     for without in [&b"\xac\x01\x00{}"[..], b"{}", b"", b"\xac\x01", b"\xac\x01\x01\xff"] {
@@ -145,7 +145,7 @@ fn the_key_of_a_body_is_told_without_a_store() {
 
 // promise: CC-4
 #[tokio::test]
-async fn a_key_that_the_store_has_lost_is_beyond_help_and_the_reason_says_so() {
+async fn missing_payload_is_permanent_not_found() {
     let (codec, _) = in_memory();
     let error = codec.decode(stands_for(KEY), None).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
@@ -157,7 +157,7 @@ async fn a_key_that_the_store_has_lost_is_beyond_help_and_the_reason_says_so() {
 
 // promise: CC-5
 #[tokio::test]
-async fn the_threshold_can_change_with_messages_in_flight() {
+async fn decode_is_independent_of_threshold() {
     let (codec, _) = in_memory();
     let payload = Bytes::from(vec![7; 1_000]);
     let mut bodies = Vec::new();
@@ -174,7 +174,7 @@ async fn the_threshold_can_change_with_messages_in_flight() {
 }
 
 #[tokio::test]
-async fn the_content_type_is_the_wrapped_codecs() {
+async fn content_type_comes_from_inner_codec() {
     let codec = ClaimCheck::new(Json, MemoryClaimCheckStore::new());
     assert_eq!(Encode::<str>::content_type(&codec), "application/json");
     assert!(Decode::<String>::accepts(&codec, None));
@@ -187,7 +187,7 @@ async fn the_content_type_is_the_wrapped_codecs() {
 }
 
 #[tokio::test]
-async fn an_inline_payload_is_read_without_a_copy() {
+async fn inline_payload_decodes_without_copy() {
     let (codec, _) = in_memory();
     let body = codec.encode(&vec![7; 10_000]).await.unwrap();
     let payload = codec.decode(body.clone(), None).await.unwrap();
@@ -195,7 +195,7 @@ async fn an_inline_payload_is_read_without_a_copy() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_none_is_refused_before_the_store_is_asked() {
+async fn invalid_key_is_rejected_before_store_call() {
     let store = Scripted::default();
     let codec = ClaimCheck::new(RawBytes::default(), store.clone());
     let long = "k".repeat(129);
@@ -227,7 +227,7 @@ async fn a_key_that_is_none_is_refused_before_the_store_is_asked() {
 }
 
 #[tokio::test]
-async fn a_store_that_gives_no_key_fails_the_send() {
+async fn invalid_key_from_store_fails_encode() {
     for key in ["", "a/b", "trailing\n"] {
         let store = Scripted::new([Answer::Key(key)]);
         let codec = ClaimCheck::new(RawBytes::default(), store.clone()).threshold(0);
@@ -238,7 +238,7 @@ async fn a_store_that_gives_no_key_fails_the_send() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_fails_for_a_moment_is_asked_again() {
+async fn transient_store_failure_is_retried() {
     let store = Scripted::new([
         Answer::Fails(ErrorKind::Store),
         Answer::Hangs,
@@ -254,7 +254,7 @@ async fn a_store_that_fails_for_a_moment_is_asked_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_stays_away_is_a_transient_error_in_bounded_time() {
+async fn unavailable_store_times_out_as_transient() {
     let script = || [Answer::Hangs, Answer::Hangs, Answer::Hangs];
     let store = Scripted::new(script().into_iter().chain(script()));
     let codec = ClaimCheck::new(RawBytes::default(), store.clone())
@@ -271,7 +271,7 @@ async fn a_store_that_stays_away_is_a_transient_error_in_bounded_time() {
 }
 
 #[tokio::test]
-async fn what_will_not_get_better_is_not_tried_again() {
+async fn permanent_put_error_is_not_retried() {
     for kind in [ErrorKind::Refused, ErrorKind::TooLarge] {
         let store = Scripted::new([Answer::Fails(kind)]);
         let codec = ClaimCheck::new(RawBytes::default(), store.clone()).threshold(0);
@@ -281,7 +281,7 @@ async fn what_will_not_get_better_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn only_what_is_wrong_with_the_object_itself_parks_its_message() {
+async fn only_object_errors_are_permanent_on_decode() {
     for (kind, read_as) in [
         (ErrorKind::NotFound, ErrorKind::NotFound),
         (ErrorKind::TooLarge, ErrorKind::TooLarge),
@@ -300,7 +300,7 @@ async fn only_what_is_wrong_with_the_object_itself_parks_its_message() {
 }
 
 #[tokio::test]
-async fn a_store_chosen_at_run_time_serves_as_well() {
+async fn shared_store_works_with_claim_check() {
     let store = SharedClaimCheckStore::new(MemoryClaimCheckStore::new());
     let codec = ClaimCheck::new(Text, store.clone()).threshold(0);
     let body = codec.encode("payload").await.unwrap();
@@ -311,7 +311,7 @@ async fn a_store_chosen_at_run_time_serves_as_well() {
 
 #[cfg(feature = "encryption")]
 #[tokio::test]
-async fn around_encryption_the_store_holds_what_is_encrypted_and_inside_of_it_the_payload() {
+async fn claim_check_nests_with_encryption_both_ways() {
     use crate::{Encrypted, Keyring};
 
     let keys = Keyring::new("2026-01", [7; 32]).unwrap();
@@ -334,7 +334,7 @@ async fn around_encryption_the_store_holds_what_is_encrypted_and_inside_of_it_th
 }
 
 #[tokio::test]
-async fn a_codec_that_reads_by_the_envelope_may_be_inside() {
+async fn claim_check_wraps_by_type_codec() {
     let by_type = crate::ByType::new(Json).read("order.placed", |order: String| order);
     let codec = ClaimCheck::new(by_type, MemoryClaimCheckStore::new());
     let body = Bytes::from_static(b"\xac\x01\x00\"o-1\"");
@@ -348,7 +348,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 
 proptest! {
     #[test]
-    fn any_bytes_are_read_or_refused(
+    fn arbitrary_bytes_decode_or_fail_permanently(
         prefix in prop::sample::select(vec![&b""[..], b"\xac", b"\xac\x01", b"\xac\x01\x00", b"\xac\x01\x01"]),
         rest in prop::collection::vec(any::<u8>(), 0..200),
     ) {
@@ -365,7 +365,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_encoded_comes_back(
+    fn claim_check_round_trips_at_any_threshold(
         payload in prop::collection::vec(any::<u8>(), 0..200),
         threshold in 0..250_usize,
     ) {

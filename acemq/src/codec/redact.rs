@@ -30,7 +30,7 @@ mod tests {
     use super::without_values;
 
     #[test]
-    fn values_are_left_out_and_what_they_should_have_been_is_not() {
+    fn without_values_redacts_serde_errors() {
         for (said, shown) in [
             (
                 r#"invalid type: string "4111, expected nothing", expected u64 at line 1 column 9"#,

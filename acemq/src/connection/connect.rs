@@ -407,7 +407,7 @@ mod tests {
     use super::addresses;
 
     #[test]
-    fn a_list_of_addresses_is_parted_where_a_scheme_follows_a_comma() {
+    fn url_list_splits_at_comma_before_scheme() {
         for (list, parts) in [
             ("amqp://a", vec!["amqp://a"]),
             ("amqp://a,amqp://b", vec!["amqp://a", "amqp://b"]),

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_falls_behind_hears_how_many_it_missed_and_has_the_newest() {
+    async fn lagging_event_reader_gets_missed_count() {
         let event_sender = EventSender::new(Clock::start());
         let mut events = event_sender.subscribe();
         for number in 0..CAPACITY + 10 {

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_away_is_looked_for_every_few_seconds_and_one_that_refuses_less_often() {
+    fn reconnect_backoff_cap_is_higher_after_refusal() {
         for kind in [ErrorKind::Connect, ErrorKind::Timeout] {
             assert!(longest_after(kind, 100) <= MAX_UNREACHABLE);
         }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_that_do_not_last_are_made_less_and_less_often() {
+    fn short_lived_connections_increase_backoff() {
         let mut backoff = ReconnectBackoff::new();
         let longest = (0..20).map(|_| backoff.after_loss()).max().unwrap();
         assert!(MAX_UNREACHABLE < longest && longest <= MAX_REJECTED, "{longest:?}");

@@ -37,7 +37,7 @@ async fn brokers() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_send_that_is_dropped_at_any_poll_gives_its_permit_back() {
+async fn cancelled_send_releases_permit() {
     let memory = MemoryBroker::new();
     for url in brokers().await.into_iter().chain([memory.url()]) {
         let client = connect(url).max_outstanding_publishes(PERMITS).await.unwrap();
@@ -62,7 +62,7 @@ async fn a_send_that_is_dropped_at_any_poll_gives_its_permit_back() {
 }
 
 #[tokio::test]
-async fn a_publish_that_failed_in_any_way_gives_its_permit_back() {
+async fn failed_publish_releases_permit() {
     let broker = MemoryBroker::new();
     let short = || {
         connect(broker.url())
@@ -131,7 +131,7 @@ impl Transport for EndsAtOnce {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_ends_at_once_every_time_is_not_dialled_in_a_tight_loop() {
+async fn flapping_connection_reconnects_with_backoff() {
     let transport = EndsAtOnce::new();
     let supervisor = ConnectionSupervisor::new(
         (ConnectionRole::Publishing, &Arc::new(EventSender::new(Clock::start()))),
@@ -150,7 +150,7 @@ async fn a_connection_that_ends_at_once_every_time_is_not_dialled_in_a_tight_loo
 }
 
 #[tokio::test]
-async fn the_longest_of_all_bounds_are_taken() {
+async fn client_accepts_duration_max_timeouts() {
     let client = connect(MemoryBroker::new().url())
         .connect_timeout(Duration::MAX)
         .confirm_timeout(Duration::MAX)

@@ -398,7 +398,7 @@ mod tests {
 
     // promise: OR-1
     #[test]
-    fn ten_thousand_keys_at_rest_hold_nothing() {
+    fn idle_ordering_keys_free_their_lanes() {
         let work = Dispatcher::new(1);
         for key in 0..10_000 {
             let key = key.to_string();
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_behind_in_its_lane_cannot_be_taken_and_other_lanes_can() {
+    fn busy_lane_does_not_block_other_lanes() {
         let work = Dispatcher::new(2);
         for (key, tag) in [("a", 1), ("a", 2), ("b", 3)] {
             let _ = work.add(task(key, tag));
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_halted_lane_begins_again_with_what_halted_it() {
+    fn halted_lane_resumes_with_failed_delivery() {
         let work = Dispatcher::new(1);
         for tag in 1..=3 {
             let _ = work.add(task("a", tag));
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_channel_empties_every_lane_and_keeps_what_runs_from_running_twice() {
+    fn channel_loss_clears_lanes_but_keeps_running_key() {
         let work = Dispatcher::new(2);
         for (key, tag) in
             [("running", 1), ("running", 2), ("halted", 3), ("halted", 4), ("ready", 5)]
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_whose_channel_is_gone_does_not_halt() {
+    fn lane_does_not_halt_after_channel_loss() {
         let work = Dispatcher::new(1);
         let _ = work.add(task("a", 1));
         let mut failed = take(&work).unwrap();

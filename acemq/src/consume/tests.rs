@@ -85,7 +85,7 @@ fn with_headers<const N: usize>(headers: [(&str, HeaderValue); N]) -> Properties
 }
 
 on_every_broker! {
-    async fn copies_keep_every_property_but_those_that_would_misroute_them(broker: Broker) {
+    async fn copies_keep_properties_except_routing_ones(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let arrived = Properties {
             content_type: Some("application/json".into()),
@@ -156,7 +156,7 @@ on_every_broker! {
     }
 
     // promise: RT-2
-    async fn what_is_parked_undecoded_keeps_its_raw_headers(broker: Broker) {
+    async fn undecodable_parked_message_keeps_raw_headers(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let arrived = with_headers([
             ("x-acemq-attempt", "abc".into()),
@@ -178,7 +178,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn forged_attempts_neither_loop_nor_break_the_consumer(broker: Broker) {
+    async fn forged_attempt_header_does_not_loop_consumer(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let consumer = bench
             .mq
@@ -205,7 +205,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_of_a_stranger_gets_an_envelope_with_its_first_copy(broker: Broker) {
+    async fn foreign_message_gets_envelope_on_first_copy(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let consumer = bench
             .mq
@@ -228,7 +228,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reason_left_from_before_a_replay_does_not_travel_on(broker: Broker) {
+    async fn retry_drops_stale_error_header(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler = |message: Message<String>| async move {
             if message.attempt() == 1 {

@@ -71,7 +71,7 @@ async fn refusal(codec: &Encrypted<Text>, body: impl Into<Bytes>) -> Error {
 
 // promise: EN-1
 #[tokio::test]
-async fn the_familys_frames_are_read_and_written_byte_for_byte() {
+async fn encryption_vectors_match_byte_for_byte() {
     for Vector { key_id, nonce, plain, frame } in VECTORS {
         let keys = Keyring::new(key_id, vector_key()).unwrap();
         let frame = bytes(frame);
@@ -84,7 +84,7 @@ async fn the_familys_frames_are_read_and_written_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn a_codec_inside_that_loses_the_frame_is_an_error() {
+async fn inner_codec_dropping_frame_is_encode_error() {
     struct Forgetful;
 
     impl Encode<str> for Forgetful {
@@ -108,7 +108,7 @@ async fn a_codec_inside_that_loses_the_frame_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_body_is_sealed_anew_each_time_and_comes_back_with_every_size_of_key() {
+async fn all_key_sizes_round_trip_with_fresh_nonce() {
     for length in [16, 24, 32] {
         let codec = codec(&Keyring::new("k", vec![9; length]).unwrap());
         let first = codec.encode("secret").await.unwrap();
@@ -122,7 +122,7 @@ async fn a_body_is_sealed_anew_each_time_and_comes_back_with_every_size_of_key()
 
 // promise: EN-2
 #[tokio::test]
-async fn a_key_that_is_used_writes_and_those_before_it_still_read() {
+async fn rotated_key_encrypts_and_old_keys_decrypt() {
     let keys = keys();
     let codec = codec(&keys);
     let old = codec.encode("old").await.unwrap();
@@ -142,7 +142,7 @@ async fn a_key_that_is_used_writes_and_those_before_it_still_read() {
 }
 
 #[test]
-fn keys_and_ids_that_no_frame_can_have_are_refused() {
+fn keyring_rejects_invalid_keys_and_ids() {
     for length in [0, 8, 15, 17, 31, 33, 64] {
         let error = Keyring::new("k", vec![0xEE; length]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
@@ -155,7 +155,7 @@ fn keys_and_ids_that_no_frame_can_have_are_refused() {
 }
 
 #[tokio::test]
-async fn each_fault_of_a_frame_has_a_message_of_its_own() {
+async fn each_frame_defect_has_distinct_error() {
     let codec = codec(&keys());
     let frame = codec.encode("hello").await.unwrap().to_vec();
     let with = |at: usize, byte: u8| {
@@ -181,7 +181,7 @@ async fn each_fault_of_a_frame_has_a_message_of_its_own() {
 
 // promise: EN-3
 #[tokio::test]
-async fn a_wrong_key_and_a_changed_body_are_told_apart_by_nobody() {
+async fn wrong_key_and_tampering_give_same_error() {
     let codec = codec(&keys());
     let frame = codec.encode("hello").await.unwrap().to_vec();
     let other = Encrypted::new(Text, Keyring::new("2026-01", [1; 32]).unwrap());
@@ -202,7 +202,7 @@ async fn a_wrong_key_and_a_changed_body_are_told_apart_by_nobody() {
 }
 
 #[test]
-fn only_its_own_content_type_is_read() {
+fn encrypted_accepts_only_own_content_type() {
     let accepts = |content_type| Decode::<String>::accepts(&codec(&keys()), content_type);
     assert!(accepts(Some("application/vnd.acemq.encrypted")));
     assert!(accepts(Some("Application/VND.acemq.Encrypted; v=1")));
@@ -211,7 +211,7 @@ fn only_its_own_content_type_is_read() {
 }
 
 #[tokio::test]
-async fn within_another_one_a_frame_is_sealed_twice() {
+async fn nested_encryption_round_trips() {
     let twice = Encrypted::new(Encrypted::new(Json, keys()), Keyring::new("o", [4; 16]).unwrap());
     let body = twice.encode(&[1, 2]).await.unwrap();
     assert_eq!(Encrypted::key_id_of(&body), Some("o"));
@@ -220,7 +220,7 @@ async fn within_another_one_a_frame_is_sealed_twice() {
 
 // promise: EN-3
 #[test]
-fn nothing_shows_a_key() {
+fn debug_and_errors_do_not_leak_keys() {
     let keys = Keyring::new("2026-01", *b"0123456789abcdef").unwrap();
     let shown = format!("{keys:?} {:?}", codec(&keys));
     assert!(shown.contains("2026-01"), "{shown}");
@@ -231,7 +231,7 @@ fn nothing_shows_a_key() {
 
 // promise: EN-3
 #[tokio::test]
-async fn an_error_of_the_codec_inside_does_not_show_what_was_sealed() {
+async fn inner_decode_error_does_not_leak_plaintext() {
     let sealed = Encrypted::new(Json, keys()).encode(&"4111-1111").await.unwrap();
     let codec = Encrypted::new(Json, keys());
     let error = Decode::<u64>::decode(&codec, sealed, None).await.unwrap_err();
@@ -242,7 +242,7 @@ async fn an_error_of_the_codec_inside_does_not_show_what_was_sealed() {
 
 #[cfg(all(feature = "avro", feature = "yaml"))]
 #[tokio::test]
-async fn the_codec_inside_is_told_its_own_type() {
+async fn inner_codec_gets_its_own_content_type() {
     // The first byte is zero, like that of a body with a schema ID.
     let schema = r#"{"type": "record", "name": "R", "fields": [
         {"name": "a", "type": "boolean"}, {"name": "b", "type": "string"}]}"#;
@@ -264,7 +264,7 @@ async fn the_codec_inside_is_told_its_own_type() {
 /// These codecs need a content type, which encryption hides.
 #[cfg(all(feature = "avro", feature = "protobuf"))]
 #[tokio::test]
-async fn what_chooses_between_formats_inside_is_told_a_type_as_well() {
+async fn inner_multi_format_codec_gets_content_type() {
     use prost::Message;
 
     #[derive(Clone, PartialEq, Message, serde::Serialize, serde::Deserialize)]
@@ -304,7 +304,7 @@ fn generated_keys_differ() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(body: Vec<u8>) {
+    fn arbitrary_encrypted_body_does_not_panic(body: Vec<u8>) {
         let _ = frame::read(&body);
         let _ = Encrypted::key_id_of(&body);
         let codec = Encrypted::new(RawBytes::default(), keys());
@@ -312,7 +312,7 @@ proptest! {
     }
 
     #[test]
-    fn what_begins_as_a_frame_and_was_made_up_is_refused(rest: Vec<u8>, length: u8) {
+    fn forged_frame_is_rejected(rest: Vec<u8>, length: u8) {
         let mut body = vec![0xAE, 1, length];
         body.extend(rest);
         prop_assert!(frame::read(&body).is_err() || body.len() >= 32);

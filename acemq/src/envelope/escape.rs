@@ -25,7 +25,7 @@ mod tests {
     use crate::envelope::{HeaderValue, Headers, ID, ReadContext, read};
 
     #[test]
-    fn ids_that_differ_in_bytes_that_are_no_text_stay_different() {
+    fn non_utf8_ids_are_percent_escaped() {
         let id = |bytes: &'static [u8]| {
             let headers = Headers::from([(ID.to_owned(), HeaderValue::Bytes(bytes.into()))]);
             read(&headers.into(), ReadContext::default()).id

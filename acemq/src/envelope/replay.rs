@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_failed_begins_anew_and_says_where_it_was() {
+    fn replay_resets_attempt_and_records_source() {
         let failed = headers([
             ("x-acemq-id", "id-1".into()),
             ("x-acemq-attempt", 5.into()),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_count_of_replays_grows_whoever_wrote_it_and_in_whatever_form() {
+    fn replay_count_increments_from_any_form() {
         let cases: [(&str, HeaderValue, i64); 9] = [
             ("acemq-replay-count", 2_i64.into(), 3),
             ("acemq-replay-count", " 7 ".into(), 8),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forged_attempt_is_the_first_again_and_one_that_nobody_wrote_stays_unwritten() {
+    fn replay_resets_forged_attempt_and_adds_none() {
         let forged = replayed(headers([("x-acemq-attempt", "abc".into())]), false);
         assert_eq!(forged["x-acemq-attempt"], 1.into());
         let foreign = replayed(Headers::new(), false);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_the_broker_set_aside_keeps_the_type_it_was_published_as() {
+    fn replay_keeps_type_from_x_death() {
         let death = |key: HeaderValue| {
             HeaderValue::Table(headers([("routing-keys", HeaderValue::List(vec![key]))]))
         };

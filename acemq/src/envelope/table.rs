@@ -236,7 +236,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_table_is_the_map_to_which_the_same_was_done(
+        fn header_table_matches_map_model(
             changes in prop::collection::vec((0..8, 0..=Usual::ALL.len(), scalars()), 0..30),
         ) {
             let (mut table, mut map) = (HeaderTable::default(), Headers::new());

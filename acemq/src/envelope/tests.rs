@@ -64,7 +64,7 @@ fn given(case: &Value) -> Envelope {
 }
 
 #[test]
-fn what_is_written_is_what_the_family_writes() {
+fn written_headers_match_interop_vectors() {
     for (name, case) in vectors()["cases"].as_object().unwrap() {
         let envelope = given(case);
         let written = write(&envelope);
@@ -95,7 +95,7 @@ fn with_stamps_as_headers(mut envelope: Envelope) -> Envelope {
 }
 
 #[test]
-fn counters_are_32_bits_wide_and_times_are_64() {
+fn counters_are_i32_and_timestamps_i64() {
     let written = write(&Envelope::new("t").with_first_seen(SystemTime::UNIX_EPOCH));
     assert_eq!(written[VERSION], HeaderValue::I32(1));
     assert_eq!(written[ATTEMPT], HeaderValue::I32(1));
@@ -103,7 +103,7 @@ fn counters_are_32_bits_wide_and_times_are_64() {
 }
 
 #[test]
-fn a_replay_stamp_is_read_in_every_form_that_was_ever_written() {
+fn replayed_at_parses_all_known_forms() {
     let vectors = vectors();
     let at = from_epoch_millis(vectors["replayed_at_millis"].as_i64().unwrap());
     for form in vectors["replayed_at"].as_array().unwrap() {
@@ -119,7 +119,7 @@ fn a_replay_stamp_is_read_in_every_form_that_was_ever_written() {
 }
 
 #[test]
-fn a_message_of_any_publisher_has_every_field() {
+fn foreign_message_gets_envelope_defaults() {
     let nothing = read(&Headers::new().into(), ReadContext::default());
     assert_eq!(uuid::Uuid::parse_str(nothing.id()).unwrap().get_version_num(), 4);
     assert_eq!(nothing.correlation_id(), nothing.id());
@@ -142,7 +142,7 @@ fn a_message_of_any_publisher_has_every_field() {
 }
 
 #[test]
-fn a_text_field_is_read_from_whatever_says_it() {
+fn text_field_is_read_from_any_scalar() {
     let cases: [(HeaderValue, Option<&str>); 10] = [
         ("o@h".into(), Some("o@h")),
         (Bytes::from_static("grüße".as_bytes()).into(), Some("grüße")),
@@ -161,7 +161,7 @@ fn a_text_field_is_read_from_whatever_says_it() {
 }
 
 #[test]
-fn a_forged_attempt_counts_as_the_first() {
+fn forged_attempt_reads_as_one() {
     let forged: [HeaderValue; 9] = [
         (-1).into(),
         0.into(),
@@ -191,7 +191,7 @@ fn a_forged_attempt_counts_as_the_first() {
 }
 
 #[test]
-fn an_age_is_never_negative_and_an_unknown_one_is_young() {
+fn age_is_zero_for_future_or_unknown_first_seen() {
     let now = from_epoch_millis(1_767_323_045_678).unwrap();
     for (first_seen, age) in [
         (HeaderValue::I64(1_767_323_044_678), 1),
@@ -207,7 +207,7 @@ fn an_age_is_never_negative_and_an_unknown_one_is_young() {
 }
 
 #[test]
-fn reserved_names_are_the_librarys() {
+fn reserved_header_names_are_rejected_and_stripped() {
     let envelope = Envelope::new("t");
     let error = envelope.clone().with_header("x-acemq-mine", "x").unwrap_err();
     assert!(error.to_string().contains("x-acemq-mine"), "{error}");
@@ -219,7 +219,7 @@ fn reserved_names_are_the_librarys() {
 }
 
 #[test]
-fn reading_hides_the_reserved_headers_and_a_copy_carries_even_the_unknown_ones() {
+fn unknown_reserved_headers_are_hidden_but_copied() {
     let arrived = headers([
         ("x-acemq-id", "id-1".into()),
         ("x-acemq-of-a-later-version", vec![HeaderValue::from(1_u8)].into()),
@@ -236,7 +236,7 @@ fn reading_hides_the_reserved_headers_and_a_copy_carries_even_the_unknown_ones()
 }
 
 #[test]
-fn a_follow_up_carries_the_correlation_and_names_its_cause() {
+fn causing_keeps_correlation_and_sets_causation() {
     let cause = Envelope::new("order.placed").with_origin("o@h").with_version(3);
     let next = cause.next_attempt().causing("payment.charged");
     assert_ne!(next.id(), cause.id());
@@ -246,7 +246,7 @@ fn a_follow_up_carries_the_correlation_and_names_its_cause() {
 }
 
 #[test]
-fn a_route_travels_with_its_position() {
+fn route_round_trips_with_position() {
     let route = Route { steps: vec!["a".into(), "b".into()], position: 1, run_id: "run-1".into() };
     let envelope = Envelope { route: Some(route), ..Envelope::new("t") };
     let written = write(&envelope);
@@ -256,7 +256,7 @@ fn a_route_travels_with_its_position() {
 }
 
 #[test]
-fn a_route_that_cannot_be_read_is_carried_on_as_it_came() {
+fn unreadable_route_is_forwarded_unchanged() {
     for (position, read) in [
         (HeaderValue::from("1"), Some(1)),
         (HeaderValue::I64(1), Some(1)),
@@ -342,7 +342,7 @@ fn arriving() -> impl Strategy<Value = Headers> {
 
 proptest! {
     #[test]
-    fn whatever_arrives_is_read_and_no_header_of_the_applications_is_lost_or_changed(
+    fn arbitrary_application_headers_are_preserved(
         arrived in arriving(),
         routing_key in "\\PC{0,8}",
     ) {
@@ -366,7 +366,7 @@ proptest! {
     }
 
     #[test]
-    fn reserved_headers_are_written_as_strings_and_integers_only(arrived in arriving()) {
+    fn reserved_headers_are_strings_or_integers(arrived in arriving()) {
         let envelope = Envelope { unknown: Headers::new(), ..read(&arrived.into(), KEY) };
         for (name, value) in Headers::from(write(&envelope)) {
             if name.starts_with(RESERVED_PREFIX) {

@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_that_the_text_says_is_no_source_and_what_is_behind_it_is() {
+    fn quoted_source_is_skipped_in_error_chain() {
         let disk =
             || Error::new(ErrorKind::Store, "write the file").with_source("the disk is full");
         let text = format!("put it: {}", disk());
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_that_the_text_does_not_say_is_the_source() {
+    fn with_source_exposes_cause_as_source() {
         let cause = io::Error::other("the disk is full");
         let error = Error::new(ErrorKind::Store, "put it").with_source(cause);
         assert!(

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_waits_double_up_to_a_minute_for_each_queue_by_itself() {
+    fn pacing_backoff_doubles_to_a_minute_per_queue() {
         let pacing = Pacing::default();
         let waits: Vec<u64> = (0..8).map(|_| pacing.failed("q.dlq").as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_one_component_and_is_down_when_all_its_members_are() {
+    fn group_is_down_when_all_members_are_down() {
         let away = || Condition::Down("the queue is gone".to_owned());
         let held = || Condition::Degraded("the store is down".to_owned());
         let well = || Condition::Up(None);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_told_apart() {
+    fn each_group_is_a_separate_component() {
         let away = Condition::Down("gone".to_owned());
         let reports = vec![member(1, away), member(2, Condition::Up(None))];
         let statuses: Vec<_> = parts(reports).iter().map(|component| component.status).collect();

@@ -23,7 +23,7 @@ fn with_header(value: impl Into<HeaderValue>) -> Envelope {
 
 // promise: PL-9
 #[test]
-fn what_is_written_is_the_familys_json_to_the_byte() {
+fn itinerary_header_matches_interop_json() {
     let at = UNIX_EPOCH + Duration::from_millis(AT * 1_000 + 999);
     let slip = two_stops();
     assert_eq!(
@@ -44,7 +44,7 @@ fn what_is_written_is_the_familys_json_to_the_byte() {
 
 // promise: PL-9
 #[test]
-fn what_any_library_of_the_family_writes_is_read() {
+fn itinerary_parses_json_of_other_libraries() {
     let java_go_ruby = r#"{"steps":[{"exchange":"orders-events","routingKey":"order.charge","name":"charge"}],"done":[{"exchange":"orders-events","routingKey":"order.validate","name":"validate","completedAt":"2026-09-09T14:03:11Z"}]}"#;
     let python = r#"{"steps": [{"exchange": "orders-events", "routingKey": "order.charge", "name": "charge"}], "done": [{"exchange": "orders-events", "routingKey": "order.validate", "name": "validate", "completedAt": "2026-09-09T14:03:11.000000+00:00"}]}"#;
     for written in [java_go_ruby, python] {
@@ -67,7 +67,7 @@ fn what_any_library_of_the_family_writes_is_read() {
 }
 
 #[test]
-fn what_is_not_known_is_passed_over_and_what_is_absent_is_empty() {
+fn itinerary_ignores_unknown_and_defaults_absent() {
     let slip = Itinerary::parse(
         r#" {"version":2,"steps":[{"routingKey":"q","retries":{"max":[3]}},{"exchange":null}]} "#,
     );
@@ -75,7 +75,7 @@ fn what_is_not_known_is_passed_over_and_what_is_absent_is_empty() {
 }
 
 #[test]
-fn what_is_no_itinerary_is_refused() {
+fn malformed_itinerary_is_decode_error() {
     let deep = format!("{{\"steps\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
     for text in [
         "",
@@ -106,7 +106,7 @@ fn what_is_no_itinerary_is_refused() {
 }
 
 #[test]
-fn the_header_is_text_or_bytes_of_it() {
+fn itinerary_header_may_be_text_or_bytes() {
     let text = two_stops().to_header();
     for value in [
         HeaderValue::from(&*text),
@@ -128,7 +128,7 @@ fn the_header_is_text_or_bytes_of_it() {
 
 // promise: PL-11
 #[test]
-fn adding_a_stop_and_advancing_make_a_new_itinerary() {
+fn then_and_advance_return_new_itinerary() {
     let held = two_stops();
     let longer = held.clone().then("orders-events", "order.ship", "ship");
     let advanced = held.advance(UNIX_EPOCH);
@@ -144,7 +144,7 @@ fn adding_a_stop_and_advancing_make_a_new_itinerary() {
 }
 
 #[test]
-fn people_see_where_it_has_been_and_where_it_goes() {
+fn itinerary_display_shows_done_and_next() {
     let slip = two_stops().then("", "invoices", "").advance(UNIX_EPOCH);
     assert_eq!(slip.to_string(), "done: validate, next: charge -> /invoices");
 }
@@ -155,7 +155,7 @@ fn stop() -> impl Strategy<Value = (String, String, String)> {
 
 proptest! {
     #[test]
-    fn an_itinerary_is_read_as_it_was_written_at_every_stop(
+    fn itinerary_round_trips_at_every_step(
         stops in proptest::collection::vec(stop(), 0..8),
         seconds in 0_u64..200_000_000_000,
     ) {
@@ -177,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_stands_in_the_header_is_read_or_refused(text in "\\PC{0,64}") {
+    fn arbitrary_itinerary_header_does_not_panic(text in "\\PC{0,64}") {
         let _ = Itinerary::parse(&text);
     }
 }

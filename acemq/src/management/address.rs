@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_read_as_those_of_brokers_are() {
+    fn management_url_parses_like_broker_url() {
         for (address, shown, vhost, password) in [
             ("http://rabbit:15672", "http://guest@rabbit:15672/", "/", "guest"),
             ("http://ada@rabbit", "http://ada@rabbit:80/", "/", ""),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guess_takes_host_login_and_virtual_host_of_the_brokers_address() {
+    fn management_url_is_derived_from_broker_url() {
         for (address, shown) in [
             ("amqp://ada:s3cret@rabbit/shop", "http://ada@rabbit:15672/shop"),
             ("amqps://ada:s3cret@rabbit:1234", "https://ada@rabbit:15671/"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_cannot_work_is_refused_without_showing_its_secret() {
+    fn invalid_management_url_error_hides_password() {
         for address in [
             "amqp://ada:s3cret@rabbit",
             "http://ada:s3cret#1@rabbit",

@@ -80,7 +80,7 @@ async fn failure(management: &Management) -> Error {
 }
 
 #[tokio::test]
-async fn what_is_no_management_interface_is_said_to_be_none() {
+async fn non_management_response_is_config_error() {
     for (status, kind, body) in [
         ("200 OK", "text/html", "<html>welcome</html>"),
         ("200 OK", "application/json", "<html>"),
@@ -107,7 +107,7 @@ async fn path_prefix_precedes_the_api_path() {
 }
 
 #[tokio::test]
-async fn each_refusal_has_a_kind_by_which_one_can_act() {
+async fn http_status_maps_to_error_kind() {
     let json = "application/json";
     for (status, body, kind) in [
         (
@@ -134,7 +134,7 @@ async fn each_refusal_has_a_kind_by_which_one_can_act() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_an_error_that_passes() {
+async fn unreachable_management_api_is_transient() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
@@ -145,7 +145,7 @@ async fn nobody_there_is_an_error_that_passes() {
 }
 
 #[tokio::test]
-async fn a_server_that_says_nothing_or_not_all_is_waited_for_only_so_long() {
+async fn stalled_response_times_out() {
     let headers =
         "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 99\r\n\r\n{";
     for said in ["", headers] {
@@ -169,20 +169,20 @@ async fn a_server_that_says_nothing_or_not_all_is_waited_for_only_so_long() {
 }
 
 #[tokio::test]
-async fn an_answer_that_breaks_off_is_lost() {
+async fn truncated_response_is_lost_error() {
     let cut = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 99\r\n\r\n{";
     let server = Server::start(|_| cut.as_bytes().to_vec()).await;
     assert_eq!(failure(&server.management()).await.kind(), ErrorKind::Lost);
 }
 
 #[tokio::test]
-async fn an_answer_without_end_is_not_taken() {
+async fn oversized_response_is_too_large() {
     let server = Server::answering("200 OK", "application/json", &"[".repeat(33 << 20)).await;
     assert_eq!(failure(&server.management()).await.kind(), ErrorKind::TooLarge);
 }
 
 #[tokio::test]
-async fn a_redirection_is_not_followed_with_the_login() {
+async fn redirect_is_not_followed() {
     let other = Server::start(|_| panic!("the login came here")).await;
     let place = format!("http://127.0.0.1:{}/api/overview", other.port);
     let answer = format!("HTTP/1.1 302 Found\r\nlocation: {place}\r\ncontent-length: 0\r\n\r\n");
@@ -197,7 +197,7 @@ fn queue(name: &str) -> String {
 }
 
 #[tokio::test]
-async fn queues_are_read_page_by_page_also_while_they_go() {
+async fn queue_pagination_tolerates_deleted_queues() {
     let server = Server::start(|request| {
         let items = |names: &[&str]| {
             let items: Vec<String> = names.iter().map(|name| queue(name)).collect();
@@ -222,7 +222,7 @@ async fn queues_are_read_page_by_page_also_while_they_go() {
 }
 
 #[tokio::test]
-async fn a_name_that_means_a_folder_to_http_is_refused() {
+async fn dot_segment_queue_names_are_unsupported() {
     let server = Server::start(|request| panic!("asked for {request}")).await;
     for name in [".", ".."] {
         let error = server.management().queue(name).await.unwrap_err();
@@ -231,7 +231,7 @@ async fn a_name_that_means_a_folder_to_http_is_refused() {
 }
 
 #[test]
-fn settings_of_tls_that_contradict_the_address_are_refused() {
+fn tls_settings_contradicting_scheme_are_rejected() {
     for builder in [
         Management::at("http://rabbit").tls(Tls::required()),
         Management::at("https://rabbit").tls(Tls::disabled()),
@@ -247,7 +247,7 @@ fn settings_of_tls_that_contradict_the_address_are_refused() {
 }
 
 #[test]
-fn the_time_that_a_consumer_has_is_the_brokers_word_or_its_own() {
+fn consumer_timeout_field_overrides_argument() {
     let consumer = |more: &str| -> Consumer {
         serde_json::from_str(&format!(
             r#"{{"queue":{{"name":"q","vhost":"/"}},"consumer_tag":"c","prefetch_count":20,
@@ -264,7 +264,7 @@ fn the_time_that_a_consumer_has_is_the_brokers_word_or_its_own() {
 }
 
 #[test]
-fn tags_are_read_as_the_versions_write_them() {
+fn user_tags_parse_from_list_or_string() {
     for tags in [r#"["management","monitoring"]"#, r#""management,monitoring""#] {
         let user: User =
             serde_json::from_str(&format!(r#"{{"name":"ada","tags":{tags}}}"#)).unwrap();
@@ -275,7 +275,7 @@ fn tags_are_read_as_the_versions_write_them() {
 }
 
 #[tokio::test]
-async fn a_placeholder_for_a_number_is_read_as_none() {
+async fn non_numeric_placeholder_reads_as_none() {
     let consumers = r#"[{"queue": {"name": "q"}, "consumer_tag": "t", "prefetch_count": 1,
         "ack_required": true, "consumer_timeout": "undefined"}]"#;
     let server = Server::answering("200 OK", "application/json", consumers).await;

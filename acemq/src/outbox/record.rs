@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_made_side_by_side_have_times_of_their_own() {
+    fn created_at_is_strictly_increasing() {
         let times: Vec<SystemTime> = (0..1_000).map(|_| next_created_at()).collect();
         assert!(
             times.windows(2).all(|pair| {
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_the_column_cannot_hold_is_refused_with_both_lengths() {
+    fn oversized_id_error_gives_both_lengths() {
         let envelope = Envelope { id: "i".repeat(65).into(), ..Envelope::new("t") };
         let error = OutboxRecord::new("x", "k", "text/plain", "", &envelope).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TooLarge);

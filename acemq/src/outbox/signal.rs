@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_that_came_before_the_wait_is_not_missed() {
+    async fn wake_before_wait_is_not_missed() {
         let signal = OutboxSignal::new();
         signal.clone().wake();
         tokio::time::timeout(Duration::from_secs(1), signal.changed()).await.unwrap();
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn armed_ids_are_awaited_until_seen_or_forgotten() {
+    fn signal_stays_armed_until_seen_or_forgotten() {
         let signal = OutboxSignal::new();
         assert!(!signal.is_armed());
         signal.arm("a");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_of_awaited_ids_does_not_grow_without_bound() {
+    fn armed_ids_are_bounded() {
         let signal = OutboxSignal::new();
         for n in 0..MAX_ARMED + 10 {
             signal.arm(&n.to_string());

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_library_of_the_family_finds_the_same_partition() {
+    fn partition_hash_matches_interop_vectors() {
         let vectors: Value =
             serde_json::from_str(include_str!("../../tests/vectors/partition.json")).unwrap();
         let cases = vectors["cases"].as_array().unwrap();
@@ -45,7 +45,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_key_has_one_partition_and_it_is_there(key in "\\PC{0,40}", count in 0_u32..=2_000) {
+        fn partition_is_deterministic_and_in_range(key in "\\PC{0,40}", count in 0_u32..=2_000) {
             let partition = partition_of(&key, count);
             prop_assert!(partition < count.max(1));
             prop_assert_eq!(partition, partition_of(&key, count));

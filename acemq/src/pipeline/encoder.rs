@@ -72,7 +72,7 @@ mod tests {
     use crate::codec::Json;
 
     #[test]
-    fn an_error_calls_a_steps_codec_by_the_codecs_own_name() {
+    fn shared_step_codec_keeps_codec_name() {
         let shared = Shared(Arc::new(Json));
         assert_eq!(Decode::<String>::codec_name(&shared), "Json");
     }

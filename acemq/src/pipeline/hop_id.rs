@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_formula_is_stable() {
+    fn hop_id_derivation_is_stable() {
         // Computed with Python's hashlib.
         let next = Next { exchange: "orders", routing_key: "ship", name: "" };
         assert_eq!(derive("m-1", "orders.pack", 0, next), "6d702518-1236-8b13-8bea-3757a79f004e");

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_shown_as_what_it_says_it_is_where_it_is_that() {
+    fn body_view_follows_content_type_when_valid() {
         let cases: [(Option<&str>, &'static [u8], BodyView<'_>); 14] = [
             (Some("application/json"), b"{\"a\":1}", BodyView::Json("{\"a\":1}")),
             (Some("application/vnd.x+json; charset=utf-8"), b"[]", BodyView::Json("[]")),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_nested_beyond_reason_is_text() {
+    fn deeply_nested_json_is_viewed_as_text() {
         let deep: &'static [u8] = vec![b'['; 100_000].leak();
         assert!(matches!(message(None, deep).view(), BodyView::Text(_)));
     }

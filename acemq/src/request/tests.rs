@@ -70,7 +70,7 @@ async fn shout(message: Message<String>) -> Result<String, HandlerError> {
 }
 
 on_every_broker! {
-    async fn replies_to_nobody_are_counted_and_harm_nobody(broker: Broker) {
+    async fn unmatched_replies_are_counted_and_ignored(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let _responder = bench.mq.consumer::<String>(&*bench.queue).respond(shout).await.unwrap();
         bench.reply([], b"\"no correlation\"").await;
@@ -88,7 +88,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn of_two_replies_to_one_request_the_first_counts(broker: Broker) {
+    async fn first_of_duplicate_replies_wins(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requests = bench.requester.to::<String, String>("", &*bench.queue);
         let payload = "r-1".to_owned();
@@ -105,7 +105,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reply_that_can_not_be_read_fails_its_own_request_and_an_error_comes_before_the_payload(
+    async fn bad_reply_fails_only_its_own_request(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -130,7 +130,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_responder_answers_to_the_header_or_to_the_property_and_the_header_comes_first(
+    async fn reply_to_header_takes_precedence_over_property(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;

@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pauses_double_up_to_the_longest_and_have_at_most_half_of_them_taken_off() {
+    fn backoff_doubles_to_cap_with_half_jitter() {
         let second = Duration::from_secs(1);
         for _ in 0..100 {
             for (pause, whole) in seconds(Backoff::new(second, 5 * second), 5)

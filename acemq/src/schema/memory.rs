@@ -83,7 +83,7 @@ mod tests {
     const AVRO: SchemaFormat = SchemaFormat::Avro;
 
     #[tokio::test]
-    async fn one_definition_has_one_id_and_a_subject_counts_its_versions() {
+    async fn register_is_idempotent_and_versions_per_subject() {
         let registry = MemorySchemaRegistry::new();
         let first = registry.register("a", &AVRO, "1").await.unwrap();
         assert_eq!(first.get(), 1);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_same_text_in_another_format_is_refused_and_names_both() {
+    async fn same_definition_in_other_format_is_rejected() {
         let registry = MemorySchemaRegistry::new();
         registry.register("a", &AVRO, "{}").await.unwrap();
         let error = registry.register("a", &SchemaFormat::JsonSchema, "{}").await.unwrap_err();

@@ -100,7 +100,7 @@ mod tests {
     use crate::error::ErrorKind;
 
     #[tokio::test]
-    async fn an_answer_is_kept_and_a_missing_one_and_a_failure_are_asked_for_again() {
+    async fn once_caches_hits_but_not_misses_or_errors() {
         let once = Once::new();
         let failure = || Error::new(ErrorKind::Store, "away");
         let failed = once.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waited_for_a_failure_is_told_all_of_it_once() {
+    async fn once_error_keeps_message_and_source() {
         let once = Once::new();
         let failure = || Error::new(ErrorKind::Store, "away").with_source("pulled out");
         let failed = once.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_asks_meanwhile_gets_the_same_answer() {
+    async fn concurrent_lookups_share_one_call() {
         let once = Arc::new(Once::<u8, u32>::new());
         let (asked, answer) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
         let mut waiting = tokio::task::JoinSet::new();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_question_that_nobody_waits_for_any_more_ends_and_is_asked_anew() {
+    async fn abandoned_lookup_is_dropped_and_restarted() {
         let once = Once::new();
         let forever = once.get(1, std::future::pending);
         assert_eq!(forever.now_or_never().map(Result::unwrap), None);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_is_that_of_the_exact_bytes() {
+    fn fingerprint_hashes_exact_bytes() {
         assert_eq!(
             RegisteredSchema::fingerprint("abc"),
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_table_could_hold_is_refused() {
+    fn invalid_subject_format_or_definition_is_rejected() {
         let check = |subject: &str, format: &str, definition: &str| {
             RegisteredSchema::check(subject, &format.into(), definition).map_err(|it| it.kind())
         };
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn formats_have_the_familys_names() {
+    fn schema_format_names_round_trip() {
         for format in [SchemaFormat::Avro, SchemaFormat::Protobuf, SchemaFormat::JsonSchema] {
             assert_eq!(SchemaFormat::from(format.as_str()), format);
         }

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_never_changes_is_asked_once_and_anything_else_each_time() {
+    async fn shared_registry_caches_only_immutable_lookups() {
         let count = Arc::new(AtomicU32::new(0));
         let registry = Counting(MemorySchemaRegistry::new(), Arc::clone(&count));
         let shared = SharedSchemaRegistry::new(registry);

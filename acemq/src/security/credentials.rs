@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_holds_a_password_or_a_user_and_a_password() {
+    fn credentials_parse_password_or_user_and_password() {
         for (text, user, password) in [
             ("s3cret", None, "s3cret"),
             ("s3cret\n", None, "s3cret"),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn no_password_is_shown() {
+    fn credentials_debug_hides_password() {
         let fixed = Credentials::new("ada", "hush");
         let provider = CredentialsProvider::from(fixed.clone());
         for shown in [format!("{fixed:?}"), format!("{provider:?}")] {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_read_each_time_and_a_missing_one_is_said() {
+    async fn credentials_file_is_reread_and_missing_is_error() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("login");
         let provider = CredentialsProvider::file(&path);
@@ -312,7 +312,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_file_that_does_not_answer_holds_one_thread_however_often_it_is_asked() {
+    async fn blocked_credentials_file_holds_one_thread() {
         use std::{process::Command, time::Duration};
 
         use testkit::eventually;
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_environment_variable_that_is_missing_is_named() {
+    async fn missing_environment_variable_is_named() {
         // Cargo sets these.
         let provider = CredentialsProvider::environment("CARGO_PKG_NAME", "CARGO_PKG_LICENSE");
         assert_eq!(provider.ask().await.unwrap(), Credentials::new("acemq", "Apache-2.0"));
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_function_may_fail_panic_or_say_what_its_error_is() {
+    async fn provider_function_errors_and_panics_map_to_kinds() {
         let failing = CredentialsProvider::function(|| async { Err("no vault".into()) });
         let error = failing.ask().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Connect);

@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_made_in_production() {
+    fn dev_certificates_are_refused_in_production() {
         for name in ["prod", "production", "PROD-eu"] {
             let error = refuse_production(Some(OsStr::new(name))).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Refused);
@@ -266,7 +266,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn files_have_the_family_s_names_modes_and_forms() {
+    fn certificate_files_have_expected_names_and_modes() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let certificates = DevelopmentCertificates::new();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_put_in_its_place_leaves_nothing_half_written() {
+    fn failed_write_leaves_no_partial_file() {
         let folder = tempfile::tempdir().unwrap();
         let in_the_way = folder.path().join("ca.key");
         fs::create_dir(&in_the_way).unwrap();
@@ -313,7 +313,7 @@ mod tests {
 
     #[cfg(feature = "amqp")]
     #[test]
-    fn certificates_hold_what_the_family_wants() {
+    fn certificates_have_marker_names_and_validity() {
         use x509_parser::{pem::Pem, prelude::GeneralName};
         let files = DevelopmentCertificates::new().days(7).generate_files().unwrap();
         for (name, common_name, is_ca) in [

@@ -196,7 +196,7 @@ mod tests {
     use super::{MemoryStreamCheckpoints, StreamCheckpointStore as _};
 
     #[tokio::test]
-    async fn checkpoints_in_memory_say_so_and_go_forward_for_each_reader_by_itself() {
+    async fn memory_checkpoints_warn_and_advance_per_reader() {
         let (log, _guard) = logs::of_this_thread();
         let checkpoints = MemoryStreamCheckpoints::new();
         assert_eq!(log.lines_with(&["WARN", "for tests"]).len(), 1);

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_asked_for_matches() {
+    fn filter_matches_only_requested_values() {
         let headers = |value: HeaderValue| Headers::from([(STREAM_FILTER_VALUE.to_owned(), value)]);
         let mut filter =
             Filter { values: vec!["eu".to_owned(), "us".to_owned()], unfiltered: false };

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_beginning_is_written_as_the_broker_reads_it() {
+    fn stream_offset_encodes_to_broker_argument() {
         let late = UNIX_EPOCH + Duration::from_millis(1_767_323_045_999);
         for (from, argument) in [
             (StreamOffset::First, HeaderValue::Text("first".to_owned())),
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_wire_cannot_say_is_refused() {
+    fn unrepresentable_stream_offset_is_rejected() {
         assert!(StreamOffset::Offset(i64::MAX as u64 + 1).argument().is_err());
         let before = UNIX_EPOCH - Duration::from_secs(1);
         assert!(StreamOffset::Time(before).argument().is_err());

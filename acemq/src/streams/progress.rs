@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_handled_is_the_lowest_offset_behind_which_nothing_is_open() {
+    fn handled_offset_is_contiguous_watermark() {
         let mut progress = Progress::default();
         for offset in 10..14 {
             assert_eq!(deliver(&mut progress, offset, offset), Delivered::New);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_was_told_where_to_begin_resumes_there() {
+    fn progress_resumes_at_initial_offset() {
         for (next, handled) in [(0, None), (1, Some(0)), (u64::MAX, Some(u64::MAX - 1))] {
             let mut progress = Progress::at(next, None);
             assert_eq!((progress.handled(), progress.resume()), (handled, Some(next)));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn another_message_at_an_offset_that_was_read_is_another_stream() {
+    fn different_id_at_read_offset_contradicts_progress() {
         let mut progress = Progress::at(5, Some("4".to_owned()));
         assert!(progress.contradicts(4, Some("x")) && progress.contradicts(4, None));
         deliver(&mut progress, 5, 0);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_holds_no_message_is_no_gap() {
+    fn skipped_offsets_do_not_block_progress() {
         let mut progress = Progress::at(5, None);
         assert_eq!(progress.resume(), Some(5));
         for offset in [6, 9] {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_loss_what_ran_on_is_not_begun_again_and_settles_what_came_again() {
+    fn redelivery_after_loss_does_not_restart_handler() {
         let mut progress = Progress::default();
         for offset in 0..4 {
             deliver(&mut progress, offset, 100 + offset);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_filter_left_out_behind_a_waiting_message_does_not_hide_it_after_a_loss() {
+    fn filtered_offset_does_not_hide_pending_after_loss() {
         let mut progress = Progress::default();
         for offset in 0..3 {
             deliver(&mut progress, offset, offset);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_that_finishes_while_the_channel_is_gone_acknowledges_nothing() {
+    fn finish_after_channel_loss_acks_nothing() {
         let mut progress = Progress::default();
         deliver(&mut progress, 7, 1);
         progress.begin(7);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_of_another_stream_finishes_nothing_here() {
+    fn finish_from_before_restart_is_ignored() {
         let mut progress = Progress::default();
         deliver(&mut progress, 7, 1);
         progress.begin(7);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_was_begun_nothing_says_where_to_resume() {
+    fn loss_before_any_handler_leaves_no_resume_offset() {
         let mut progress = Progress::default();
         deliver(&mut progress, 7, 1);
         progress.lose();

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_end_that_stays_where_it_is_makes_a_stream_another_one() {
+    fn early_end_is_confirmed_only_when_stable() {
         let mut early_end = EarlyEnd::default();
         for (end, is_recreated) in [(2, false), (3, false), (4, false), (4, true)] {
             assert_eq!(early_end.is_confirmed(end), is_recreated, "{end}");

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_named() {
+    fn check_names_invalid_topology() {
         let queue = || Queue::new("q");
         let bound = |exchange: &str| Topology::new().bind("q", exchange, "k");
         for (topology, named) in [
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_broker_would_not_do_is_named() {
+    fn check_names_settings_broker_would_ignore() {
         let queue = || Queue::new("q");
         let by = |headers| Topology::new().bind_headers("q", "x", headers);
         let tenant = |headers: HeaderMatch| headers.header("x-tenant", "acme").header("a", 1);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn short_lived_queues_are_classic_and_fine() {
+    fn exclusive_and_auto_delete_queues_pass_check() {
         for queue in [Queue::new("q").exclusive(), Queue::new("q").auto_delete()] {
             Topology::from(queue).check().unwrap();
         }

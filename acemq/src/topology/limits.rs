@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_limit_is_an_argument_of_the_brokers() {
+    fn queue_limits_map_to_broker_arguments() {
         let queue = Queue::new("q")
             .max_length(10)
             .max_length_bytes(u64::MAX)

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_compared_argument_by_argument_whatever_the_widths_of_numbers() {
+    fn queue_drift_compares_arguments_ignoring_width() {
         let there = queue(
             r#"{"name":"q","type":"classic","durable":true,"auto_delete":false,"exclusive":false,
                 "arguments":{"x-queue-type":"classic","x-message-ttl":10,"x-list":[1,"a",{"b":true}],
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_is_compared_by_its_type_and_arguments() {
+    fn exchange_drift_compares_type_and_arguments() {
         let there: ExchangeDetails = serde_json::from_str(
             r#"{"name":"x","type":"x-delayed","durable":true,"auto_delete":false,"internal":false,
                 "arguments":[],"policy":""}"#,
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_policies_set_is_named() {
+    fn effective_policy_is_described() {
         let plain =
             r#""name":"q","type":"quorum","durable":true,"auto_delete":false,"exclusive":false"#;
         let with = |more: &str| policies(&queue(&format!("{{{plain}{more}}}")));

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_plan_knows_beside_its_objects_follows_them() {
+    fn plan_lists_other_bindings_and_notes_last() {
         let mut plan = plan();
         plan.items.truncate(1);
         plan.other_bindings.push(TopologyObject::Binding {
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_printed_as_in_every_library_of_the_family() {
+    fn plan_display_matches_other_libraries() {
         assert_eq!(
             plan().to_string(),
             "topology plan:\n\
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_by_headers_shows_them() {
+    fn headers_binding_shows_headers_in_plan() {
         let asked = HeaderMatch::any_with_x()
             .header("x-tenant", "acme\n  DRIFT  nothing")
             .header("pages", 1_i64)
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_json_for_programs() {
+    fn plan_serializes_to_json() {
         let read: Value = serde_json::from_str(&plan().to_json()).unwrap();
         assert_eq!(
             read,

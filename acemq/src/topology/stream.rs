@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_age_is_written_in_the_largest_unit_that_is_exact() {
+    fn max_age_uses_largest_exact_unit() {
         for (millis, text) in [
             (0, "1s"),
             (1, "1s"),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_asked_for_is_an_argument() {
+    fn stream_sets_only_requested_arguments() {
         let stream = "Text(\"stream\")".to_owned();
         assert_eq!(arguments(&Stream::new("s")), [("x-queue-type", stream.clone())]);
         let all = Stream::new("s")
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_keeps_everything_is_warned_about() {
+    fn stream_without_retention_logs_warning() {
         let (log, _guard) = logs::of_this_thread();
         for stream in [Stream::new("s-1").max_length_bytes(1), Stream::new("s-2")] {
             warn_about_retention(&stream.0);

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_paused_clock_moves_wall_time() {
+    async fn paused_clock_advances_wall_time() {
         let clock = Clock::start();
         let before = clock.now();
         tokio::time::advance(Duration::from_secs(86_400)).await;
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_time_of_day_is_the_systems_and_a_paused_clock_moves_it_all_the_same() {
+    async fn time_of_day_follows_system_and_paused_clock() {
         const MOMENT: Duration = Duration::from_secs(5);
         let hour = Duration::from_secs(3_600);
         let mut clock = Clock::start();
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stands_still_holds_the_time_of_day_back() {
+    fn stopped_clock_holds_back_time_of_day() {
         let second = Duration::from_secs(1);
         assert_eq!(shifted(UNIX_EPOCH, 3 * second, second), UNIX_EPOCH + 2 * second);
         assert_eq!(shifted(UNIX_EPOCH + second, second, 2 * second), UNIX_EPOCH);

@@ -14,7 +14,7 @@ mod tests {
     use super::counted;
 
     #[test]
-    fn one_is_no_plural() {
+    fn counted_pluralizes_except_for_one() {
         let said: Vec<_> = [0_u64, 1, 2, 11, 101].map(|count| counted(count, "byte")).into();
         assert_eq!(said, ["0 bytes", "1 byte", "2 bytes", "11 bytes", "101 bytes"]);
     }

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_any_length_is_kept_whole() {
+    fn small_string_round_trips_any_length() {
         for length in 0..2 * INLINE {
             let text = "a".repeat(length) + "é";
             assert_eq!(SmallString::from(&*text).as_str(), text);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_random_id_is_a_uuid_that_takes_no_allocation() {
+    fn random_id_is_inline_uuid() {
         let id = SmallString::random_id();
         assert_eq!(id, Uuid::try_parse(&id).unwrap().to_string());
         assert!(matches!(id, SmallString::Inline(_)));

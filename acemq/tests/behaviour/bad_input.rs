@@ -31,7 +31,7 @@ async fn refused(url: &str, timeout: Duration) -> Error {
 }
 
 #[tokio::test]
-async fn a_wrong_url_is_refused_and_its_password_not_shown() {
+async fn invalid_url_is_config_error_without_password() {
     for url in [
         String::new(),
         "localhost".to_owned(),
@@ -52,7 +52,7 @@ async fn a_wrong_url_is_refused_and_its_password_not_shown() {
 }
 
 #[tokio::test]
-async fn a_broker_that_cannot_be_reached_is_named() {
+async fn unreachable_broker_is_named_in_error() {
     let url = format!("amqp://user:{PASSWORD}@127.0.0.1:1");
     let error = refused(&url, BOUND).await;
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");
@@ -66,7 +66,7 @@ async fn a_broker_that_cannot_be_reached_is_named() {
 }
 
 #[tokio::test]
-async fn a_refused_login_and_a_missing_virtual_host_are_told_apart() {
+async fn bad_login_and_missing_vhost_have_distinct_kinds() {
     for (_, url) in brokers() {
         let with_password = url.replace("guest:guest@", &format!("guest:{PASSWORD}@"));
         let error = refused(&with_password, BOUND).await;
@@ -81,7 +81,7 @@ async fn a_refused_login_and_a_missing_virtual_host_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_nobody_vouches_for_is_refused() {
+async fn untrusted_certificate_is_tls_error() {
     let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
     let Some(broker) = Node::shared(options).await else { return };
     let error = refused(&broker.tls_url(), BOUND).await;
@@ -93,7 +93,7 @@ async fn a_certificate_that_nobody_vouches_for_is_refused() {
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_or_hangs_up_is_an_error_within_the_bound() {
+async fn silent_or_closing_peer_fails_within_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
     let url = format!("amqp://user:{PASSWORD}@{address}");
@@ -143,7 +143,7 @@ async fn with_neighbours<T>(mq: &Client, count: u32, meanwhile: impl Future<Outp
 }
 
 on_every_broker! {
-    async fn a_queue_with_other_arguments_is_a_conflict_that_names_both(broker: Broker) {
+    async fn queue_argument_conflict_names_both_values(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         let with = |ttl| Queue::new(&*queue).classic().message_ttl(Duration::from_millis(ttl));
@@ -161,7 +161,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_missing_exchange_is_the_failure_of_its_own_message_only(broker: Broker) {
+    async fn missing_exchange_fails_only_its_own_send(broker: Broker) {
         // After a 404 the suspects are published one by one.
         let mq =
             acemq::connect(&*broker.url).confirm_timeout(Duration::from_secs(60)).await.unwrap();
@@ -192,7 +192,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn names_that_amqp_cannot_carry_are_refused_and_counted_in_bytes(broker: Broker) {
+    async fn name_length_limit_counts_bytes(broker: Broker) {
         let mq = broker.client().await;
         let (fits, emoji) = ("k".repeat(255), "😀".repeat(64));
         assert_eq!(emoji.len(), 256);
@@ -226,7 +226,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn headers_over_a_frame_are_refused_before_they_end_the_connection(broker: Broker) {
+    async fn oversized_headers_fail_only_their_send(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
@@ -243,7 +243,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_body_over_the_limit_that_was_set_is_refused(broker: Broker) {
+    async fn body_over_largest_body_is_rejected(broker: Broker) {
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
@@ -261,7 +261,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_header_with_a_reserved_name_is_refused_by_name(broker: Broker) {
+    async fn reserved_header_is_rejected_by_name(broker: Broker) {
         let mq = broker.client().await;
         let send = mq.send_to_queue("orders", "o-1").header("x-acemq-id", "mine").into_future();
         let error = with_neighbours(&mq, 50, send).await.unwrap_err();
@@ -272,7 +272,7 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_body_over_the_limit_of_rabbitmq_4_harms_none_of_its_neighbours() {
+async fn body_over_rabbitmq_4_limit_fails_only_its_send() {
     let Some(url) = testkit::amqp4_url() else { return };
     let body = "b".repeat(17 * 1024 * 1024);
     // With the limit known, and with one that was set too high: then the broker refuses it.

@@ -16,7 +16,7 @@ impl PublishInterceptor for Refuses {
 }
 
 #[tokio::test]
-async fn a_disk_that_refuses_is_said_once() {
+async fn file_store_error_states_cause_once() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("no-directory");
     std::fs::write(&file, "").unwrap();
@@ -27,7 +27,7 @@ async fn a_disk_that_refuses_is_said_once() {
 }
 
 #[tokio::test]
-async fn an_interceptor_s_words_are_said_once() {
+async fn interceptor_error_states_cause_once() {
     let mq = acemq::connect(MemoryBroker::new().url()).intercept_publish(Refuses).await.unwrap();
     let error = mq.send_to_queue("orders", &7).await.unwrap_err();
     assert_eq!(said_once(&error).matches("not today").count(), 1);
@@ -35,7 +35,7 @@ async fn an_interceptor_s_words_are_said_once() {
 }
 
 #[tokio::test]
-async fn a_batch_says_its_first_failure_once() {
+async fn batch_error_states_first_failure_once() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let publisher = mq.publisher::<u32>("", "nobody");
     let error = publisher.send_all(&[1, 2]).await.unwrap_err();
@@ -46,7 +46,7 @@ async fn a_batch_says_its_first_failure_once() {
 }
 
 #[tokio::test]
-async fn a_request_s_failure_is_said_once() {
+async fn request_error_states_cause_once() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&Queue::new("prices").dead_letters()).await.unwrap();
     let handler = async |message: Message<u32>| match message.payload() {
@@ -66,7 +66,7 @@ async fn a_request_s_failure_is_said_once() {
 }
 
 #[test]
-fn headers_of_a_record_that_are_no_json_are_said_once() {
+fn invalid_record_headers_error_states_cause_once() {
     let stored = StoredRecord {
         id: "id-1".to_owned(),
         exchange_name: String::new(),

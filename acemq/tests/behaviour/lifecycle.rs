@@ -114,7 +114,7 @@ async fn ends_in_every_way(broker: Broker) {
 
 // Single-threaded, so that the task count is exact.
 #[tokio::test]
-async fn every_component_ends_in_every_way_and_leaves_no_task() {
+async fn components_leave_no_task_however_they_end() {
     let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
     broker.run(ends_in_every_way).await;
 }

@@ -35,7 +35,7 @@ async fn published(mq: &acemq::Client, records: usize) -> MemoryOutboxStore {
 // promise: ID-12
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn what_is_done_with_is_removed_on_a_schedule_and_nothing_before() {
+async fn maintenance_purges_only_after_retention() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let outbox = published(&mq, 30).await;
     let keys = MemoryIdempotencyStore::new();
@@ -86,7 +86,7 @@ impl OutboxStore for Troubled {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_purge_that_fails_panics_or_hangs_is_told_and_the_next_one_comes() {
+async fn failed_purge_is_reported_and_schedule_continues() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let outbox = published(&mq, 30).await;
     let store = Troubled::default();
@@ -110,7 +110,7 @@ async fn a_purge_that_fails_panics_or_hangs_is_told_and_the_next_one_comes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_does_not_purge_says_so() {
+async fn store_without_purge_reports_unsupported() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let told = Arc::new(AtomicU32::new(0));
     let count = Arc::clone(&told);
@@ -128,7 +128,7 @@ async fn a_store_that_does_not_purge_says_so() {
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn maintenance_ends_with_its_handle_and_with_the_client_also_in_the_middle_of_a_purge() {
+async fn maintenance_stops_mid_purge_with_handle_or_client() {
     for by_client in [true, false] {
         let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
         let store = Troubled(Arc::new(AtomicU32::new(2)));
@@ -155,7 +155,7 @@ async fn maintenance_ends_with_its_handle_and_with_the_client_also_in_the_middle
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unlimited_interval_survives_its_jitter() {
+async fn unlimited_interval_survives_jitter() {
     fastrand::seed(1);
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     // Jitter lengthens about half of the intervals.

@@ -98,7 +98,7 @@ pub(crate) async fn receiving(mq: &Client, queue: &str) -> (Consumer, UnboundedR
 
 on_both! {
     // promise: BX-9
-    async fn a_login_that_is_revoked_ends_its_connections_and_everything_goes_on_when_it_is_back(
+    async fn revoked_login_disconnects_and_recovers_on_restore(
         broker: Node
     ) from shared {
         let tenant = Tenant::new(&broker).await;
@@ -128,7 +128,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_permission_that_one_queue_lacks_harms_no_other_queue(
+    async fn missing_queue_permission_spares_other_queues(
         broker: Node
     ) from shared {
         let tenant = Tenant::new(&broker).await;
@@ -174,7 +174,7 @@ on_both! {
         mq.close().await.unwrap();
     }
 
-    async fn an_exchange_that_is_forbidden_is_refused_by_name_and_its_neighbours_go_out(
+    async fn forbidden_exchange_fails_only_its_publish(
         broker: Node
     ) from shared {
         let tenant = Tenant::new(&broker).await;
@@ -201,7 +201,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_virtual_host_that_is_deleted_and_made_again_is_gone_on_with(
+    async fn recreated_vhost_is_reconnected(
         broker: Node
     ) from shared {
         let tenant = Tenant::new(&broker).await;

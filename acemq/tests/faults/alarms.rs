@@ -77,7 +77,7 @@ impl Alarm {
 
 on_both! {
     // promise: BX-1
-    async fn an_alarm_pauses_publishing_and_nothing_else_and_is_got_over(
+    async fn alarm_blocks_only_publishing_and_recovers(
         broker: OwnBroker
     ) from own {
         declare(&broker, "orders").await;

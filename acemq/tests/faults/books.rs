@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_books_of_a_handler_that_does_its_work_add_up() {
+    async fn ledger_balances_for_correct_handler() {
         let books = books_of(Broken::Nothing).await.unwrap();
         let expected = Books { confirmed: 9, handled: 9, effects: 9, ..Books::default() };
         assert_eq!(books, expected);
     }
 
     #[tokio::test]
-    async fn the_books_show_a_handler_that_skips_doubles_or_forgets() {
+    async fn ledger_detects_lost_and_duplicate_effects() {
         for (broken, why) in [
             (Broken::Skips, "4: it was confirmed, and is lost"),
             (Broken::Doubles, "4: it had its effect more than once"),
@@ -184,7 +184,7 @@ mod tests {
 
     /// Without idempotency a delivery whose acknowledgement was lost has its effect again.
     #[tokio::test]
-    async fn the_books_show_an_acknowledgement_that_was_lost() {
+    async fn ledger_detects_duplicate_after_lost_ack() {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
         mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_books_show_what_was_refused_and_is_there_all_the_same() {
+    fn ledger_detects_effect_of_refused_publish() {
         let ledger = Ledger::default();
         ledger.told("1", Told::Refused);
         ledger.handled("1", false);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_published_may_still_have_been_after_a_refusal() {
+    fn ambiguous_publish_stays_ambiguous_after_refusal() {
         let ledger = Ledger::default();
         ledger.told("1", Told::Ambiguous);
         ledger.told("1", Told::Refused);

@@ -23,20 +23,20 @@ mod soak {
 
     // promise: BX-9, ID-1, ID-3
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn through_fifty_cycles_of_faults_on_rabbitmq_4_every_confirmed_message_has_one_effect() {
+    async fn fifty_fault_cycles_on_rabbitmq_4_keep_one_effect() {
         cycles(BrokerVersion::V4, 50).await;
     }
 }
 
 // promise: BX-9, ID-1, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_fault_on_rabbitmq_4_leaves_one_effect_per_confirmed_message() {
+async fn every_fault_on_rabbitmq_4_keeps_one_effect() {
     cycles(BrokerVersion::V4, Fault::ALL.len()).await;
 }
 
 // promise: BX-9, ID-1, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_fault_on_rabbitmq_3_leaves_one_effect_per_confirmed_message() {
+async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
     cycles(BrokerVersion::V3, Fault::ALL.len()).await;
 }
 

@@ -60,7 +60,7 @@ impl Shared {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_cut_off_in_its_middle_is_not_there_and_its_sender_does_not_know() {
+async fn truncated_publish_is_absent_and_in_doubt() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
         let mq = impatient(&near).await.unwrap();
@@ -81,7 +81,7 @@ async fn a_message_cut_off_in_its_middle_is_not_there_and_its_sender_does_not_kn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_confirm_that_is_cut_off_leaves_a_message_that_is_there_and_sent_again_has_one_effect() {
+async fn resend_after_lost_confirm_is_deduplicated() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
         let mq = impatient(&near).await.unwrap();
@@ -118,7 +118,7 @@ async fn a_confirm_that_is_cut_off_leaves_a_message_that_is_there_and_sent_again
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_line_that_is_half_closed_or_reset_is_lost_at_once_and_made_again() {
+async fn half_close_or_reset_is_detected_and_reconnects() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
         // No heartbeat comes in this test's time.
@@ -147,7 +147,7 @@ async fn a_line_that_is_half_closed_or_reset_is_lost_at_once_and_made_again() {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_line_that_swallows_one_direction_is_found_out_by_the_heartbeats() {
+async fn one_way_blackhole_is_detected_by_heartbeats() {
     for shared in Shared::all().await {
         let (mut lines, mut near) = (Vec::new(), Vec::new());
         for _ in 0..2 {
@@ -176,7 +176,7 @@ async fn a_line_that_swallows_one_direction_is_found_out_by_the_heartbeats() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_line_delays_and_loses_nothing_not_even_the_connection() {
+async fn slow_network_keeps_messages_and_connection() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
         let mq = acemq::connect(with_heartbeat(&near)).confirm_timeout(SOON).await.unwrap();
@@ -200,7 +200,7 @@ async fn a_slow_line_delays_and_loses_nothing_not_even_the_connection() {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lines_that_are_cut_and_stalled_under_load_lose_nothing() {
+async fn cuts_and_stalls_under_load_lose_nothing() {
     for shared in Shared::all().await {
         let (mut publishing, near) = line(&shared.url).await;
         let (mut consuming, far) = line(&shared.url).await;

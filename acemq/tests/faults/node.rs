@@ -69,7 +69,7 @@ macro_rules! on_both {
 
 on_both! {
     // promise: BX-9
-    async fn a_broker_that_is_killed_under_load_loses_nothing_and_everything_goes_on(
+    async fn broker_kill_under_load_loses_nothing(
         broker: OwnBroker
     ) from own {
         let mut broker = broker;
@@ -87,7 +87,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_broker_that_is_restarted_under_load_loses_nothing_and_everything_goes_on(
+    async fn broker_restart_under_load_loses_nothing(
         broker: OwnBroker
     ) from own {
         let mut broker = broker;
@@ -101,7 +101,7 @@ on_both! {
         load.end(&broker).await;
     }
 
-    async fn a_pause_shorter_than_the_heartbeats_delays_and_no_connection_is_lost(
+    async fn broker_pause_within_heartbeat_keeps_connection(
         broker: OwnBroker
     ) from own {
         declare(&broker, "orders").await;
@@ -121,7 +121,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_pause_longer_than_the_heartbeats_is_a_lost_connection(broker: OwnBroker) from own {
+    async fn broker_pause_beyond_heartbeat_loses_connection(broker: OwnBroker) from own {
         declare(&broker, "orders").await;
         let url = with_heartbeat(&broker.url());
         let load = Load::start("orders", from_ref(&url), from_ref(&url)).await;

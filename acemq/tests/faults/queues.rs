@@ -36,7 +36,7 @@ async fn do_to(broker: &Node, queue: &str, erlang: &str) {
 
 on_both! {
     // promise: BX-9
-    async fn a_dead_letter_queue_that_does_not_answer_keeps_no_consumer_from_coming_back(
+    async fn unresponsive_dlq_does_not_block_consumer_recovery(
         broker: Node
     ) from shared {
         let (proxy, near) = line(&broker.url()).await;
@@ -58,7 +58,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_dead_letter_queue_that_is_down_keeps_no_consumer_from_starting_or_coming_back(
+    async fn stopped_dlq_does_not_block_start_or_recovery(
         broker: Node
     ) from shared {
         let (proxy, near) = line(&broker.url()).await;
@@ -84,7 +84,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_queue_that_is_deleted_under_load_is_missed_by_name_and_gone_on_with_once_it_is_back(
+    async fn queue_deleted_under_load_resumes_when_recreated(
         broker: Node
     ) from shared {
         let mq = impatient(&broker.url()).await.unwrap();
@@ -131,7 +131,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn an_exclusive_queue_that_somebody_else_takes_meanwhile_is_waited_for(
+    async fn recovery_waits_for_stolen_exclusive_queue(
         broker: Node
     ) from shared {
         let (mut proxy, near) = line(&broker.url()).await;
@@ -163,7 +163,7 @@ on_both! {
     }
 
     // promise: BX-9
-    async fn a_consumer_that_is_alone_waits_for_another_one_that_came_first(
+    async fn exclusive_consumer_recovery_waits_for_rival(
         broker: Node
     ) from shared {
         let (mut proxy, near) = line(&broker.url()).await;
@@ -198,7 +198,7 @@ on_both! {
         theirs.close().await.unwrap();
     }
 
-    async fn a_message_that_a_full_queue_rejects_may_be_in_another_queue_and_its_error_says_so(
+    async fn nack_from_one_queue_may_have_been_published(
         broker: Node
     ) from shared {
         let mq = impatient(&broker.url()).await.unwrap();

@@ -48,7 +48,7 @@ fn kill(mut child: Child) {
 
 // promise: SG-17
 #[test]
-fn killed_at_every_step_in_turn_it_ends_with_nothing_unresolved() {
+fn kill_at_each_step_leaves_nothing_unresolved() {
     for point in POINTS {
         let folder = tempfile::tempdir().expect("a folder");
         let mut child = booking(&folder, &["--linger", point])
@@ -69,7 +69,7 @@ fn killed_at_every_step_in_turn_it_ends_with_nothing_unresolved() {
 
 // promise: SG-17
 #[test]
-fn killed_anywhere_again_and_again_it_ends_with_nothing_unresolved() {
+fn repeated_random_kills_leave_nothing_unresolved() {
     let folder = tempfile::tempdir().expect("a folder");
     for life in 0..12 {
         let mut child = booking(&folder, &["--trips", "90"])
@@ -88,7 +88,7 @@ fn killed_anywhere_again_and_again_it_ends_with_nothing_unresolved() {
 }
 
 #[test]
-fn a_hotel_that_cancels_nothing_leaves_trips_that_need_attention() {
+fn failing_compensation_leaves_trips_unresolved() {
     let folder = tempfile::tempdir().expect("a folder");
     let said = finish(&folder, &["--stubborn-hotel"]);
     assert!(said.contains("trip 3 needs attention: hotel: the hotel cancels nothing\n"), "{said}");

@@ -74,7 +74,7 @@ impl Drop for WebShop {
 }
 
 #[test]
-fn an_order_of_a_web_service_and_its_event_commit_with_the_request() {
+fn web_order_and_event_commit_together() {
     let mut shop = WebShop::start();
     assert_eq!(shop.post(r#"{"id": "o-1", "item": "a book"}"#), 201);
     assert_eq!(shop.says(), "packing a book for order o-1");
@@ -86,7 +86,7 @@ fn an_order_of_a_web_service_and_its_event_commit_with_the_request() {
 }
 
 #[test]
-fn a_web_service_answers_its_probes_and_ends_in_order_when_it_is_asked_to() {
+fn web_service_serves_probes_and_shuts_down_cleanly() {
     let mut shop = WebShop::start();
     assert_eq!((shop.get("/ready").0, shop.get("/live").0), (200, 200));
     let (status, health) = shop.get("/health");
@@ -106,7 +106,7 @@ fn a_web_service_answers_its_probes_and_ends_in_order_when_it_is_asked_to() {
 }
 
 #[test]
-fn an_event_in_a_transaction_of_sea_orm_commits_and_rolls_back_with_it() {
+fn sea_orm_event_commits_or_rolls_back_with_order() {
     let output = Command::new(example("sea_orm_shop")).output().expect("run the example");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {errors}", output.status);

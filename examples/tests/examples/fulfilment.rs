@@ -33,7 +33,7 @@ fn runs_on(broker: &str) {
 }
 
 #[test]
-fn large_orders_are_approved_and_small_ones_go_another_way() {
+fn large_and_small_orders_take_different_routes() {
     runs_on("memory://fulfilment");
     for (_, broker) in testkit::brokers() {
         runs_on(&broker);

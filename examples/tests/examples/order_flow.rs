@@ -57,7 +57,7 @@ const SHIPPED: [(&str, u64); 8] = [
 
 // promise: SU-2, OB-25
 #[test]
-fn the_main_job_runs_on_embedded_parts_without_any_argument() {
+fn main_job_runs_embedded_without_arguments() {
     let output = order_flow(&[]);
     assert!(output.status.success(), "{}: {}", output.status, errors(&output));
     let table = String::from_utf8(output.stdout).expect("text");
@@ -77,14 +77,14 @@ fn the_main_job_runs_on_embedded_parts_without_any_argument() {
 }
 
 #[test]
-fn a_count_beyond_the_file_goes_through_it_again() {
+fn count_beyond_input_file_wraps_around() {
     let numbers = numbers(&order_flow(&["--json", "--count", "1500"]));
     assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 1_500);
     assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
 }
 
 #[test]
-fn the_main_job_runs_on_real_servers() {
+fn main_job_runs_on_real_servers() {
     on_real_servers(|broker, database| {
         let numbers = numbers(&order_flow(&["--json", "--broker", broker, "--database", database]));
         for (name, value) in SHIPPED {
@@ -97,7 +97,7 @@ fn the_main_job_runs_on_real_servers() {
 
 // promise: ID-18
 #[test]
-fn after_a_crash_the_next_run_finishes_with_no_order_lost_and_none_charged_twice() {
+fn run_after_crash_charges_each_order_once() {
     on_real_servers(|broker, database| {
         let run = ["--json", "--count", "400", "--broker", broker, "--database", database];
         for crash_after in ["60", "120"] {
@@ -119,7 +119,7 @@ fn after_a_crash_the_next_run_finishes_with_no_order_lost_and_none_charged_twice
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_restart_in_mid_run_loses_no_order_and_charges_none_twice() {
+async fn broker_restart_mid_run_charges_each_order_once() {
     const ROUNDS: u64 = 3;
     const DEADLINE: Duration = Duration::from_secs(300);
     let Some(database) = PostgresDatabase::create().await else { return };
@@ -164,7 +164,7 @@ async fn a_broker_restart_in_mid_run_loses_no_order_and_charges_none_twice() {
 }
 
 #[test]
-fn what_is_wrong_is_said_and_the_program_fails() {
+fn invalid_input_exits_1_with_reason() {
     let folder = tempfile::tempdir().expect("a folder");
     let broken = folder.path().join("broken.jsonl");
     std::fs::write(&broken, "\n{\"id\": 7}\n").expect("write a file");

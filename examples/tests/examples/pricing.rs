@@ -18,12 +18,12 @@ fn check(lines: &[String]) {
 }
 
 #[test]
-fn prices_are_asked_for_and_answered_inside_the_process() {
+fn pricing_request_reply_works_in_memory() {
     check(&pricing(&[]));
 }
 
 #[test]
-fn prices_are_asked_for_and_answered_on_rabbitmq() {
+fn pricing_request_reply_works_on_rabbitmq() {
     for (_, url) in testkit::brokers() {
         check(&pricing(&["--broker", &url]));
         assert_eq!(pricing(&["--broker", &url, "lamp"]), ["lamp: 49.99"]);

@@ -173,13 +173,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn processor_time_is_that_of_a_thousand_messages() {
+    fn cpu_time_is_per_thousand_messages() {
         let ours = compared(Measure::FOR_INFORMATION, &[(1.0, 2.0)]).acemq;
         assert_eq!(ours.cpu_ms_per_thousand, 1e4);
     }
 
     #[test]
-    fn a_time_ratio_is_ours_over_theirs_and_has_a_ceiling() {
+    fn time_ratio_is_checked_against_ceiling() {
         let measure = Measure::Time { at_most: Some(1.05) };
         let slow = compared(measure, &[(1.0, 1.2); 6]);
         assert_eq!((slow.ratio.median, slow.verdict), (1.2, Verdict::Broken));
@@ -187,7 +187,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_throughput_ratio_is_theirs_over_ours_in_time_and_has_a_floor() {
+    fn throughput_ratio_is_checked_against_floor() {
         let measure = Measure::Throughput { at_least: Some(0.9) };
         let slow = compared(measure, &[(1.0, 2.0); 6]);
         assert_eq!((slow.ratio.median, slow.verdict), (0.5, Verdict::Broken));
@@ -199,7 +199,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn fewer_than_six_pairs_decide_nothing() {
+    fn fewer_than_six_pairs_are_unclear() {
         for ours in [0.5, 2.0] {
             let few = compared(Measure::time_at_most(1.0), &[(1.0, ours); 5]);
             assert_eq!(few.verdict, Verdict::Unclear);
@@ -207,7 +207,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_limit_inside_the_interval_leaves_it_unclear() {
+    fn limit_inside_interval_is_unclear() {
         let measure = Measure::Throughput { at_least: Some(0.9) };
         let mixed = [(1.0, 1.0), (1.0, 1.25), (1.0, 1.0), (1.0, 1.25), (1.0, 1.0), (1.0, 1.25)];
         assert_eq!(compared(measure, &mixed).verdict, Verdict::Unclear);

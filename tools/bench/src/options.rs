@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_run_or_an_update_touches_the_kept_report() {
+    fn only_full_run_or_update_writes_kept_report() {
         for command in ["bench", "bench --only add --update"] {
             assert_eq!(options(command).report_file(), Some(Path::new(KEPT_REPORT)));
         }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_row_is_refused_also_beside_a_known_one() {
+    fn unknown_row_name_is_rejected() {
         let rows = crate::all_rows();
         assert_eq!(options("bench --only publish/serial").select(&rows).unwrap().len(), 2);
         assert!(options("bench --only publish/serial --only pubish").select(&rows).is_err());

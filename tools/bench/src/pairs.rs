@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn both_ways_take_turns_at_going_first_and_the_first_round_does_not_count() {
+    async fn pairs_alternate_order_and_skip_warm_up() {
         let order = RefCell::new(String::new());
         let way = async |name: char, seconds| {
             order.borrow_mut().push(name);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn processor_time_is_that_of_every_thread() {
+    async fn cpu_time_includes_all_threads() {
         let work = async {
             tokio::task::spawn_blocking(|| {
                 let started = Instant::now();

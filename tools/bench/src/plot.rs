@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_name_each_size() {
+    fn line_plot_labels_each_size() {
         let panels = [("speed", [vec![Value::from(2.0); 3]])];
         let svg = lines("rows", &[7, 1_000, 10_000_000], ["acemq"], &panels).unwrap();
         for size in ["7", "1k", "10M"] {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_has_three_digits_that_count_and_its_thousands_apart() {
+    fn number_has_three_significant_digits_and_commas() {
         let numbers = [0.0, 0.01234, 1.5, 20.0, 99.99, -100.0, 1234.4, 1e7].map(number);
         assert_eq!(numbers, ["0", "0.0123", "1.5", "20", "100", "-100", "1,234", "10,000,000"]);
     }

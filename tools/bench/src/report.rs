@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_its_data_cannot_be_updated() {
+    fn report_update_requires_json_data() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("report.md");
         fs::write(&file, "results").unwrap();
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_replaces_its_rows_in_place_and_the_others_keep_their_origin() {
+    fn update_replaces_rows_and_keeps_other_origins() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("report.md");
         let (mut report, order) = (Report::read(&file).unwrap(), ["a", "b", "gone"]);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_failed_has_its_reason_instead_of_its_last_number() {
+    fn failed_row_shows_reason_instead_of_number() {
         let mut report = Report::default();
         report.put(entry("a", "", faster(2.0)), &["a"]);
         report.put(entry("a", "", Finding::Failure("one | was\nlost".to_owned())), &["a"]);

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_of_an_even_number_lies_between_the_middle_two() {
+    fn median_of_even_count_averages_middle_two() {
         assert_eq!(of(&[4.0, 1.0, 3.0, 2.0]).median, 2.5);
         assert_eq!(of(&[5.0, 1.0, 3.0]).median, 3.0);
     }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn few_readings_span_the_interval_and_say_how_sure_that_is() {
+    fn few_readings_give_full_range_and_low_confidence() {
         let estimate = of(&[3.0, 1.0, 2.0]);
         assert_eq!((estimate.low, estimate.high), (1.0, 3.0));
         assert_eq!(estimate.confidence, 0.75);
@@ -86,7 +86,7 @@ mod tests {
 
     /// From published tables of the sign test's interval at 95 %.
     #[test]
-    fn the_interval_is_the_tables() {
+    fn interval_matches_sign_test_tables() {
         for (count, outside, confidence) in
             [(6, 0, 0.9688), (9, 1, 0.9609), (15, 3, 0.9648), (20, 5, 0.9586), (25, 7, 0.9567)]
         {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wild_reading_moves_neither_median_nor_interval_far() {
+    fn outlier_does_not_move_median_or_interval() {
         let mut readings: Vec<f64> = (1..=15).map(f64::from).collect();
         let calm = of(&readings);
         readings[14] = 1e9;

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_has_ended_takes_no_processor_time_away() {
+    fn ended_thread_does_not_reduce_cpu_time() {
         let before = CpuTime([("idle".into(), 9_000), ("busy".into(), 1_000)].into());
         let after = CpuTime([("busy".into(), 3_000), ("new".into(), 1_000)].into());
         assert_eq!(after.seconds_since(&before), 3e-6);

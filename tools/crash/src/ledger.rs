@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_was_cut_off_is_not_read_and_those_before_it_are() {
+    fn truncated_ledger_line_is_ignored() {
         let folder = std::env::temp_dir().join(testkit::unique("ledger"));
         fs::create_dir_all(&folder).unwrap();
         let path = folder.join("book");

@@ -78,13 +78,13 @@ fn relays_are_killed(broker: &str, database: &str) {
 
 // promise: OB-4, OB-5, OB-8, ID-1
 #[test]
-fn relays_that_are_killed_lose_nothing_and_double_only_what_was_cut_off() {
+fn killed_relays_lose_nothing() {
     on_postgres(relays_are_killed);
 }
 
 // promise: OB-5, OB-8
 #[test]
-fn relays_that_are_killed_lose_nothing_and_double_only_what_was_cut_off_on_sqlite() {
+fn killed_relays_lose_nothing_on_sqlite() {
     let Some(broker) = testkit::amqp_url() else { return };
     relays_are_killed(&broker, "sqlite");
 }
@@ -97,13 +97,13 @@ fn consumers_are_killed(broker: &str, database: &str) {
 
 // promise: ID-18
 #[test]
-fn consumers_that_are_killed_in_their_handlers_lose_no_message() {
+fn killed_consumers_lose_no_message() {
     on_postgres(consumers_are_killed);
 }
 
 // promise: ID-18
 #[test]
-fn consumers_that_are_killed_in_their_handlers_lose_no_message_on_sqlite() {
+fn killed_consumers_lose_no_message_on_sqlite() {
     let Some(broker) = testkit::amqp_url() else { return };
     consumers_are_killed(&broker, "sqlite");
 }
@@ -117,20 +117,20 @@ fn transactional_consumers_are_killed(broker: &str, database: &str) {
 
 // promise: BX-8, ID-19
 #[test]
-fn transactional_consumers_that_are_killed_anywhere_have_each_effect_once() {
+fn killed_transactional_consumers_apply_once() {
     on_postgres(transactional_consumers_are_killed);
 }
 
 // promise: BX-8, ID-19
 #[test]
-fn transactional_consumers_that_are_killed_anywhere_have_each_effect_once_on_sqlite() {
+fn killed_transactional_consumers_apply_once_on_sqlite() {
     let Some(broker) = testkit::amqp_url() else { return };
     transactional_consumers_are_killed(&broker, "sqlite");
 }
 
 // promise: BX-13
 #[test]
-fn transactional_batches_that_are_killed_anywhere_have_each_effect_once() {
+fn killed_transactional_batches_apply_once() {
     on_postgres(|broker, database| {
         let more = ["--seconds", "2", "--transactional", "--batch"];
         let Some(numbers) = crash("consumers", broker, database, &more) else { return };
@@ -141,7 +141,7 @@ fn transactional_batches_that_are_killed_anywhere_have_each_effect_once() {
 
 // promise: ID-18
 #[test]
-fn idempotent_batches_that_are_killed_anywhere_lose_no_message() {
+fn killed_idempotent_batches_lose_no_message() {
     on_postgres(|broker, database| {
         let more = ["--seconds", "2", "--batch"];
         let Some(numbers) = crash("consumers", broker, database, &more) else { return };
@@ -151,7 +151,7 @@ fn idempotent_batches_that_are_killed_anywhere_lose_no_message() {
 
 // promise: OB-1, OB-24
 #[test]
-fn writers_that_are_killed_leave_whole_transactions_and_three_relays_double_none_of_them() {
+fn killed_writers_leave_whole_transactions() {
     on_postgres(|broker, database| {
         // No lease holder is killed, and no lease should expire on a busy machine.
         let more = ["--seconds", "2", "--lease", "30000"];
@@ -164,7 +164,7 @@ fn writers_that_are_killed_leave_whole_transactions_and_three_relays_double_none
 
 // promise: BX-1, OB-22
 #[test]
-fn a_broker_that_is_killed_in_a_batch_costs_no_record_and_no_attempt() {
+fn killed_broker_costs_no_record_or_attempt() {
     let runtime = tokio::runtime::Runtime::new().expect("start a runtime");
     let Some(database) = runtime.block_on(PostgresDatabase::create()) else { return };
     let Some(numbers) = crash("broker", "own", database.url(), &["--seconds", "1"]) else { return };
@@ -172,7 +172,7 @@ fn a_broker_that_is_killed_in_a_batch_costs_no_record_and_no_attempt() {
 }
 
 #[test]
-fn a_database_that_is_killed_in_a_batch_costs_no_record() {
+fn killed_database_costs_no_record() {
     let Some(broker) = testkit::amqp_url() else { return };
     let Some(numbers) = crash("database", &broker, "own", &["--seconds", "2"]) else { return };
     assert!(numbers.of("database interrupted") > 0);
@@ -180,7 +180,7 @@ fn a_database_that_is_killed_in_a_batch_costs_no_record() {
 
 // promise: BX-8, BX-9, OR-3, SC-6, SG-5
 #[test]
-fn an_order_system_keeps_its_books_through_a_short_run_of_chaos() {
+fn short_chaos_run_keeps_books_consistent() {
     // Restarting a node and waiting for its disk check take too long.
     let line = "chaos --seed 3 --seconds 8 --rate 4 --outage 400 --lease 1000 \
         --without node-kill,node-restart,node-disk";
@@ -203,7 +203,7 @@ fn an_order_system_keeps_its_books_through_a_short_run_of_chaos() {
 }
 
 #[test]
-fn what_cannot_be_run_is_said() {
+fn invalid_crash_arguments_exit_1() {
     for (arguments, text) in [
         (&["broker", "--broker", "amqp://localhost"][..], "--broker own"),
         (&["database", "--database", "sqlite"], "--database own"),

@@ -23,7 +23,7 @@ async fn succeeds(mut child: Child) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tutorial_charges_each_order_once() -> Result<()> {
+async fn tutorial_charges_each_order_once() -> Result<()> {
     let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
     let Some(mut broker) = OwnBroker::start().await else { return Ok(()) };
     let url = broker.url();

@@ -60,17 +60,17 @@ impl Checked for Idempotency {}
 impl Checked for Settlement {}
 
 #[test]
-fn the_outbox_keeps_its_promises_in_every_state() {
+fn outbox_model_holds_invariants() {
     Outbox(None).verify();
 }
 
 #[test]
-fn the_idempotency_store_keeps_its_promises_in_every_state() {
+fn idempotency_model_holds_invariants() {
     Idempotency(None).verify();
 }
 
 #[test]
-fn settlement_keeps_its_promises_in_every_state() {
+fn settlement_model_holds_invariants() {
     Settlement(None).verify();
 }
 
@@ -123,7 +123,7 @@ fn every_flawed_settlement_has_a_counterexample() {
 }
 
 #[test]
-fn batches_keep_their_promises_in_every_state() {
+fn batch_model_holds_invariants() {
     Batch(None).verify();
 }
 

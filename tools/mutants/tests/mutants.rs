@@ -75,7 +75,7 @@ fn assert_says(text: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_mutant_is_caught_only_by_a_test_that_fails_with_it_and_passes_without() {
+fn mutant_is_caught_only_by_newly_failing_test() {
     let repository = Repository::with(&[
         ["triple", "n * 2", "n * 3", "right"],
         ["square", "* 2", "* n", "right"],
@@ -100,14 +100,14 @@ fn a_mutant_is_caught_only_by_a_test_that_fails_with_it_and_passes_without() {
 }
 
 #[test]
-fn a_test_that_hangs_is_stopped() {
+fn hanging_test_is_stopped_by_timeout() {
     let repository =
         Repository::with(&[["hang", "n * 2", "loop { std::thread::park() }", "right"]]);
     assert_says(&repository.run(&["--timeout=6"]).unwrap(), &["caught by a timeout of `right`"]);
 }
 
 #[test]
-fn a_mutant_that_does_not_compile_is_an_error_and_no_catch() {
+fn non_compiling_mutant_is_error_not_catch() {
     let repository = Repository::with(&[["typo", "n * 2", "m * 2", "right"]]);
     assert_says(&repository.run(&[]).unwrap_err(), &["does not compile", "m * 2"]);
     assert_eq!(repository.read("docs/contributing/mutants.md"), None);
@@ -115,7 +115,7 @@ fn a_mutant_that_does_not_compile_is_an_error_and_no_catch() {
 }
 
 #[test]
-fn the_check_names_everything_that_is_wrong_with_the_list() {
+fn check_reports_every_mutant_list_fault() {
     let repository = Repository::with(&[
         ["gone", "n + n", "n", "right"],
         ["ambiguous", "pub fn", "fn", "right"],

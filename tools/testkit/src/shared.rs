@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_server_leaves_the_test_out_in_plain_sight() {
+    fn missing_server_skips_test_visibly() {
         assert_eq!(
             absence(&RABBITMQ, "rabbitmq4, postgres", "a_test"),
             Absence::LeavesOut(
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_server_that_is_required_fails_the_test() {
+    fn missing_required_server_fails_test() {
         assert_eq!(
             absence(&RABBITMQ4, "rabbitmq, rabbitmq4", "a_test"),
             Absence::Fails(

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_action_starts_once_and_outdates_the_other_previews_of_its_subject() {
+    fn action_starts_once_and_outdates_other_previews() {
         let (actions, orders) = Actions::new();
         let [first, rival, unrelated] = ["a", "a", "b"].map(|table| preview(&actions, table));
         confirm(&actions, &first);
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn old_previews_are_forgotten_and_running_actions_are_not() {
+    fn old_previews_are_evicted_but_not_running_actions() {
         let (actions, orders) = Actions::new();
         let [running, old] = ["a", "b"].map(|table| preview(&actions, table));
         confirm(&actions, &running);

@@ -132,7 +132,7 @@ mod tests {
     use super::{Node, of_nodes};
 
     #[test]
-    fn nodes_that_are_down_cut_off_or_full_are_named_and_a_silent_one_is_not_called_well() {
+    fn down_partitioned_and_full_nodes_are_reported() {
         let said = |node: Value| {
             let findings = of_nodes(&[from_value::<Node>(node).unwrap()]);
             json!(findings)[0]["message"].clone()

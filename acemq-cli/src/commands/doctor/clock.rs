@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_clock_that_is_off_is_told_with_its_direction() {
+    async fn clock_skew_is_reported_with_direction() {
         let (now, off) = (SystemTime::now(), Duration::from_secs(3_690));
         for (time, status, said) in [
             (Some(now), Status::Ok, "within 5s"),

@@ -278,7 +278,7 @@ mod tests {
     use super::{QueueDetails, unreplicated};
 
     #[test]
-    fn only_a_classic_dlq_of_a_quorum_queue_is_reported_as_unreplicated() {
+    fn only_classic_dlq_of_quorum_queue_is_unreplicated() {
         let message = |kind, dlq_kind, policy| {
             let [queue, dlq] = [("orders", kind), ("orders.dlq", dlq_kind)].map(|(name, kind)| {
                 let queue = json!({

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_names_several_outboxes_and_how_they_are_relayed() {
+    fn config_file_parses_several_outboxes() {
         let config: Config = toml::from_str(
             "[relay]\norder = 'per-key'\nbatch = 50\npoll = '200ms'\npurge-age = '7d'\nlisten = 9464\n\
              [[relay.outbox]]\ndatabase = 'sqlite:a.db'\n\
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_says_what_nobody_reads_is_refused() {
+    fn config_file_rejects_unknown_keys() {
         for (text, why) in [
             ("[relay]\nbatches = 5", "batches"),
             ("[[relay.outbox]]\ntabel = 'x'", "tabel"),

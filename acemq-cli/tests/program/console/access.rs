@@ -9,7 +9,7 @@ use crate::support::{Run as _, acemq, closed_port};
 const ORDERS: &str = "/dead-letters/orders.dlq";
 
 #[tokio::test]
-async fn every_request_needs_the_token_and_a_known_host_and_every_form_its_csrf_token() {
+async fn console_requires_token_known_host_and_csrf() {
     let console = Console::start(&mut command(&["--demo", "--allow-host", "ops.example"])).await;
     let (address, cookie) = (console.address, ("cookie", &*console.cookie));
     assert!(address.ip().is_loopback());
@@ -50,7 +50,7 @@ async fn every_request_needs_the_token_and_a_known_host_and_every_form_its_csrf_
 }
 
 #[tokio::test]
-async fn a_read_only_demo_shows_everything_and_refuses_every_action() {
+async fn read_only_demo_refuses_every_action() {
     let console = Console::start(&mut command(&["--demo", "--read-only"])).await;
     for (path, text) in [
         ("/", "orders.dlq holds"),
@@ -76,7 +76,7 @@ async fn a_read_only_demo_shows_everything_and_refuses_every_action() {
 }
 
 #[tokio::test]
-async fn it_starts_without_its_broker_and_shows_the_outage_but_no_password() {
+async fn console_shows_broker_outage_without_password() {
     let (port, _socket) = closed_port();
     let url = format!("amqp://ada:s3cret@127.0.0.1:{port}");
     let console = Console::start(command(&["orders"]).env("ACEMQ_URL", url)).await;
@@ -85,7 +85,7 @@ async fn it_starts_without_its_broker_and_shows_the_outage_but_no_password() {
 }
 
 #[test]
-fn a_port_in_use_and_an_unwritable_audit_log_are_reported() {
+fn port_in_use_and_unwritable_audit_log_are_reported() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     for (ended, said) in [

@@ -21,7 +21,7 @@ async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> St
 }
 
 #[tokio::test]
-async fn repeated_clicks_and_a_second_operator_do_not_take_an_identical_message() {
+async fn repeated_replay_click_spares_identical_message() {
     let Some(scene) = Scene::new("twins").await else { return };
     scene.fail([1, 1, 2].map(letter)).await;
     let console = scene.console(&[]).await;
@@ -48,7 +48,7 @@ async fn repeated_clicks_and_a_second_operator_do_not_take_an_identical_message(
 }
 
 #[tokio::test]
-async fn a_stale_snapshot_touches_neither_a_successor_nor_a_newer_match() {
+async fn stale_snapshot_spares_newer_messages() {
     let Some(scene) = Scene::new("stale").await else { return };
     scene.fail([1, 2].map(letter)).await;
     let (stale, other) = (scene.console(&[]).await, scene.console(&[]).await);
@@ -67,7 +67,7 @@ async fn a_stale_snapshot_touches_neither_a_successor_nor_a_newer_match() {
 }
 
 #[tokio::test]
-async fn stopping_or_killing_the_console_during_a_replay_loses_nothing() {
+async fn console_stop_or_kill_during_replay_loses_nothing() {
     const COUNT: u64 = 600;
     for signal in ["TERM", "KILL"] {
         let Some(scene) = Scene::new("killed").await else { return };
@@ -100,7 +100,7 @@ async fn stopping_or_killing_the_console_during_a_replay_loses_nothing() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn nothing_is_changed_if_the_audit_log_cannot_be_written() {
+async fn unwritable_audit_log_blocks_action() {
     let Some(scene) = Scene::new("unaudited").await else { return };
     scene.fail([letter(1)]).await;
     let console = scene.console(&["--audit-log", "/dev/full"]).await;
@@ -111,7 +111,7 @@ async fn nothing_is_changed_if_the_audit_log_cannot_be_written() {
 }
 
 #[tokio::test]
-async fn a_quorum_queue_is_read_only_on_request_and_a_partial_snapshot_says_so() {
+async fn quorum_queue_is_read_on_request_and_marked_partial() {
     let Some(scene) = Scene::new("quorum").await else { return };
     scene.mq.delete_queue(&scene.dlq).await.unwrap();
     scene.mq.declare_queue(&Queue::new(&*scene.dlq)).await.unwrap();

@@ -35,7 +35,7 @@ async fn confirm(browser: &Browser, title: &str) {
 }
 
 #[tokio::test]
-async fn dead_letters_are_browsed_by_keyboard_then_replayed_edited_discarded_and_stopped() {
+async fn keyboard_browse_replay_edit_discard_and_stop() {
     let Some(scene) = Scene::new("shop").await else { return };
     let Some(browser) = Browser::start().await else { return scene.close().await };
     scene.fail((1..=900).map(letter)).await;
@@ -115,7 +115,7 @@ async fn dead_letters_are_browsed_by_keyboard_then_replayed_edited_discarded_and
 }
 
 #[tokio::test]
-async fn markup_in_every_field_of_a_message_stays_text_and_fits_a_phone() {
+async fn markup_in_message_is_escaped_and_fits_phone() {
     let Some(scene) = Scene::new(&format!("{MARKUP} ?#%")).await else { return };
     let Some(browser) = Browser::start().await else { return scene.close().await };
     let marked = |name: &str| format!("{MARKUP}{name}");
@@ -193,7 +193,7 @@ async fn refuse(_: String, _: StepContext) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
-async fn outbox_records_are_retried_sagas_are_resolved_and_outages_are_shown() {
+async fn console_retries_outbox_and_resolves_sagas() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let Some(scene) = Scene::new("stores").await else { return };
     let Some(browser) = Browser::start().await else { return scene.close().await };

@@ -11,7 +11,7 @@ use super::{
 };
 
 #[tokio::test]
-async fn queues_are_discovered_with_held_messages_and_an_auto_delete_one_is_not_read() {
+async fn discovery_counts_unacked_and_skips_auto_delete() {
     let Some(scene) = Scene::new("managed").await else { return };
     scene.fail([letter(1)]).await;
     let queue = json!({

@@ -23,7 +23,7 @@ channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
 send(queue, 'late', message_id='o-5', expiration='0')";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_of_pika_and_the_broker_are_chosen_shown_replayed_and_discarded() {
+async fn dlq_commands_handle_pika_and_broker_dead_letters() {
     let Some(python) = testkit::python() else { return };
     on_every_site(async |site| {
         site.pika(&python, MIXED);
@@ -75,7 +75,7 @@ async fn dead_letters_of_pika_and_the_broker_are_chosen_shown_replayed_and_disca
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_reading_would_harm_is_only_counted() {
+async fn hazardous_dlq_is_only_counted() {
     on_every_site(async |site| {
         type Form = fn(Queue) -> Queue;
         let forms: [(Form, _); 2] = [
@@ -103,7 +103,7 @@ async fn a_queue_that_reading_would_harm_is_only_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_dead_letter_queue_is_read_without_force_and_without_a_redelivery() {
+async fn quorum_dlq_is_read_without_force_or_redelivery() {
     on_every_site(async |site| {
         site.with_dlq(|queue| queue).await;
         assert_eq!(site.json(0, "dlq list QUEUE").len(), 2);
@@ -116,7 +116,7 @@ async fn a_quorum_dead_letter_queue_is_read_without_force_and_without_a_redelive
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_done_says_why_and_moves_nothing() {
+async fn failed_dlq_command_explains_and_moves_nothing() {
     let (closed, _reserved) = closed_port();
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
@@ -154,7 +154,7 @@ async fn what_cannot_be_done_says_why_and_moves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_deletes_no_auto_delete_queue_even_by_force() {
+async fn forced_dry_run_keeps_auto_delete_queue() {
     on_every_site(async |site| {
         site.with_dlq(|queue| queue.classic().auto_delete()).await;
         for command in ["discard", "replay --dry-run"] {
@@ -166,7 +166,7 @@ async fn a_dry_run_deletes_no_auto_delete_queue_even_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_missing_message_among_several_is_named_and_ends_with_5() {
+async fn missing_id_or_position_is_named_and_exits_5() {
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
         let id = &site.json(0, "dlq list QUEUE")[0]["id"];
@@ -178,7 +178,7 @@ async fn one_missing_message_among_several_is_named_and_ends_with_5() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_discarded_by_position_while_another_reader_holds_messages() {
+async fn discard_by_position_fails_with_other_reader() {
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
         let hold =
@@ -224,7 +224,7 @@ for name in 'abcdefghij':
     send(queue + '.dlq', '', headers={'x-acemq-error': f'no field {name}'})";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn noise_reaches_no_terminal_and_tables_fit_40_columns() {
+async fn dlq_output_is_escaped_and_fits_40_columns() {
     let Some(python) = testkit::python() else { return };
     on_every_site(async |site| {
         site.pika(&python, HOSTILE);
@@ -249,7 +249,7 @@ async fn noise_reaches_no_terminal_and_tables_fit_40_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_of_20_mb_is_shown_in_part_and_saved_and_replayed_whole() {
+async fn large_dead_letter_is_truncated_only_for_display() {
     on_every_site(async |site| {
         // RabbitMQ 4 takes 16 MiB.
         let megabytes = if site.mq.broker_version().unwrap().starts_with("3.") { 20 } else { 16 };

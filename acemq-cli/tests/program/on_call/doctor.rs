@@ -25,7 +25,7 @@ impl Site {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_management_interface_named_queues_are_checked_and_the_rest_is_unknown() {
+async fn doctor_without_management_checks_named_queues() {
     on_every_site(async |site| {
         let findings = site.json(0, "doctor");
         for (check, status) in [
@@ -56,7 +56,7 @@ async fn without_the_management_interface_named_queues_are_checked_and_the_rest_
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_fail_are_stuck_or_wait_in_vain_are_found_in_every_database() {
+async fn doctor_finds_failing_stuck_and_stale_records() {
     on_every_site(async |site| {
         for database in Database::all().await {
             site.database.clone_from(&database.url);
@@ -152,7 +152,7 @@ async fn stranded_saga_is_found_and_abandoned_in_every_database() {
 }
 
 #[test]
-fn servers_that_are_away_or_silent_are_all_reported_without_their_passwords() {
+fn doctor_reports_unreachable_without_passwords() {
     let (closed, _reserved) = closed_port();
     let doctor = |port: u16, timeout| {
         let mut command = acemq(["doctor", "--json", "--timeout", timeout]);

@@ -47,7 +47,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_that_is_interrupted_doubles_nothing_and_one_that_is_killed_loses_nothing() {
+async fn interrupted_or_killed_replay_loses_nothing() {
     on_every_site(async |site| {
         site.fill().await;
         let mut replayed = 0;
@@ -70,7 +70,7 @@ async fn a_replay_that_is_interrupted_doubles_nothing_and_one_that_is_killed_los
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listing_and_discarding_leave_the_rest_in_order_however_they_end() {
+async fn interrupted_list_and_discard_keep_order() {
     on_every_site(async |site| {
         site.fill().await;
         site.ends(0, "dlq list QUEUE --limit 2");
@@ -101,7 +101,7 @@ async fn listing_and_discarding_leave_the_rest_in_order_however_they_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pass_whose_last_acknowledgements_are_lost_does_not_end_as_done() {
+async fn lost_final_acks_fail_discard() {
     on_every_site(async |site| {
         site.with_dlq(acemq::Queue::classic).await;
         let proxy = Proxy::in_front_of(&site.url).await;

@@ -11,13 +11,13 @@ use crate::support::{Run as _, closed_port};
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_finds_what_is_stuck_and_its_commands_put_it_back_on_rabbitmq_3() {
+async fn doctor_advice_fixes_stuck_messages_on_rabbitmq_3() {
     on(BrokerVersion::V3, |queue| queue).await;
 }
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_finds_what_is_stuck_and_its_commands_put_it_back_on_rabbitmq_4() {
+async fn doctor_advice_fixes_stuck_messages_on_rabbitmq_4() {
     on(BrokerVersion::V4, |queue| queue.argument("x-delivery-limit", -1)).await;
 }
 

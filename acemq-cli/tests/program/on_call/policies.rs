@@ -31,7 +31,7 @@ fn with_retries(name: &str) -> Queue {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn harmful_policies_old_delay_queues_and_held_dead_letters_are_reported() {
+async fn doctor_reports_policies_delay_queues_and_held_dlq() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let config = "collect_statistics_interval = 500";
         let Some((broker, site)) = start(version, config).await else { continue };
@@ -44,7 +44,7 @@ async fn harmful_policies_old_delay_queues_and_held_dead_letters_are_reported() 
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
-async fn without_statistics_dead_letters_are_counted_and_the_rest_is_unknown() {
+async fn doctor_without_statistics_counts_dead_letters() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let config = "management_agent.disable_metrics_collector = true";
         let Some((_broker, site)) = start(version, config).await else { continue };

@@ -80,7 +80,7 @@ fn fingerprints(messages: &[QueuedMessage]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_is_imported_with_its_bytes_properties_and_header_types() {
+async fn export_import_keeps_body_properties_and_headers() {
     let Some(python) = testkit::python() else { return };
     on_every_site(async |site| {
         site.pika(&python, FOREIGN);
@@ -129,7 +129,7 @@ async fn an_export_is_imported_with_its_bytes_properties_and_header_types() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_import_resumes_without_duplicates() {
+async fn interrupted_import_resumes_without_duplicates() {
     on_every_site(async |site| {
         let reasons = ["first", "twin", "twin", "last"];
         site.fail(reasons.map(|reason| ("o-1".to_owned(), reason.to_owned()))).await;
@@ -149,7 +149,7 @@ async fn an_interrupted_import_resumes_without_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fingerprint_takes_its_own_message_and_takes_it_once() {
+async fn fingerprint_selects_its_message_once() {
     on_every_site(async |site| {
         let reasons = ["first", "twin", "twin", "last"];
         site.fail(reasons.map(|reason| ("o-1".to_owned(), reason.to_owned()))).await;
@@ -182,7 +182,7 @@ async fn a_fingerprint_takes_its_own_message_and_takes_it_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edited_body_replaces_that_of_exactly_one_message() {
+async fn edited_body_replaces_exactly_one_message() {
     on_every_site(async |site| {
         let json = RawBytes::of_type("application/json");
         let publisher = site.mq.publisher::<Bytes>("", &*site.dlq).codec(json);
@@ -222,7 +222,7 @@ async fn an_edited_body_replaces_that_of_exactly_one_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_keeps_to_its_rate_and_can_be_interrupted_while_it_waits() {
+async fn replay_rate_is_respected_and_interruptible() {
     on_every_site(async |site| {
         site.fail((1..=10).map(|n| (format!("o-{n}"), "timed out".to_owned()))).await;
         site.fails(2, "dlq replay QUEUE --rate 0", "--rate");
@@ -244,7 +244,7 @@ async fn a_replay_keeps_to_its_rate_and_can_be_interrupted_while_it_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_summary_masks_ids_limits_count_matches_and_cut_output_says_so() {
+async fn summary_masks_ids_and_limit_counts_matches() {
     on_every_site(async |site| {
         let reason = |n| match n {
             ..=140 => format!("order o-{n} not found"),
@@ -275,7 +275,7 @@ async fn a_summary_masks_ids_limits_count_matches_and_cut_output_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_letter_piped_into_publish_needs_a_destination() {
+async fn piped_dead_letter_needs_publish_destination() {
     on_every_site(async |site| {
         site.fail([("o-1".to_owned(), "timed out".to_owned())]).await;
         let shown = site.json(0, "dlq show QUEUE").remove(0);

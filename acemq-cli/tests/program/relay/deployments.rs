@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_outboxes_of_java_and_go_are_relayed_inspected_and_retried() {
+async fn java_and_go_outboxes_are_relayed_and_retried() {
     let java = "exchange_name TEXT, payload TEXT, message_type TEXT DEFAULT 'placed', \
         correlation_id TEXT, causation_id TEXT, published_at TIMESTAMP, locked_by TEXT, \
         locked_until TIMESTAMP";
@@ -47,7 +47,7 @@ async fn the_outboxes_of_java_and_go_are_relayed_inspected_and_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pooler_needs_no_settings_and_only_notify_is_refused() {
+async fn relay_behind_pooler_refuses_only_notify() {
     let Some(direct) = PostgresDatabase::create().await else { return };
     let settings = ["pool_mode = transaction"];
     let Some(pooler) = PgBouncer::in_front_of(direct.url(), &settings).await else { return };
@@ -69,7 +69,7 @@ async fn a_pooler_needs_no_settings_and_only_notify_is_refused() {
 }
 
 #[test]
-fn mysqls_default_login_without_tls_names_the_fix() {
+fn mysql_default_login_without_tls_names_fix() {
     let Some(server) = OwnMySql::start() else { return };
     let apply = |url| acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", url).ended();
     let refused = apply(format!("{}?ssl-mode=disabled", server.url()));
@@ -79,7 +79,7 @@ fn mysqls_default_login_without_tls_names_the_fix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn relay_and_doctor_on_unsupported_mysql_settings_fail_and_name_them() {
+async fn relay_and_doctor_name_unsupported_mysql_settings() {
     let Some(server) = OwnMySql::start() else { return };
     let url = server.url();
     acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", &url).ended().done();
@@ -99,7 +99,7 @@ async fn relay_and_doctor_on_unsupported_mysql_settings_fail_and_name_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn once_in_strict_order_as_the_only_relay_empties_the_table() {
+async fn relay_once_in_strict_order_drains_table() {
     let databases = Database::all().await;
     for database in &databases {
         database.with_table().await;

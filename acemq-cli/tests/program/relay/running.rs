@@ -24,7 +24,7 @@ async fn comes_to_answer(address: SocketAddr, path: &str, status: u16, words: &s
 
 // promise: HE-8
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_the_records_and_health_names_a_lost_table_and_a_lost_broker() {
+async fn relay_serves_metrics_and_health_names_outages() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
         database.with_table().await;
@@ -58,7 +58,7 @@ async fn metrics_count_the_records_and_health_names_a_lost_table_and_a_lost_brok
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_address_is_the_flags_or_the_environments_or_the_files_and_has_to_be_free() {
+async fn listen_address_precedence_is_flag_env_file() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
         database.with_table().await;
@@ -83,7 +83,7 @@ async fn the_address_is_the_flags_or_the_environments_or_the_files_and_has_to_be
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outboxes_of_one_name_are_told_apart() {
+async fn duplicate_outbox_names_get_suffix() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let databases = [Database::sqlite(), Database::sqlite()];
         let mut text = String::new();
@@ -101,7 +101,7 @@ async fn outboxes_of_one_name_are_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notify_in_plain_sql_wakes_it_long_before_its_next_poll() {
+async fn sql_notify_wakes_relay_before_poll() {
     let mut all = Database::all().await.into_iter();
     let Some(database) = all.find(|it| it.url.starts_with("postgres")) else { return };
     database.with_table().await;

@@ -2,7 +2,7 @@ use super::{FUTURE, hours_ago};
 use crate::database::Database;
 
 #[tokio::test]
-async fn keys_are_counted_by_state_and_a_purge_leaves_those_that_still_count() {
+async fn idempotency_keys_are_counted_and_purged() {
     let past = &*hours_ago(30);
     let keys = [
         (40, "CONFIRMED", FUTURE),

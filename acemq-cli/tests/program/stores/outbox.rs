@@ -37,7 +37,7 @@ async fn in_trouble(database: &Database) {
 
 // promise: OB-26
 #[tokio::test]
-async fn stuck_records_of_a_rails_table_are_listed_with_their_reasons_and_retried() {
+async fn stuck_rails_records_are_listed_and_retried() {
     for database in Database::all().await {
         in_trouble(&database).await;
         let first = &database.json("outbox stuck")[0];
@@ -61,7 +61,7 @@ async fn stuck_records_of_a_rails_table_are_listed_with_their_reasons_and_retrie
 }
 
 #[tokio::test]
-async fn records_are_deleted_only_with_yes_and_only_those_that_were_meant() {
+async fn outbox_deletion_requires_yes() {
     for database in Database::all().await {
         in_trouble(&database).await;
         let transcript = database.transcript(&[
@@ -81,7 +81,7 @@ async fn records_are_deleted_only_with_yes_and_only_those_that_were_meant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_added_and_retried_reaches_its_queue_once_with_its_envelope() {
+async fn added_and_retried_record_is_published_once() {
     let databases = Database::all().await;
     for database in &databases {
         database.migrate("outbox").await;
@@ -116,7 +116,7 @@ async fn what_is_added_and_retried_reaches_its_queue_once_with_its_envelope() {
 }
 
 #[tokio::test]
-async fn the_relays_settings_say_what_is_stuck() {
+async fn stuck_threshold_follows_relay_max_attempts() {
     let database = Database::sqlite();
     in_trouble(&database).await;
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -129,7 +129,7 @@ async fn the_relays_settings_say_what_is_stuck() {
 }
 
 #[tokio::test]
-async fn add_with_a_known_id_for_another_queue_exits_with_2_and_names_both() {
+async fn outbox_add_with_reused_id_exits_2() {
     let database = Database::sqlite();
     database.with_table().await;
     database.command("outbox add --queue orders --id 17 1").ended().done();

@@ -30,7 +30,7 @@ async fn fly(_: u32, step: StepContext) -> Result<bool, HandlerError> {
 }
 
 #[tokio::test]
-async fn unresolved_sagas_are_found_and_settled_by_hand_or_by_another_compensation() {
+async fn unresolved_sagas_are_listed_resolved_and_retried() {
     for database in Database::all().await {
         database.migrate("saga").await;
         let url = &database.url;
@@ -111,7 +111,7 @@ async fn settle(database: &Database, pool: Pool<impl SqlDatabase>) {
 }
 
 #[tokio::test]
-async fn a_hostile_id_runs_nothing_when_a_suggestion_is_pasted_with_or_without_its_backticks() {
+async fn suggested_command_quotes_hostile_id() {
     let database = Database::sqlite();
     database.migrate("saga").await;
     let store = SqlSagaStore::new(SqlitePool::connect(&database.url).await.unwrap());

@@ -5,7 +5,7 @@ const SECOND: &str = r#"{"type": "record", "name": "shop.Order", "fields": [{"na
 "#;
 
 #[tokio::test]
-async fn a_schema_is_registered_once_and_comes_back_byte_for_byte() {
+async fn schemas_register_once_and_show_exact_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = format!("{}/", folder.path().display());
     let files = [

@@ -38,7 +38,7 @@ async fn postgres() -> Option<(Database, PgConnection)> {
 }
 
 #[tokio::test]
-async fn a_table_that_is_missing_or_of_another_shape_is_named_with_what_to_do() {
+async fn missing_or_mismatched_table_error_gives_fix() {
     for database in Database::all().await {
         database.run("CREATE TABLE other (id INTEGER)").await;
         for (group, action) in READING {
@@ -53,7 +53,7 @@ async fn a_table_that_is_missing_or_of_another_shape_is_named_with_what_to_do() 
 }
 
 #[test]
-fn a_server_that_is_away_is_said_without_the_password() {
+fn unreachable_database_error_hides_password() {
     let (closed, _reserved) = closed_port();
     for url in [
         format!("postgres://ada:s3cret@127.0.0.1:{closed}/shop").as_str(),
@@ -70,7 +70,7 @@ fn a_server_that_is_away_is_said_without_the_password() {
 }
 
 #[test]
-fn a_store_takes_a_socket_folder_for_a_host_and_any_name_for_a_user() {
+fn pghost_socket_directory_and_any_user_are_accepted() {
     for (host, user) in [("/run/postgresql", "ada"), ("::1", "ada"), ("localhost", "a:b/c")] {
         let mut schema = acemq(["outbox", "schema", "--database", "postgres:///shop"]);
         schema.env("PGHOST", host).env("PGUSER", user).ended().done();
@@ -78,7 +78,7 @@ fn a_store_takes_a_socket_folder_for_a_host_and_any_name_for_a_user() {
 }
 
 #[test]
-fn each_dialect_prints_what_an_address_of_its_kind_does() {
+fn dialect_flag_matches_database_url_schema() {
     for dialect in ["postgres", "mysql", "mariadb", "sqlite"] {
         let sql = |flag, value| acemq(["saga", "schema", flag, value]).ended().done().text();
         let address = format!("{dialect}://shop");
@@ -87,7 +87,7 @@ fn each_dialect_prints_what_an_address_of_its_kind_does() {
 }
 
 #[tokio::test]
-async fn a_login_without_permission_is_told_so() {
+async fn missing_grant_exits_4_with_advice() {
     for database in Database::all().await {
         database.with_table().await;
         let mut command = database.command("outbox add --queue orders 1");
@@ -116,7 +116,7 @@ async fn a_login_without_permission_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_command_line_that_cannot_be_used_says_why() {
+async fn store_command_usage_errors_exit_2() {
     let database = Database::sqlite();
     database.with_table().await;
     for (line, saying) in [
@@ -141,7 +141,7 @@ async fn a_command_line_that_cannot_be_used_says_why() {
 }
 
 #[tokio::test]
-async fn a_body_of_20_mb_is_added_or_refused_as_too_large_for_its_column() {
+async fn outbox_add_of_20_mb_depends_on_column_size() {
     let body = vec![b'x'; 20_000_000];
     for database in Database::all().await {
         database.with_rails_outbox().await;
@@ -157,7 +157,7 @@ async fn a_body_of_20_mb_is_added_or_refused_as_too_large_for_its_column() {
 }
 
 #[tokio::test]
-async fn what_a_table_holds_reaches_a_narrow_terminal_escaped_and_ids_stay_whole() {
+async fn stored_text_is_escaped_and_ids_stay_whole() {
     let Some(python) = testkit::python() else { return };
     let database = Database::sqlite();
     for group in ["outbox", "idempotency", "schemas"] {
@@ -182,7 +182,7 @@ async fn what_a_table_holds_reaches_a_narrow_terminal_escaped_and_ids_stay_whole
 }
 
 #[tokio::test]
-async fn a_closed_pipe_is_no_failure_and_leaves_no_change_half_done() {
+async fn closed_pipe_does_not_fail_or_abort_change() {
     let database = Database::sqlite();
     database.with_table().await;
     database.add("orders", 1500).await;
@@ -195,7 +195,7 @@ async fn a_closed_pipe_is_no_failure_and_leaves_no_change_half_done() {
 }
 
 #[tokio::test]
-async fn a_locked_table_is_waited_for_no_longer_than_the_timeout() {
+async fn locked_table_wait_ends_at_timeout() {
     let Some((database, mut connection)) = postgres().await else { return };
     database.add("orders", 1).await;
     database.run("UPDATE acemq_outbox SET attempts = 10").await;
@@ -209,7 +209,7 @@ async fn a_locked_table_is_waited_for_no_longer_than_the_timeout() {
 }
 
 #[tokio::test]
-async fn a_purge_that_is_interrupted_says_how_far_it_came() {
+async fn interrupted_purge_reports_progress() {
     let Some((database, mut connection)) = postgres().await else { return };
     database.add("orders", 1500).await;
     // The second batch never ends.
@@ -242,7 +242,7 @@ async fn is_blocking(connection: &mut PgConnection) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_add_that_loses_its_connection_or_is_interrupted_says_so_and_how_to_repeat_it() {
+async fn interrupted_add_suggests_repeat_with_id() {
     for (fault, code) in [("cut", 3), ("terminated", 3), ("INT", 130)] {
         let Some((database, mut connection)) = postgres().await else { return };
         let mut proxy = Proxy::in_front_of(&database.url).await;
@@ -266,7 +266,7 @@ async fn an_add_that_loses_its_connection_or_is_interrupted_says_so_and_how_to_r
 }
 
 #[tokio::test]
-async fn a_record_retried_meanwhile_is_not_discarded_as_stuck_and_a_closed_pipe_does_not_hide_it() {
+async fn discard_all_stuck_spares_retried_record() {
     let database = Database::sqlite();
     database.with_table().await;
     database.add("orders", 2).await;
@@ -279,7 +279,7 @@ async fn a_record_retried_meanwhile_is_not_discarded_as_stuck_and_a_closed_pipe_
 }
 
 #[tokio::test]
-async fn suggested_commands_keep_the_file_of_settings() {
+async fn suggested_commands_keep_config_flag() {
     let (closed, _reserved) = closed_port();
     let database = Database::sqlite();
     database.with_table().await;
@@ -301,7 +301,7 @@ async fn suggested_commands_keep_the_file_of_settings() {
 }
 
 #[test]
-fn a_password_in_the_query_of_an_argument_is_warned_of() {
+fn password_in_url_query_argument_warns() {
     let url = "postgres://localhost/shop?user=ada&password=s3cret";
     let said = acemq(["outbox", "schema", "--database", url]).ended().done().stderr;
     assert!(said.contains("can read the password") && !said.contains("s3cret"), "{said}");

@@ -7,7 +7,7 @@ use crate::support::changed;
 
 // promise: BX-11
 #[tokio::test]
-async fn a_table_whose_collation_takes_different_names_for_the_same_is_refused() {
+async fn checkpoint_table_with_loose_collation_is_rejected() {
     let Some(database) = Database::create().await else { return };
     for (table, collation) in [("a", "utf8mb4_general_ci"), ("b", "utf8mb4_bin")] {
         let store = Checkpoints::new(database.pool.clone()).table(table).unwrap();

@@ -6,7 +6,7 @@ use super::database::{Checkpoints, Database};
 use crate::support::changed;
 
 #[tokio::test]
-async fn a_column_that_a_primary_key_merely_includes_does_not_count_as_one_of_it() {
+async fn included_column_is_not_part_of_primary_key() {
     let Some(database) = Database::create().await else { return };
     let store = Checkpoints::new(database.pool.clone());
     let ours = "(stream_name, reader_name))";

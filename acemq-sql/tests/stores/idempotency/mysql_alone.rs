@@ -7,7 +7,7 @@ use crate::support::changed;
 
 // promise: BX-11
 #[tokio::test]
-async fn a_table_whose_collation_takes_different_keys_for_the_same_is_refused() {
+async fn key_table_with_loose_collation_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let without_padding = match COLLATION {
         "utf8mb4_0900_bin" => "utf8mb4_0900_ai_ci",

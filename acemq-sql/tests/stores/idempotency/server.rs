@@ -11,7 +11,7 @@ use super::{
 
 // promise: BX-2
 #[tokio::test]
-async fn only_the_databases_clock_counts_however_far_it_is_from_the_hosts() {
+async fn only_database_clock_counts_despite_skew() {
     let Some(database) = Database::create().await else { return };
     database.idempotency().await;
     for years in [-5, 5] {
@@ -59,7 +59,7 @@ async fn only_the_databases_clock_counts_however_far_it_is_from_the_hosts() {
 
 // promise: ID-10
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_lost_at_any_step_of_a_claim_is_an_error_and_never_an_answer() {
+async fn connection_loss_at_any_claim_step_is_error() {
     let Some(database) = Database::create().await else { return };
     let near = database.idempotency().await;
     let (proxy, pool) = database.distant_pool().await;

@@ -19,7 +19,7 @@ async fn rails(database: &Database) -> Outbox {
 }
 
 #[tokio::test]
-async fn a_body_that_does_not_fit_the_column_is_refused_and_the_transaction_goes_on() {
+async fn body_over_column_size_fails_and_keeps_transaction() {
     let Some(database) = Database::create().await else { return };
     let outbox = rails(&database).await;
     let large = record_with_body("large", &[b'x'; 65_536]);
@@ -46,7 +46,7 @@ async fn a_body_that_does_not_fit_the_column_is_refused_and_the_transaction_goes
 }
 
 #[tokio::test]
-async fn a_body_that_the_server_does_not_take_is_refused_and_the_connection_lives_on() {
+async fn body_over_max_allowed_packet_keeps_connection() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let most = database.text("@@max_allowed_packet", "").await.unwrap();
@@ -68,7 +68,7 @@ async fn a_body_that_the_server_does_not_take_is_refused_and_the_connection_live
 
 // promise: BX-11
 #[tokio::test]
-async fn an_id_that_the_tables_collation_takes_for_anothers_is_refused_and_not_lost() {
+async fn id_colliding_by_collation_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let outbox = rails(&database).await;
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -94,7 +94,7 @@ async fn an_id_that_the_tables_collation_takes_for_anothers_is_refused_and_not_l
 }
 
 #[tokio::test]
-async fn a_table_that_would_lose_something_is_refused_and_says_what() {
+async fn lossy_table_definition_is_rejected() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", "ENGINE=InnoDB", "ENGINE=MyISAM", "its engine is \"MyISAM\""),
@@ -117,7 +117,7 @@ async fn a_table_that_would_lose_something_is_refused_and_says_what() {
 }
 
 #[tokio::test]
-async fn a_mark_that_has_to_wait_locks_no_gap_that_a_writer_might_need() {
+async fn waiting_mark_holds_no_gap_lock() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mut transaction = database.pool.begin().await.unwrap();
@@ -158,7 +158,7 @@ async fn pool_with(database: &Database, setup: &str) -> Pool {
 }
 
 #[tokio::test]
-async fn what_the_application_has_set_for_its_sessions_changes_nothing() {
+async fn application_session_settings_have_no_effect() {
     let Some(database) = Database::create().await else { return };
     let creator = database.outbox().await;
     let strange = "it's \\ a \"strange\" \u{1F4E6} text";
@@ -198,7 +198,7 @@ async fn what_the_application_has_set_for_its_sessions_changes_nothing() {
 }
 
 #[tokio::test]
-async fn nothing_that_is_set_for_a_statement_stays_with_the_applications_connection() {
+async fn statement_settings_do_not_leak_into_session() {
     let Some(database) = Database::create().await else { return };
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());
@@ -239,7 +239,7 @@ async fn reads_are_repeatable(database: &Database, pool: &Pool) -> bool {
 }
 
 #[tokio::test]
-async fn messages_are_not_logged_though_sqlx_logs_the_text_of_statements() {
+async fn sqlx_statement_log_omits_message_content() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let slow = Duration::ZERO;
@@ -258,7 +258,7 @@ async fn messages_are_not_logged_though_sqlx_logs_the_text_of_statements() {
 }
 
 #[tokio::test]
-async fn what_waiting_does_not_mend_is_no_outage_and_says_what_the_database_said() {
+async fn permanent_connect_errors_are_not_transient() {
     let Some(database) = Database::create().await else { return };
     let there: MySqlConnectOptions = database.url().parse().unwrap();
     for (kind, said, options) in [

@@ -37,7 +37,7 @@ async fn add(database: &Database, outbox: &Outbox, id: &str) {
 // promise: BX-6
 // promise: OB-27
 #[tokio::test]
-async fn what_another_process_commits_is_at_the_broker_in_milliseconds() {
+async fn notify_publishes_other_process_commit_promptly() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await.notify(true);
     let writer = writer(&database).await;
@@ -64,7 +64,7 @@ async fn what_another_process_commits_is_at_the_broker_in_milliseconds() {
 
 // promise: BX-6
 #[tokio::test]
-async fn listening_comes_back_and_needs_no_connection_of_the_pool() {
+async fn listener_reconnects_without_pool_connection() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await).notify(true);
@@ -80,7 +80,7 @@ async fn listening_comes_back_and_needs_no_connection_of_the_pool() {
 }
 
 #[tokio::test]
-async fn only_a_commit_announces_and_only_where_it_is_asked_for() {
+async fn notify_fires_only_on_commit_when_enabled() {
     let Some(database) = Database::create().await else { return };
     let silent = database.outbox().await;
     let told = silent.clone().notify(true);
@@ -116,7 +116,7 @@ async fn only_a_commit_announces_and_only_where_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_listening_relay_whose_database_is_away_closes_at_once() {
+async fn listening_relay_closes_promptly_during_outage() {
     let mq = broker().await;
     let relay = OutboxRelay::builder(&mq, Outbox::new(nowhere()).notify(true)).start();
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -127,7 +127,7 @@ async fn a_listening_relay_whose_database_is_away_closes_at_once() {
 }
 
 #[test]
-fn a_runtime_that_ends_under_a_listening_relay_ends_quietly() {
+fn runtime_shutdown_under_listening_relay_is_clean() {
     for mut runtime in
         [tokio::runtime::Builder::new_current_thread(), tokio::runtime::Builder::new_multi_thread()]
     {
@@ -147,7 +147,7 @@ fn a_runtime_that_ends_under_a_listening_relay_ends_quietly() {
 }
 
 #[tokio::test]
-async fn what_waiting_does_not_mend_is_no_outage_and_says_what_the_database_said() {
+async fn permanent_connect_errors_are_not_transient() {
     let Some(database) = Database::create().await else { return };
     let there: PgConnectOptions = database.url().parse().unwrap();
     for (kind, said, options) in [
@@ -168,7 +168,7 @@ async fn what_waiting_does_not_mend_is_no_outage_and_says_what_the_database_said
 
 // A row is found again by its place, and each part of a partitioned table has places of its own.
 #[tokio::test]
-async fn a_claim_on_a_partitioned_table_takes_the_rows_that_it_hands_out_and_no_others() {
+async fn partitioned_table_claim_locks_only_returned_rows() {
     let Some(database) = Database::create().await else { return };
     let outbox = Outbox::new(database.pool.clone());
     let (ours, parts) = (" WITH (fillfactor = 50)", " PARTITION BY HASH (id)");

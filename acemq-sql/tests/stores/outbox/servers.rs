@@ -47,7 +47,7 @@ async fn is_empty(outbox: &PostgresOutbox) -> bool {
 // promise: OB-22
 // promise: OB-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_restarts_in_the_middle_of_a_batch_makes_nothing_go_out_twice() {
+async fn database_restart_mid_batch_causes_no_duplicate() {
     let Some(mut server) = OwnPostgres::start().await else { return };
     let pool = pool(&server.url()).await;
     let broker = MemoryBroker::new();
@@ -101,7 +101,7 @@ async fn collect(mq: &Client, queue: &str, firsts: &Firsts, seen: &Arc<Mutex<Has
 // promise: BX-1
 // promise: BX-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_dies_in_the_middle_of_a_batch_costs_no_attempt_and_no_order() {
+async fn broker_kill_mid_batch_keeps_attempts_and_order() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let Some(mut broker) = OwnBroker::start().await else { return };
     let pool = pool(database.url()).await;
@@ -149,7 +149,7 @@ async fn a_broker_that_dies_in_the_middle_of_a_batch_costs_no_attempt_and_no_ord
 
 // promise: BX-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn listening_comes_back_after_the_database_was_away() {
+async fn listener_reconnects_after_database_outage() {
     let Some(mut server) = OwnPostgres::start().await else { return };
     let pool = pool(&server.url()).await;
     let broker = MemoryBroker::new();

@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(20);
 
 // promise: BX-5
 #[tokio::test]
-async fn a_relay_of_another_process_leads_until_that_process_ends() {
+async fn other_process_holds_leader_lock_until_exit() {
     let database = Database::create().await.unwrap();
     let outbox = database.outbox().await;
     outbox.lead(NOW).await.unwrap().unwrap().release().await;
@@ -36,7 +36,7 @@ async fn a_relay_of_another_process_leads_until_that_process_ends() {
 }
 
 #[tokio::test]
-async fn a_lock_file_that_cannot_be_made_is_named() {
+async fn lock_file_error_names_file() {
     let database = Database::create().await.unwrap();
     let outbox = database.outbox().await;
     std::fs::create_dir(database.file("test.sqlite-acemq_outbox.relay")).unwrap();
@@ -46,7 +46,7 @@ async fn a_lock_file_that_cannot_be_made_is_named() {
 }
 
 #[tokio::test]
-async fn a_database_in_memory_has_one_active_relay_as_well() {
+async fn in_memory_database_has_one_leader() {
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await;
     let outbox = Outbox::new(pool.unwrap());
     outbox.create_table_if_absent().await.unwrap();

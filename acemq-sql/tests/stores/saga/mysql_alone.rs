@@ -4,7 +4,7 @@ use super::{database::Database, database::Sagas, suite::three_steps};
 
 // promise: SG-5
 #[tokio::test]
-async fn an_instance_of_three_local_steps_costs_at_most_six_statements() {
+async fn three_local_steps_cost_at_most_six_statements() {
     let Some(database) = Database::create().await else { return };
     database.sagas().await;
     let pool = database.pool_of_one().await;

@@ -8,7 +8,7 @@ use super::database::{Database, Sagas};
 
 // promise: SG-9
 #[tokio::test]
-async fn only_the_databases_clock_counts_however_far_it_is_from_the_hosts() {
+async fn only_database_clock_counts_despite_skew() {
     let Some(database) = Database::create().await else { return };
     database.sagas().await;
     for years in [-5, 5] {

@@ -5,7 +5,7 @@ use acemq::{ErrorKind, SchemaFormat, SchemaRegistry};
 use super::database::{Database, OUR_COLLATION, Schemas};
 
 #[tokio::test]
-async fn a_table_whose_collation_takes_different_subjects_for_the_same_keeps_them_apart() {
+async fn loose_collation_keeps_subjects_distinct() {
     let Some(database) = Database::create().await else { return };
     let registry = Schemas::new(database.pool.clone());
     for statement in registry.schema_statements() {
@@ -24,7 +24,7 @@ async fn a_table_whose_collation_takes_different_subjects_for_the_same_keeps_the
 }
 
 #[tokio::test]
-async fn a_definition_that_the_column_would_cut_is_refused() {
+async fn definition_over_column_size_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let registry = Schemas::new(database.pool.clone());
     for statement in registry.schema_statements() {

@@ -22,7 +22,7 @@ use super::{
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_swallows_a_failed_statement_is_not_taken_for_committed() {
+async fn swallowed_statement_error_is_not_committed() {
     let Some(shop) = Shop::open().await else { return };
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
@@ -41,7 +41,7 @@ async fn a_handler_that_swallows_a_failed_statement_is_not_taken_for_committed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conflict_inside_an_anyhow_error_reruns_the_handler() {
+async fn conflict_inside_anyhow_error_reruns_handler() {
     let Some(shop) = Shop::open().await else { return };
     let handler = async |runs: Arc<AtomicU32>, _: Message<String>, mut transaction: Transaction| {
         if runs.fetch_add(1, Ordering::SeqCst) == 0 {
@@ -60,7 +60,7 @@ async fn a_conflict_inside_an_anyhow_error_reruns_the_handler() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_commit_itself_meets_is_told_apart() {
+async fn commit_errors_are_classified() {
     let Some(shop) = Shop::open().await else { return };
     let runs = Arc::new(AtomicU32::new(0));
     // Runs at the commit: refuses, ends the session, or reports a conflict, once for each order.
@@ -105,7 +105,7 @@ async fn what_the_commit_itself_meets_is_told_apart() {
 
 // promise: BX-7, BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_killed_under_its_handlers_costs_no_attempt_and_doubles_nothing() {
+async fn database_kill_uses_no_attempt_and_doubles_nothing() {
     const ORDERS: u64 = 300;
     let Some(mut server) = OwnPostgres::start().await else { return };
     let pool = PgPoolOptions::new()
@@ -152,7 +152,7 @@ async fn a_database_killed_under_its_handlers_costs_no_attempt_and_doubles_nothi
 }
 
 #[tokio::test]
-async fn a_table_whose_times_have_no_zone_serves_a_session_in_any() {
+async fn timestamp_without_zone_works_in_any_session_zone() {
     let Some(database) = Database::create().await else { return };
     let store = Idempotency::new(database.pool.clone());
     for statement in store.schema_statements() {
@@ -184,7 +184,7 @@ async fn a_table_whose_times_have_no_zone_serves_a_session_in_any() {
 
 // promise: ID-25
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handler_timeout_behind_a_full_pooler_stops_running_statement() {
+async fn handler_timeout_cancels_statement_behind_pooler() {
     let Some(shop) = Shop::open().await else { return };
     let settings = [
         "pool_mode = transaction",

@@ -13,7 +13,7 @@ use super::{
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_cut_while_the_commit_is_answered_doubles_and_loses_nothing() {
+async fn lost_commit_response_applies_effect_once() {
     let Some(shop) = Shop::open().await else { return };
     let (proxy, pool) = shop.database.distant_pool().await;
     let mut proxy = proxy.unwrap();
@@ -59,7 +59,7 @@ async fn idle_transaction_ends_only_after_its_handler_timeout() {
 
 // promise: ID-26
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handler_timeout_limits_the_transaction_and_not_the_session() {
+async fn handler_timeout_limits_transaction_not_session() {
     let Some(shop) = Shop::open().await else { return };
     // The limit in seconds, the session's id, and whatever else could be left behind.
     let session = match <Db as sqlx::Database>::NAME {

@@ -36,7 +36,7 @@ async fn decode<T: Message + Default>(body: impl Into<Bytes>) -> Result<T> {
 }
 
 #[tokio::test]
-async fn the_familys_bytes_are_read_and_written() {
+async fn protobuf_matches_go_vector() {
     let go = BASE64_STANDARD.decode("CgNvLTEQmiEaBGFjbWU=").unwrap();
     let order =
         OrderPlaced { order_id: "o-1".to_owned(), total_cents: 4_250, tenant: "acme".to_owned() };
@@ -47,7 +47,7 @@ async fn the_familys_bytes_are_read_and_written() {
 }
 
 #[test]
-fn it_reads_every_type_of_the_familys_and_no_other() {
+fn protobuf_accepts_only_known_content_types() {
     let accepts = |content_type| Decode::<OrderId>::accepts(&Protobuf, content_type);
     for content_type in [
         "application/x-protobuf",
@@ -65,14 +65,14 @@ fn it_reads_every_type_of_the_familys_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_message_of_defaults_is_an_empty_body_and_comes_back() {
+async fn default_message_round_trips_as_empty_body() {
     let body = Protobuf.encode(&OrderPlaced::default()).await.unwrap();
     assert!(body.is_empty());
     assert_eq!(decode::<OrderPlaced>(body).await.unwrap(), OrderPlaced::default());
 }
 
 #[tokio::test]
-async fn bytes_of_a_long_body_share_it() {
+async fn large_bytes_field_shares_body_buffer() {
     for length in [0, 100, SHARED_FROM, 1_000_000] {
         let message = Nested { bytes: vec![7; length].into(), ..Nested::default() };
         let body = Protobuf.encode(&message).await.unwrap();
@@ -94,7 +94,7 @@ async fn unknown_fields_are_dropped() {
 }
 
 #[tokio::test]
-async fn what_is_no_message_is_an_error_that_will_not_get_better() {
+async fn malformed_protobuf_is_permanent_decode_error() {
     let order = OrderPlaced { order_id: "o-1".to_owned(), ..OrderPlaced::default() };
     let body = Protobuf.encode(&order).await.unwrap();
     for broken in [body.slice(..body.len() - 1), Bytes::from_static(b"\xff"), Bytes::from("{}")] {
@@ -105,7 +105,7 @@ async fn what_is_no_message_is_an_error_that_will_not_get_better() {
 }
 
 #[tokio::test]
-async fn nesting_without_end_is_refused_before_the_stack_is_used_up() {
+async fn deep_protobuf_nesting_is_rejected() {
     let mut body = Vec::new();
     for _ in 0..10_000 {
         let mut outer = Vec::new();
@@ -124,7 +124,7 @@ async fn nesting_without_end_is_refused_before_the_stack_is_used_up() {
 }
 
 #[tokio::test]
-async fn a_length_that_is_not_there_is_refused_and_never_allocated() {
+async fn length_beyond_body_is_rejected() {
     for tag in [1, 2, 3] {
         for length in [5, u64::from(u32::MAX), u64::MAX >> 1, u64::MAX] {
             let mut body = Vec::new();
@@ -137,7 +137,7 @@ async fn a_length_that_is_not_there_is_refused_and_never_allocated() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_message_or_an_error(body: Vec<u8>) {
+    fn arbitrary_protobuf_body_does_not_panic(body: Vec<u8>) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let _ = runtime.block_on(decode::<Nested>(body.clone()));
         let _ = runtime.block_on(decode::<OrderPlaced>(body));

@@ -17,7 +17,7 @@ fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn every_text_format_follows_byte_order_marks_and_charsets() {
+fn text_formats_honour_bom_and_charset() {
     for (essence, text) in [
         ("application/json", r#"{"name":"Söder"}"#),
         #[cfg(feature = "yaml")]
@@ -52,7 +52,7 @@ fn every_text_format_follows_byte_order_marks_and_charsets() {
 }
 
 #[test]
-fn plain_text_is_converted_or_refused_but_never_garbled() {
+fn text_charset_is_converted_or_rejected() {
     for (charset, body, expected) in [
         ("utf-8", &b"\xef\xbb\xbfhi"[..], Ok("hi")),
         ("iso-8859-1", b"\x80\xe9", Ok("\u{80}é")),
@@ -78,7 +78,7 @@ fn plain_text_is_converted_or_refused_but_never_garbled() {
 }
 
 #[test]
-fn lenient_json_reads_loose_labels_and_the_default_codec_advises_it() {
+fn lenient_json_accepts_loose_content_types() {
     #[derive(Debug, PartialEq, serde::Deserialize)]
     struct Order {
         id: u8,

@@ -14,7 +14,7 @@ fn read<T: DeserializeOwned + Send>(body: &[u8], content_type: Option<&str>) -> 
 }
 
 #[test]
-fn every_known_content_type_is_read_in_any_letter_case_and_with_parameters() {
+fn content_type_match_ignores_case_and_parameters() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Order {
         id: u64,
@@ -56,7 +56,7 @@ fn every_known_content_type_is_read_in_any_letter_case_and_with_parameters() {
 }
 
 #[test]
-fn plain_text_and_bytes_become_what_they_can_be() {
+fn any_format_converts_text_and_bytes_to_target() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Id(String);
     #[derive(Debug, PartialEq, Deserialize)]
@@ -90,7 +90,7 @@ fn plain_text_and_bytes_become_what_they_can_be() {
 }
 
 #[test]
-fn an_unknown_content_type_is_not_read() {
+fn any_format_rejects_unknown_content_type() {
     for content_type in ["application/pdf", "text/html", "json", "application/xmlx", "yaml"] {
         assert!(!Decode::<String>::accepts(&AnyFormat, Some(content_type)));
         let error = read::<String>(b"", Some(content_type)).unwrap_err();
@@ -102,7 +102,7 @@ fn an_unknown_content_type_is_not_read() {
 }
 
 #[test]
-fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
+fn content_type_error_names_current_and_needed_codec() {
     fn refusal<T: Send>(codec: &impl Decode<T>, content_type: Option<&str>) -> String {
         no_codec_reads(content_type, &codec.codec_name()).to_string()
     }
@@ -129,7 +129,7 @@ fn a_refusal_names_the_codecs_that_are_there_and_one_that_reads_it() {
 }
 
 #[test]
-fn the_codec_that_is_advised_reads_it() {
+fn suggested_codec_accepts_content_type() {
     fn advised<T: Send>(codec: &impl Decode<T>, name: &str, content_types: &[&str]) {
         for content_type in content_types {
             assert!(codec.accepts(Some(content_type)), "{content_type}");
@@ -172,7 +172,7 @@ fn the_codec_that_is_advised_reads_it() {
 }
 
 #[test]
-fn a_format_is_chosen_by_its_name() {
+fn format_parses_from_name() {
     for (name, content_type) in [
         ("bytes", "application/octet-stream"),
         ("json", "application/json"),
@@ -196,7 +196,7 @@ fn a_format_is_chosen_by_its_name() {
 }
 
 #[test]
-fn text_and_bytes_by_name_write_what_is_text_or_bytes() {
+fn text_and_bytes_formats_encode_scalars_and_bytes() {
     #[derive(Serialize)]
     struct Id(&'static str);
     fn write<T: Serialize + Sync>(format: Format, payload: T) -> Result<Bytes> {
@@ -237,7 +237,7 @@ impl Decode<String> for Named {
 }
 
 #[test]
-fn the_first_of_several_codecs_that_can_read_a_body_has_it() {
+fn codec_tuple_decodes_with_first_match() {
     let ask = |codecs: (Named, Json, Named, Named)| {
         let accepts = |content_type| Decode::<String>::accepts(&codecs, content_type);
         assert!(
@@ -258,7 +258,7 @@ fn the_first_of_several_codecs_that_can_read_a_body_has_it() {
 }
 
 #[test]
-fn several_codecs_write_with_the_first() {
+fn codec_tuple_encodes_with_first() {
     let codec = (Text, Json);
     assert_eq!(Encode::<str>::content_type(&codec), "text/plain");
     assert_eq!(codec.encode("a").now_or_never().unwrap().unwrap(), "a");

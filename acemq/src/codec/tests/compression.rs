@@ -51,7 +51,7 @@ async fn forms(body: &[u8]) -> [Bytes; 3] {
 }
 
 #[tokio::test]
-async fn a_cut_or_extended_stream_is_never_delivered_in_part() {
+async fn damaged_deflate_is_never_partly_decoded() {
     let codec = Decompress::new(RawBytes::default());
     for body in forms(BODY).await {
         assert_eq!(read(&codec, "deflate", &body).await.unwrap(), BODY);
@@ -66,7 +66,7 @@ async fn a_cut_or_extended_stream_is_never_delivered_in_part() {
 }
 
 #[tokio::test]
-async fn the_limit_is_exact() {
+async fn decompression_limit_is_exact() {
     for body in forms(BODY).await {
         let limited = |limit| Decompress::new(Json).limit(limit);
         read::<String>(&limited(BODY.len()), "deflate", &body).await.unwrap();
@@ -84,7 +84,7 @@ async fn decompression_stops_at_the_limit() {
 }
 
 #[tokio::test]
-async fn a_label_that_does_not_apply_is_ignored_unless_decoding_fails() {
+async fn bad_content_encoding_matters_only_if_decode_fails() {
     for (label, why) in [
         ("gzip", "does not match the body"),
         ("deflate", "does not match the body"),
@@ -102,7 +102,7 @@ async fn a_label_that_does_not_apply_is_ignored_unless_decoding_fails() {
 }
 
 #[tokio::test]
-async fn spring_lists_the_charset_after_the_compression() {
+async fn spring_content_encoding_with_charset_decodes() {
     let latin1 = compress(Compression::Gzip, b"S\xf6der").await;
     for label in ["gzip, ISO-8859-1", "GZIP:ISO-8859-1"] {
         assert_eq!(read(&Text, label, &latin1).await.unwrap(), "Söder");
@@ -110,7 +110,7 @@ async fn spring_lists_the_charset_after_the_compression() {
 }
 
 #[tokio::test]
-async fn raw_and_custom_codecs_get_the_body_as_it_arrived() {
+async fn raw_and_custom_codecs_skip_decompression() {
     struct Length;
     impl Decode<usize> for Length {
         fn accepts(&self, _: Option<&str>) -> bool {
@@ -142,7 +142,7 @@ async fn wrapping_codecs_decompress_too() {
 }
 
 #[test]
-fn ordinary_labels_and_headers_take_the_plain_path() {
+fn ordinary_content_encodings_skip_decompression() {
     let mut properties = Properties::default();
     properties.headers.insert("compression".to_owned(), "lossless".into());
     for label in [None, Some(""), Some("UTF-8"), Some("binary")] {
@@ -153,7 +153,7 @@ fn ordinary_labels_and_headers_take_the_plain_path() {
 
 proptest! {
     #[test]
-    fn any_body_under_any_label_is_read_or_refused(
+    fn arbitrary_encoded_body_decodes_or_errors(
         start in prop::sample::select(vec![&b""[..], b"\x1f\x8b\x08", b"\x78\x9c", b"\xff\xfe"]),
         rest in any::<Vec<u8>>(),
         label in "(gzip|deflate|utf-16|gbk|.{0,4})([,:].{0,4})?",

@@ -63,7 +63,7 @@ fn check(format: &str, codec: &(impl Encode<OrderPlaced> + Decode<Value>)) {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn yaml_is_read_and_written_as_the_family_does() {
+fn yaml_matches_interop_samples() {
     check("yaml", &crate::Yaml);
     let ours = crate::Yaml.encode(&order()).now_or_never().unwrap().unwrap();
     let theirs = &samples("yaml")[0];
@@ -72,7 +72,7 @@ fn yaml_is_read_and_written_as_the_family_does() {
 
 #[cfg(feature = "toml")]
 #[test]
-fn toml_is_read_and_written_as_the_family_does() {
+fn toml_matches_interop_samples() {
     check("toml", &crate::Toml);
     let ours = crate::Toml.encode(&order()).now_or_never().unwrap().unwrap();
     let theirs = &samples("toml")[1];
@@ -81,7 +81,7 @@ fn toml_is_read_and_written_as_the_family_does() {
 
 #[cfg(feature = "xml")]
 #[test]
-fn xml_is_read_and_written_as_the_family_does() {
+fn xml_matches_interop_samples() {
     check("xml", &crate::Xml::new());
     let ours = crate::Xml::new().encode(&order()).now_or_never().unwrap().unwrap();
     assert_eq!(samples("xml")[0].2, &ours[..]);

@@ -30,7 +30,7 @@ const FRAMES: [(&[u8], &str); 3] = [
 ];
 
 #[test]
-fn a_frame_that_nobody_has_taken_off_is_named() {
+fn decode_error_hints_at_unwrapped_frame() {
     for (body, hint) in FRAMES {
         for format in formats() {
             let name = match format {
@@ -63,7 +63,7 @@ fn a_frame_that_nobody_has_taken_off_is_named() {
 
 #[cfg(feature = "avro")]
 #[test]
-fn data_that_begins_like_a_frame_by_chance_is_read() {
+fn avro_body_with_frame_prefix_decodes() {
     let avro = crate::Avro::fixed(
         r#"{"type": "record", "name": "R", "fields": [
         {"name": "a", "type": "long"}, {"name": "b", "type": "boolean"}]}"#,
@@ -73,7 +73,7 @@ fn data_that_begins_like_a_frame_by_chance_is_read() {
 }
 
 #[test]
-fn what_only_resembles_a_frame_is_no_such_body() {
+fn partial_frame_prefix_gives_no_hint() {
     let bodies: [&[u8]; 5] =
         [b"\xac", b"\xac\x01", b"\xac\x01\x02{}", b"\xae\x01\x00", b"\xae\x01\x05kkkkk"];
     for body in bodies {
@@ -84,7 +84,7 @@ fn what_only_resembles_a_frame_is_no_such_body() {
 
 #[cfg(feature = "encryption")]
 #[test]
-fn a_frame_around_or_inside_of_an_encrypted_body_is_named() {
+fn frame_hint_is_given_around_and_inside_encryption() {
     let keys = crate::Keyring::new("k", [7; 32]).unwrap();
     let codec = crate::Encrypted::new(Json, keys.clone());
     let error = read::<u64>(&codec, FRAMES[0].0).unwrap_err().to_string();
@@ -101,7 +101,7 @@ fn a_frame_around_or_inside_of_an_encrypted_body_is_named() {
 }
 
 #[test]
-fn text_that_is_none_says_where_and_its_error_does_not_hold_it() {
+fn invalid_utf8_error_gives_offset_not_payload() {
     let body = b"secret\xff";
     let errors = [
         read::<String>(&Text, body).unwrap_err(),
@@ -120,7 +120,7 @@ fn text_that_is_none_says_where_and_its_error_does_not_hold_it() {
 }
 
 #[test]
-fn what_went_wrong_is_said_once() {
+fn codec_errors_do_not_repeat_cause_as_source() {
     struct Unwilling;
     impl Serialize for Unwilling {
         fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
@@ -148,7 +148,7 @@ fn what_went_wrong_is_said_once() {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn a_limit_of_yaml_is_said_in_words_of_ours() {
+fn yaml_limit_errors_use_acemq_wording() {
     let read = |body: String| {
         let body = Bytes::from(body);
         let read = Decode::<serde_json::Value>::decode(&crate::Yaml, body, None).now_or_never();

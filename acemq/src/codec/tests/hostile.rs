@@ -65,7 +65,7 @@ enum Untagged {
 }
 
 #[test]
-fn nesting_without_end_is_refused_in_json() {
+fn deep_json_nesting_is_rejected() {
     bearable("json", &format!("{}{{}}{}", "{\"a\":".repeat(126), "}".repeat(126)));
     refused::<serde_json::Value>("json", "[".repeat(100_000));
     refused::<Recursive>("json", "{\"a\":".repeat(100_000));
@@ -73,7 +73,7 @@ fn nesting_without_end_is_refused_in_json() {
 
 #[cfg(feature = "toml")]
 #[test]
-fn nesting_without_end_is_refused_in_toml() {
+fn deep_toml_nesting_is_rejected() {
     bearable("toml", &format!("a = {}{{}}{}", "{a = ".repeat(78), "}".repeat(78)));
     for body in [
         format!("a={}", "[".repeat(100_000)),
@@ -89,7 +89,7 @@ fn nesting_without_end_is_refused_in_toml() {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn nesting_without_end_is_refused_in_yaml() {
+fn deep_yaml_nesting_is_rejected() {
     bearable("yaml", &format!("{}{{}}{}", "{a: ".repeat(47), "}".repeat(47)));
     let block: String = (0..5_000).map(|level| format!("{}a:\n", " ".repeat(level))).collect();
     for body in [
@@ -106,7 +106,7 @@ fn nesting_without_end_is_refused_in_yaml() {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn aliases_that_multiply_are_refused_in_yaml() {
+fn yaml_alias_bomb_is_rejected() {
     let mut bomb = "a: &a [x, x, x, x, x, x, x, x, x]\n".to_owned();
     for (name, last) in ('b'..='i').zip('a'..) {
         bomb += &format!("{name}: &{name} [{}]\n", vec![format!("*{last}"); 9].join(", "));
@@ -118,7 +118,7 @@ fn aliases_that_multiply_are_refused_in_yaml() {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn yaml_is_one_document_without_types_of_a_language() {
+fn yaml_rejects_tags_duplicates_and_multi_document() {
     type Map = BTreeMap<String, serde_json::Value>;
     refused::<Map>("yaml", "a: 1\n---\na: 2\n");
     refused::<Map>("yaml", "a: !!python/object/apply:os.system [\"true\"]");
@@ -132,7 +132,7 @@ fn yaml_is_one_document_without_types_of_a_language() {
 }
 
 #[test]
-fn an_error_does_not_show_the_payload() {
+fn decode_error_does_not_leak_payload() {
     #[derive(Debug, Deserialize)]
     #[expect(dead_code, reason = "never read")]
     struct Login {
@@ -179,14 +179,14 @@ mod xml {
     use super::*;
 
     #[test]
-    fn a_byte_order_mark_before_it_is_no_part_of_it() {
+    fn xml_byte_order_mark_is_skipped() {
         let body = "\u{feff}<?xml version='1.0'?><l><a>7</a></l>";
         let read: BTreeMap<String, u8> = read("xml", body.into()).unwrap();
         assert_eq!(read, BTreeMap::from([("a".to_owned(), 7)]));
     }
 
     #[test]
-    fn nesting_without_end_is_refused() {
+    fn deep_xml_nesting_is_rejected() {
         bearable("xml", &format!("{}<a b=''/>{}", "<a>".repeat(127), "</a>".repeat(127)));
         for body in
             ["<a>".repeat(100_000), format!("{}{}", "<a>".repeat(100_000), "</a>".repeat(100_000))]
@@ -197,7 +197,7 @@ mod xml {
     }
 
     #[test]
-    fn a_document_type_definition_is_refused() {
+    fn xml_doctype_is_rejected() {
         for body in [
             "<!DOCTYPE a><a/>",
             "<!DOCTYPE a SYSTEM \"file:///etc/passwd\"><a/>",
@@ -212,7 +212,7 @@ mod xml {
     }
 
     #[test]
-    fn many_attributes_and_elements_take_no_more_than_their_time() {
+    fn xml_with_50k_attributes_and_elements_decodes() {
         let count = 50_000;
         let attributes: String = (0..count).map(|n| format!(" a{n}='1'")).collect();
         let elements: String = (0..count).map(|n| format!("<a{n}/><b>x</b>")).collect();
@@ -222,7 +222,7 @@ mod xml {
     }
 
     #[test]
-    fn what_is_not_well_formed_is_refused() {
+    fn malformed_xml_is_rejected() {
         for body in [
             "",
             "   ",
@@ -266,7 +266,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn whatever_comes_is_read_or_refused(body in nearly()) {
+    fn arbitrary_body_decodes_or_errors_in_every_format(body in nearly()) {
         for name in ["bytes", "json", "text", "toml", "xml", "yaml"] {
             let Ok(format) = name.parse::<Format>() else { continue };
             let now = || bytes::Bytes::from(body.clone());
@@ -285,7 +285,7 @@ proptest! {
 
 #[cfg(feature = "yaml")]
 #[test]
-fn one_anchor_may_have_as_many_aliases_as_a_list_has_items() {
+fn yaml_anchor_allows_many_aliases() {
     let body = format!("- &a {{x: 1}}\n{}", "- *a\n".repeat(500));
     let read: Vec<BTreeMap<String, u8>> = read("yaml", body.into()).unwrap();
     assert_eq!(read.len(), 501);

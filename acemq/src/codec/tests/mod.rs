@@ -25,14 +25,14 @@ use super::{AnyFormat, Decode, Encode, Format, Json, RawBytes, Text, no_codec_re
 use crate::error::ErrorKind;
 
 #[test]
-fn each_codec_says_what_it_writes() {
+fn codecs_report_their_content_type() {
     assert_eq!(Encode::<str>::content_type(&Json), "application/json");
     assert_eq!(Encode::<str>::content_type(&Text), "text/plain");
     assert_eq!(Encode::<[u8]>::content_type(&RawBytes::default()), "application/octet-stream");
 }
 
 #[tokio::test]
-async fn a_codec_writes_behind_what_is_there() {
+async fn encode_onto_appends_to_buffer() {
     async fn check(codec: impl Encode<str>) {
         let body = codec.encode("o-1").await.unwrap();
         let behind = codec.encode_onto(b"before".to_vec(), "o-1").await.unwrap();
@@ -46,7 +46,7 @@ async fn a_codec_writes_behind_what_is_there() {
 }
 
 #[test]
-fn json_reads_its_own_types_and_what_has_none() {
+fn json_accepts_json_or_missing_content_type() {
     let accepts = |content_type| Decode::<String>::accepts(&Json, content_type);
     assert!(accepts(None));
     for content_type in [
@@ -82,7 +82,7 @@ fn text_and_bytes_read_only_their_own_type_by_default() {
 }
 
 #[tokio::test]
-async fn payloads_come_back_as_they_went() {
+async fn json_text_and_bytes_round_trip() {
     let text = "Ana Söderström";
     let json = Json.encode(text).await.unwrap();
     assert_eq!(Decode::<String>::decode(&Json, json, None).await.unwrap(), text);
@@ -95,7 +95,7 @@ async fn payloads_come_back_as_they_went() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_an_error_that_will_not_get_better() {
+async fn malformed_body_is_permanent_decode_error() {
     let broken = Bytes::from_static(b"\xff{");
     for result in [
         Decode::<String>::decode(&Json, broken.clone(), None).await,

@@ -60,7 +60,7 @@ fn all_but(names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn integers_beyond_what_a_float_holds_come_back_exactly() {
+fn large_integers_round_trip_exactly() {
     assert_eq!(say((1_i64 << 53) + 1), all());
     assert_eq!(say(i64::MIN), all());
     assert_eq!(say(i64::MAX), all());
@@ -71,7 +71,7 @@ fn integers_beyond_what_a_float_holds_come_back_exactly() {
 }
 
 #[test]
-fn floats_come_back_to_the_last_bit() {
+fn floats_round_trip_exactly() {
     for number in [0.1, 1e300, 5e-324, f64::MAX, 6.328361729053246e-97, -0.0] {
         assert_eq!(say(number), all());
     }
@@ -80,7 +80,7 @@ fn floats_come_back_to_the_last_bit() {
 }
 
 #[test]
-fn numbers_that_are_none_are_said_where_a_format_has_words_for_them() {
+fn nan_and_infinity_round_trip_except_in_json() {
     assert_eq!(say(f64::INFINITY), all_but(&["json"]));
     assert_eq!(say(vec![f32::NEG_INFINITY]), all_but(&["json"]));
     for format in formats().into_iter().filter(|format| *format != Format::Json) {
@@ -95,7 +95,7 @@ fn numbers_that_are_none_are_said_where_a_format_has_words_for_them() {
 }
 
 #[test]
-fn text_that_looks_like_something_else_stays_text() {
+fn ambiguous_strings_stay_strings() {
     for text in [
         "",
         " ",
@@ -146,7 +146,7 @@ fn text_that_looks_like_something_else_stays_text() {
 }
 
 #[test]
-fn control_characters_are_refused_only_where_they_have_no_form() {
+fn control_characters_are_rejected_only_in_xml() {
     for text in ["\0", "\u{1b}[1m", "\u{7}", "\u{fffe}"] {
         assert_eq!(say(text.to_owned()), all_but(&["xml"]), "{text:?}");
     }
@@ -154,7 +154,7 @@ fn control_characters_are_refused_only_where_they_have_no_form() {
 }
 
 #[test]
-fn what_is_not_there_and_what_is_empty_are_two_things() {
+fn none_and_empty_values_stay_distinct() {
     assert_eq!(say(None::<String>), all());
     assert_eq!(say(None::<i64>), all());
     assert_eq!(say(Some(String::new())), all());
@@ -170,7 +170,7 @@ fn what_is_not_there_and_what_is_empty_are_two_things() {
 }
 
 #[test]
-fn keys_that_are_not_text_are_said_where_they_can_be_read() {
+fn non_string_map_keys_round_trip_where_supported() {
     assert_eq!(say(BTreeMap::from([(1, 2), (-3, 4)])), all_but(&["xml"]));
     assert_eq!(say(BTreeMap::from([(true, 1)])), all());
     assert_eq!(say(BTreeMap::from([('x', 1)])), all());
@@ -214,7 +214,7 @@ enum Untagged {
 }
 
 #[test]
-fn enums_come_back_as_the_variant_that_they_were() {
+fn enum_variants_round_trip() {
     for colour in [
         Colour::Red,
         Colour::Named("red".to_owned()),
@@ -255,7 +255,7 @@ struct Address {
 }
 
 #[test]
-fn flattened_fields_come_back() {
+fn flattened_fields_round_trip() {
     let more = BTreeMap::from([("note".to_owned(), "010".to_owned())]);
     let address = |zip| Address { city: "İzmir".to_owned(), zip };
     for zip in [None, Some("35000".to_owned()), Some(String::new())] {
@@ -279,7 +279,7 @@ struct Number {
 
 #[cfg(feature = "xml")]
 #[test]
-fn a_flattened_number_in_xml_is_an_error_for_who_reads_it() {
+fn flattened_number_in_xml_fails_to_decode() {
     let flat = FlatNumber { number: Number { number: 7 } };
     let written = write(Format::Xml, flat).unwrap();
     assert_eq!(written, "<Payload><value><number>7</number></value></Payload>");
@@ -330,7 +330,7 @@ impl<'de> Deserialize<'de> for ByteString {
 }
 
 #[test]
-fn bytes_come_back() {
+fn byte_sequences_round_trip() {
     for bytes in [&b""[..], b"\0\xff", b"text"] {
         assert_eq!(say(bytes.to_vec()), all());
         assert_eq!(say(ByteString(bytes.to_vec())), all_but(&["xml"]));
@@ -338,7 +338,7 @@ fn bytes_come_back() {
 }
 
 #[test]
-fn times_come_back() {
+fn system_time_and_duration_round_trip() {
     use std::time::{Duration, SystemTime};
 
     assert_eq!(say(SystemTime::UNIX_EPOCH + Duration::new(1_796_000_000, 999_999_999)), all());
@@ -346,7 +346,7 @@ fn times_come_back() {
 }
 
 #[test]
-fn a_long_list_comes_back() {
+fn long_list_round_trips() {
     assert_eq!(say((0..260_000).collect::<Vec<u32>>()), all());
 }
 
@@ -359,7 +359,7 @@ struct Linked {
 }
 
 #[test]
-fn as_much_nesting_is_written_as_can_be_read() {
+fn encode_depth_limit_matches_decode_limit() {
     let lists = |levels| (1..levels).fold(Nested(vec![]), |inner, _| Nested(vec![inner]));
     let structs = |levels| {
         (1..levels).fold(Linked { next: None }, |inner, _| Linked { next: Some(Box::new(inner)) })
@@ -378,7 +378,7 @@ fn as_much_nesting_is_written_as_can_be_read() {
 }
 
 #[test]
-fn an_option_in_an_option_is_refused_where_it_would_be_read_as_none() {
+fn nested_option_is_rejected_when_ambiguous() {
     assert!(say(vec![Some(None::<i64>)]).is_empty());
     assert_eq!(say(Some(Some(1_i64))), say(1_i64));
 }

@@ -277,12 +277,12 @@ macro_rules! each_format {
                 #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
                 #[test]
-                fn reads_whatever_values_it_writes(value in value()) {
+                fn arbitrary_values_round_trip(value in value()) {
                     check(&$codec, &value)?;
                 }
 
                 #[test]
-                fn reads_whatever_records_it_writes(record in record(value().boxed())) {
+                fn arbitrary_records_round_trip(record in record(value().boxed())) {
                     check(&$codec, &record)?;
                 }
             }

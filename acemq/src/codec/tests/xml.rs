@@ -36,7 +36,7 @@ struct Line {
 }
 
 #[test]
-fn the_root_has_the_name_of_the_type_or_the_one_that_is_asked_for() {
+fn root_element_uses_type_name_or_override() {
     let order = Order::default();
     let inside = "<id>0</id><note/><paid>false</paid>";
     assert_eq!(write(&Xml::new(), &order).unwrap(), format!("<Order>{inside}</Order>"));
@@ -52,7 +52,7 @@ fn the_root_has_the_name_of_the_type_or_the_one_that_is_asked_for() {
 }
 
 #[test]
-fn the_root_is_a_struct_or_a_map() {
+fn root_must_be_struct_or_map() {
     for error in [
         write(&Xml::new(), "text").unwrap_err(),
         write(&Xml::new(), &7).unwrap_err(),
@@ -67,7 +67,7 @@ fn the_root_is_a_struct_or_a_map() {
 }
 
 #[test]
-fn attributes_are_fields_and_prefixes_do_not_count() {
+fn attributes_decode_as_fields_ignoring_prefixes() {
     let body = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<!-- an order -->\n\
         <o:order xmlns:o=\"urn:orders\" xmlns=\"urn:x\" id=\"7\" o:paid='true'>\n  \
         <o:lines sku=\"a &amp; b\"><o:count>2</o:count></o:lines>\n  <note><![CDATA[<b>]]> &#x41;</note>\n  \
@@ -85,7 +85,7 @@ fn attributes_are_fields_and_prefixes_do_not_count() {
 }
 
 #[test]
-fn who_asks_for_no_type_gets_text_lists_and_maps() {
+fn untyped_xml_decodes_to_text_lists_and_maps() {
     let body = "<order id='7'><line>1</line><note>n</note><line>2</line><empty></empty><none/>\
         <total currency='EUR'>42.50</total></order>";
     let value: Value = read(body).unwrap();
@@ -105,7 +105,7 @@ fn who_asks_for_no_type_gets_text_lists_and_maps() {
 }
 
 #[test]
-fn a_list_that_is_not_there_is_empty_and_another_field_is_missed() {
+fn absent_list_is_empty_and_absent_field_is_error() {
     let order: Order = read("<o><id>1</id><paid>1</paid></o>").unwrap();
     assert_eq!(order, Order { id: 1, paid: true, ..Order::default() });
     let error = read::<Order>("<o><id>1</id></o>").unwrap_err();
@@ -131,7 +131,7 @@ fn a_list_that_is_not_there_is_empty_and_another_field_is_missed() {
 }
 
 #[test]
-fn white_space_is_kept_in_a_value_and_dropped_between_elements() {
+fn whitespace_is_kept_only_inside_values() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Texts {
         blank: String,
@@ -153,7 +153,7 @@ fn white_space_is_kept_in_a_value_and_dropped_between_elements() {
 }
 
 #[test]
-fn one_value_is_not_made_of_several() {
+fn scalar_rejects_duplicate_or_child_elements() {
     let error = read::<Order>("<o><id>1</id><id>2</id><paid>1</paid></o>").unwrap_err();
     assert_eq!(error.to_string(), "cannot read the body as XML: duplicate element `id`");
     let error = read::<Order>("<o><id><x>1</x></id><paid>1</paid></o>").unwrap_err();

@@ -39,7 +39,7 @@ fn reads<T: DeserializeOwned + PartialEq + Debug>(xml: &str, expected: T) {
 }
 
 #[test]
-fn nil_is_none() {
+fn xsi_nil_decodes_as_none() {
     for nil in ["<f xsi:nil='true' />", &format!("<f p2:nil='1' xmlns:p2='{XSI}'></f>")] {
         reads(nil, None::<i32>);
         reads(nil, None::<String>);
@@ -86,7 +86,7 @@ fn wrapped_lists_are_unwrapped() {
 }
 
 #[test]
-fn a_single_item_is_not_a_wrapper() {
+fn single_item_list_is_not_unwrapped() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Tree {
         f: Vec<Self>,

@@ -15,7 +15,7 @@ async fn own(store: &impl IdempotencyStore, key: &str) -> Lease {
 
 // promise: ID-4
 #[tokio::test(start_paused = true)]
-async fn a_claim_is_owned_then_in_progress_then_confirmed() {
+async fn claim_goes_owned_in_progress_confirmed() {
     let store = MemoryIdempotencyStore::new();
     let lease = own(&store, "k").await;
     assert_eq!(store.try_claim("k").await.unwrap(), Claim::InProgress);
@@ -28,7 +28,7 @@ async fn a_claim_is_owned_then_in_progress_then_confirmed() {
 
 // promise: ID-8
 #[tokio::test(start_paused = true)]
-async fn a_claim_is_a_lease_of_five_minutes_and_never_longer_than_the_retention() {
+async fn lease_defaults_to_five_minutes_capped_by_retention() {
     let store = MemoryIdempotencyStore::new();
     own(&store, "k").await;
     advance(5 * MINUTE - Duration::from_millis(1)).await;
@@ -45,7 +45,7 @@ async fn a_claim_is_a_lease_of_five_minutes_and_never_longer_than_the_retention(
 
 // promise: ID-15
 #[tokio::test(start_paused = true)]
-async fn taking_over_an_expired_claim_is_logged_as_a_warning() {
+async fn expired_claim_takeover_logs_warning() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let warnings = || log.lines_with(&["WARN"]).len();
     let store = MemoryIdempotencyStore::new();
@@ -58,7 +58,7 @@ async fn taking_over_an_expired_claim_is_logged_as_a_warning() {
 
 // promise: ID-16, BX-3
 #[tokio::test(start_paused = true)]
-async fn a_lost_lease_releases_and_renews_nothing_and_still_confirms() {
+async fn lost_lease_can_confirm_but_not_release_or_renew() {
     let store = MemoryIdempotencyStore::new();
     let lost = own(&store, "k").await;
     advance(5 * MINUTE).await;
@@ -75,7 +75,7 @@ async fn a_lost_lease_releases_and_renews_nothing_and_still_confirms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_lets_the_key_be_claimed_again_and_a_renewal_extends_it() {
+async fn release_frees_key_and_renew_extends_lease() {
     let store = MemoryIdempotencyStore::new();
     let lease = own(&store, "k").await;
     advance(4 * MINUTE).await;
@@ -88,7 +88,7 @@ async fn a_release_lets_the_key_be_claimed_again_and_a_renewal_extends_it() {
 
 // promise: ID-17
 #[tokio::test(start_paused = true)]
-async fn a_confirmation_is_forgotten_after_its_retention() {
+async fn confirmation_expires_after_retention() {
     let store = MemoryIdempotencyStore::new();
     let lease = own(&store, "k").await;
     store.confirm(&lease).await.unwrap();
@@ -98,7 +98,7 @@ async fn a_confirmation_is_forgotten_after_its_retention() {
 
 // promise: ID-12, ID-13
 #[tokio::test(start_paused = true)]
-async fn a_purge_removes_what_has_expired_and_size_counts_it_until_then() {
+async fn size_counts_expired_keys_until_purge() {
     let store = MemoryIdempotencyStore::new();
     let done = own(&store, "done").await;
     store.confirm(&done).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_purge_removes_what_has_expired_and_size_counts_it_until_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_store_forgets_its_oldest_confirmations_and_counts_them() {
+async fn full_store_evicts_oldest_confirmations() {
     let store = MemoryIdempotencyStore::new().capacity(3);
     let held = own(&store, "held").await;
     for key in ["a", "b", "c", "d"] {
@@ -130,7 +130,7 @@ async fn a_full_store_forgets_its_oldest_confirmations_and_counts_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn expired_keys_make_room_before_live_ones_are_forgotten() {
+async fn expired_keys_are_dropped_before_eviction() {
     let store = MemoryIdempotencyStore::new().capacity(10);
     for n in 0..5 {
         own(&store, &n.to_string()).await;
@@ -143,7 +143,7 @@ async fn expired_keys_make_room_before_live_ones_are_forgotten() {
 
 // promise: BX-11
 #[tokio::test(start_paused = true)]
-async fn keys_that_differ_in_case_accents_or_spaces_are_different_keys() {
+async fn keys_are_case_accent_and_space_sensitive() {
     let store = MemoryIdempotencyStore::new();
     for key in ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"] {
         own(&store, key).await;
@@ -152,7 +152,7 @@ async fn keys_that_differ_in_case_accents_or_spaces_are_different_keys() {
 }
 
 #[tokio::test]
-async fn an_empty_key_and_one_over_the_column_are_refused() {
+async fn empty_or_oversized_key_is_rejected() {
     let store = MemoryIdempotencyStore::new();
     assert_eq!(store.try_claim("").await.unwrap_err().kind(), ErrorKind::Config);
     assert_eq!(store.try_claim(&"k".repeat(256)).await.unwrap_err().kind(), ErrorKind::TooLarge);
@@ -161,7 +161,7 @@ async fn an_empty_key_and_one_over_the_column_are_refused() {
 
 // promise: ID-11
 #[tokio::test(start_paused = true)]
-async fn of_many_who_race_for_new_keys_or_for_expired_claims_exactly_one_owns_each() {
+async fn concurrent_claims_have_one_owner_per_key() {
     const KEYS: usize = 20_000;
     let store = MemoryIdempotencyStore::new();
     let clock = tokio::runtime::Handle::current();
@@ -202,7 +202,7 @@ impl IdempotencyStore for Minimal {
 
 // promise: ID-7
 #[tokio::test(start_paused = true)]
-async fn a_store_with_claim_and_is_confirmed_gets_try_claim_for_free() {
+async fn default_try_claim_works_for_minimal_store() {
     let store = SharedIdempotencyStore::new(Minimal(MemoryIdempotencyStore::new()));
     let lease = own(&store, "k").await;
     assert_eq!(store.try_claim("k").await.unwrap(), Claim::InProgress);
@@ -213,7 +213,7 @@ async fn a_store_with_claim_and_is_confirmed_gets_try_claim_for_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_shared_wrapper_forwards_every_method() {
+async fn shared_store_forwards_every_method() {
     let inner = MemoryIdempotencyStore::new().lease(MINUTE);
     let store = SharedIdempotencyStore::new(inner.clone());
     assert_eq!(store.lease(), Some(MINUTE));
@@ -231,7 +231,7 @@ async fn the_shared_wrapper_forwards_every_method() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unlimited_lease_and_retention_keep_the_key() {
+async fn unlimited_lease_and_retention_keep_key() {
     let store = MemoryIdempotencyStore::new().lease(Duration::MAX).retention(Duration::MAX);
     let lease = own(&store, "k").await;
     assert!(store.renew(&lease).await.unwrap());

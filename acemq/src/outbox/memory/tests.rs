@@ -34,7 +34,7 @@ async fn fail(store: &impl OutboxStore, claim: &RecordClaim, retry_after: Durati
 
 // promise: OB-4, OB-12
 #[tokio::test(start_paused = true)]
-async fn records_are_claimed_oldest_first_and_by_one_relay_at_a_time() {
+async fn claims_are_oldest_first_and_exclusive() {
     let store = filled(&["c", "a", "b"]);
     let other = store.clone();
     assert_eq!(ids(&claim(&store, 2).await), ["c", "a"]);
@@ -46,7 +46,7 @@ async fn records_are_claimed_oldest_first_and_by_one_relay_at_a_time() {
 
 // promise: OB-18
 #[tokio::test(start_paused = true)]
-async fn adding_a_record_twice_is_one_record() {
+async fn duplicate_add_stores_one_record() {
     let store = filled(&["a"]);
     store.add(&record("a"));
     assert_eq!(store.pending_count().await.unwrap(), 1);
@@ -55,7 +55,7 @@ async fn adding_a_record_twice_is_one_record() {
 
 // promise: OB-7, OB-13, OB-15, OB-26
 #[tokio::test(start_paused = true)]
-async fn a_failing_record_waits_is_tried_again_and_is_left_at_the_maximum() {
+async fn failed_record_retries_until_max_attempts() {
     let store = MemoryOutboxStore::new().max_attempts(2);
     store.add(&record("bad"));
     store.add(&record("good"));
@@ -80,7 +80,7 @@ async fn a_failing_record_waits_is_tried_again_and_is_left_at_the_maximum() {
 
 // promise: BX-3
 #[tokio::test(start_paused = true)]
-async fn a_lost_claim_changes_nothing_but_what_was_published_is_recorded() {
+async fn lost_claim_can_only_mark_published() {
     let store = filled(&["a"]);
     let lost = claim(&store, 1).await;
     advance(LEASE).await;
@@ -100,7 +100,7 @@ async fn a_lost_claim_changes_nothing_but_what_was_published_is_recorded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_given_back_is_free_at_once_and_a_renewed_one_stays_held() {
+async fn give_back_frees_record_and_renew_holds_it() {
     let store = filled(&["a", "b"]);
     let claims = claim(&store, 2).await;
     store.give_back(&claims[..1]).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_record_given_back_is_free_at_once_and_a_renewed_one_stays_held() {
 
 // promise: OB-14
 #[tokio::test(start_paused = true)]
-async fn a_purge_removes_old_published_records_and_nothing_else() {
+async fn purge_removes_only_old_published_records() {
     let store = filled(&["old", "young", "waiting"]);
     let claims = claim(&store, 2).await;
     store.mark_published(&claims[..1]).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_purge_removes_old_published_records_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_relay_is_named_while_it_holds_a_claim() {
+async fn other_relays_lists_current_claim_holders() {
     let store = filled(&["a"]);
     let other = store.clone();
     claim(&other, 1).await;
@@ -136,7 +136,7 @@ async fn another_relay_is_named_while_it_holds_a_claim() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn adding_wakes_whoever_waits_for_the_signal() {
+async fn add_wakes_signal_waiter() {
     let store = MemoryOutboxStore::new();
     let signal = store.signal().unwrap();
     store.add(&record("a"));
@@ -159,7 +159,7 @@ impl OutboxStore for Minimal {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_with_three_methods_has_harmless_defaults_for_the_rest() {
+async fn minimal_outbox_store_gets_default_methods() {
     let store = SharedOutboxStore::new(Minimal(filled(&["a"])));
     let claims = claim(&store, 9).await;
     store.give_back(&claims).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_store_with_three_methods_has_harmless_defaults_for_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_shared_wrapper_forwards_every_method() {
+async fn shared_store_forwards_every_method() {
     let inner = filled(&["a", "b", "c"]).max_attempts(1);
     let store = SharedOutboxStore::new(inner.clone());
     let claims = claim(&store, 3).await;
@@ -194,7 +194,7 @@ async fn the_shared_wrapper_forwards_every_method() {
 /// A wrapper must forward every method instead of using the trait's default.
 // promise: OB-13
 #[tokio::test(start_paused = true)]
-async fn records_are_counted_retried_and_discarded_also_through_the_shared_store() {
+async fn shared_store_forwards_counts_retry_and_discard() {
     let inner = filled(&["a", "b", "c", "d"]).max_attempts(1);
     let store = SharedOutboxStore::new(inner.clone());
     let claims = claim(&store, 3).await;
@@ -224,7 +224,7 @@ async fn records_are_counted_retried_and_discarded_also_through_the_shared_store
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unlimited_lease_or_retry_delay_keeps_the_record_unavailable() {
+async fn unlimited_lease_or_delay_keeps_record_unclaimable() {
     let store = filled(&["claimed", "renewed", "failed"]);
     let batch = store.claim_batch(3, Duration::MAX).await.unwrap();
     store.renew(&[batch[1].claim().clone()], Duration::MAX).await.unwrap();

@@ -23,7 +23,7 @@ fn without_times(slip: &str) -> String {
 
 on_every_broker! {
     // promises: PL-9, PL-10
-    async fn a_step_sends_a_message_to_the_next_stop_on_its_slip_whoever_wrote_it(broker: Broker) {
+    async fn step_forwards_to_next_stop_of_foreign_slip(broker: Broker) {
         let bench = Bench::new(&broker, &["charge", "ship"]).await;
         let (arrived, seen) = arrivals();
         // The slip overrides the next declared step.
@@ -77,7 +77,7 @@ on_every_broker! {
     }
 
     // promise: PL-9
-    async fn what_is_sent_along_an_itinerary_carries_it_and_no_declared_route(broker: Broker) {
+    async fn send_along_carries_itinerary_without_route(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let (arrived, _) = arrivals();
         let line = bench.mq.pipeline(&*bench.name).last("a", arrived).start().await.unwrap();
@@ -94,7 +94,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn of_two_slips_the_itinerary_is_followed(broker: Broker) {
+    async fn itinerary_takes_precedence_over_route(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         for step in ["a", "b", "c"] {
             bench.declare_elsewhere(step).await;
@@ -115,7 +115,7 @@ on_every_broker! {
     }
 
     // promise: PL-12
-    async fn a_slip_that_cannot_be_read_is_dead_lettered_at_once(broker: Broker) {
+    async fn malformed_slip_is_dead_lettered_without_retry(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         bench.declare_elsewhere("a").await;
         let policy = RetryPolicy::fixed(5, SOON);
@@ -152,7 +152,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_slip_with_no_stop_left_is_the_end_of_the_route(broker: Broker) {
+    async fn empty_slip_completes_run(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         bench.declare_elsewhere("a").await;
         let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();
@@ -164,7 +164,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_stop_that_cannot_be_reached_is_a_failure_that_names_it(broker: Broker) {
+    async fn unroutable_stop_is_named_in_dead_letter(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         bench.declare_elsewhere("a").await;
         let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();

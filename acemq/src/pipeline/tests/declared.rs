@@ -7,7 +7,7 @@ use crate::{RetryPolicy, envelope::HeaderValue, on_every_broker};
 
 on_every_broker! {
     // promise: PL-8
-    async fn what_is_sent_in_carries_the_route_of_all_steps(broker: Broker) {
+    async fn pipeline_send_carries_full_route(broker: Broker) {
         let bench = Bench::new(&broker, &["validate", "reserve", "dispatch"]).await;
         let (arrived, _) = arrivals();
         let line = bench
@@ -37,7 +37,7 @@ on_every_broker! {
     }
 
     // promise: PL-8
-    async fn a_step_in_the_middle_of_a_route_that_java_declared_sends_it_on_as_java_would(broker: Broker) {
+    async fn joined_step_forwards_java_route_headers(broker: Broker) {
         let bench = Bench::new(&broker, &["enrich", "dispatch"]).await;
         bench.declare_elsewhere("enrich").await;
         bench.declare_elsewhere("dispatch").await;
@@ -68,7 +68,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn positions_are_read_in_every_width_and_as_text(broker: Broker) {
+    async fn route_position_parses_any_integer_or_text(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         bench.declare_elsewhere("a").await;
         bench.declare_elsewhere("b").await;
@@ -85,7 +85,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_without_a_slip_is_at_the_step_whose_queue_it_came_out_of(broker: Broker) {
+    async fn message_without_slip_starts_at_its_queue_step(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let (arrived, seen) = arrivals();
         let line = bench
@@ -105,7 +105,7 @@ on_every_broker! {
     }
 
     // promise: PL-12
-    async fn a_route_that_cannot_be_followed_is_dead_lettered_at_once(broker: Broker) {
+    async fn invalid_route_is_dead_lettered_without_retry(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         bench.declare_elsewhere("a").await;
         let policy = RetryPolicy::fixed(5, SOON);
@@ -135,7 +135,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_position_past_the_end_is_the_end(broker: Broker) {
+    async fn position_past_route_end_completes_run(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         bench.declare_elsewhere("a").await;
         let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();

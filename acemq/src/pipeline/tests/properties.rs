@@ -59,7 +59,7 @@ fn expected(arrived: &Properties) -> Properties {
 }
 
 on_every_broker! {
-    async fn a_hop_carries_every_property_on_but_those_that_belong_to_the_delivery(broker: Broker) {
+    async fn hop_keeps_properties_except_per_delivery_ones(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         bench.declare_elsewhere("a").await;
         bench.declare_elsewhere("b").await;
@@ -75,7 +75,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_a_filter_lets_through_goes_on_byte_for_byte(broker: Broker) {
+    async fn filter_forwards_body_unchanged(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let (arrived, _) = arrivals();
         let line = bench

@@ -35,7 +35,7 @@ async fn replay(mq: &Client, queue: &str, dead: Delivery) {
 
 on_every_broker! {
     // promise: PL-13
-    async fn a_run_that_failed_at_the_second_step_goes_on_there_under_its_id(broker: Broker) {
+    async fn replayed_run_resumes_at_failed_step_with_run_id(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let (arrived, seen) = arrivals();
         let (works, runs) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
@@ -80,7 +80,7 @@ on_every_broker! {
     }
 
     // promise: PL-13
-    async fn a_replayed_itinerary_goes_on_at_the_stop_that_failed(broker: Broker) {
+    async fn replayed_itinerary_resumes_at_failed_stop(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c", "end"]).await;
         bench.declare_elsewhere("c").await;
         let works = Arc::new(AtomicBool::new(false));

@@ -14,7 +14,7 @@ fn rung_names(policy: &RetryPolicy) -> Vec<String> {
 }
 
 #[test]
-fn the_schedule_and_the_rungs_are_the_familys() {
+fn schedule_and_rungs_match_other_libraries() {
     let cases: [(RetryPolicy, &[u64], &[&str]); 6] = [
         (RetryPolicy::exponential(5, SECOND, 24 * HOUR), &[1, 2, 4, 8], &[]),
         (
@@ -53,7 +53,7 @@ fn the_schedule_and_the_rungs_are_the_familys() {
 }
 
 #[test]
-fn a_rung_is_named_by_the_largest_unit_that_says_its_wait() {
+fn rung_name_uses_largest_exact_unit() {
     let cases = [
         (500, "500ms"),
         (1_000, "1s"),
@@ -76,7 +76,7 @@ fn a_rung_is_named_by_the_largest_unit_that_says_its_wait() {
 }
 
 #[test]
-fn a_wait_is_spent_in_the_broker_from_the_threshold_on() {
+fn waits_in_broker_from_threshold() {
     let in_broker = |threshold, wait| {
         RetryPolicy::fixed(2, Duration::from_millis(wait))
             .wait_in_broker_from(Duration::from_millis(threshold))
@@ -95,7 +95,7 @@ fn a_wait_is_spent_in_the_broker_from_the_threshold_on() {
 }
 
 #[test]
-fn it_tries_until_the_attempts_or_the_age_run_out() {
+fn retries_stop_at_max_attempts_or_age() {
     let policy = RetryPolicy::exponential(5, SECOND, 24 * HOUR);
     for age in [Duration::ZERO, YEAR] {
         assert!(policy.retries(1, age) && policy.retries(4, age) && !policy.retries(5, age));
@@ -112,7 +112,7 @@ fn it_tries_until_the_attempts_or_the_age_run_out() {
 }
 
 #[test]
-fn jitter_moves_waits_in_the_consumer_by_a_fifth_and_no_rung() {
+fn jitter_applies_to_consumer_waits_not_rungs() {
     let policy = RetryPolicy::exponential(6, 10 * SECOND, 5 * MINUTE);
     let waits: Vec<Duration> = (0..1_000)
         .map(|_| match policy.wait("q", 1) {
@@ -136,7 +136,7 @@ fn jitter_moves_waits_in_the_consumer_by_a_fifth_and_no_rung() {
 }
 
 #[test]
-fn attempts_without_end_cost_no_time() {
+fn unlimited_attempts_are_cheap_to_evaluate() {
     let forever = [
         RetryPolicy::fixed(u32::MAX, MINUTE),
         RetryPolicy::exponential(u32::MAX, SECOND, HOUR),
@@ -152,7 +152,7 @@ fn attempts_without_end_cost_no_time() {
 }
 
 #[test]
-fn a_wait_that_fits_no_queue_is_refused() {
+fn policy_check_rejects_excessive_wait() {
     let day = 24 * HOUR;
     assert!(RetryPolicy::fixed(2, 49 * day).check().is_ok());
     assert!(RetryPolicy::fixed(2, 50 * day).check().is_err());

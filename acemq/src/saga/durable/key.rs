@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_lead_back_to_their_ids_and_what_does_not_fit_is_refused() {
+    fn saga_key_round_trips_and_rejects_invalid_ids() {
         let key = of("booking", "o/1").unwrap();
         assert_eq!(key, "booking/o/1");
         assert_eq!(id_in("booking", &key), Some("o/1"));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_steps_have_fingerprints_of_their_own() {
+    fn step_lists_have_distinct_fingerprints() {
         let lists: [&[&str]; 5] = [&["a", "b"], &["b", "a"], &["ab"], &["a"], &["a", "b", ""]];
         let prints: std::collections::BTreeSet<_> =
             lists.iter().map(|list| fingerprint(list.iter().copied())).collect();

@@ -53,7 +53,7 @@ fn held(
 }
 
 #[tokio::test]
-async fn a_dropped_run_lets_the_step_in_hand_end_and_undoes_what_was_done() {
+async fn dropped_run_finishes_step_then_compensates() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let trace = Trace::default();
     let (reserve, go_on) = held(&trace, "reserve");
@@ -82,7 +82,7 @@ async fn a_dropped_run_lets_the_step_in_hand_end_and_undoes_what_was_done() {
 }
 
 #[tokio::test]
-async fn a_run_that_is_dropped_in_its_last_step_is_complete_if_that_succeeds() {
+async fn run_dropped_in_last_step_completes() {
     let trace = Trace::default();
     let (book, go_on) = held(&trace, "book");
     let saga = Saga::named("s")
@@ -100,7 +100,7 @@ async fn a_run_that_is_dropped_in_its_last_step_is_complete_if_that_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_that_is_dropped_between_two_attempts_makes_no_other() {
+async fn run_dropped_between_attempts_stops_retrying() {
     let trace = Trace::default();
     let counted = trace.clone();
     let saga = Saga::named("s")
@@ -122,7 +122,7 @@ async fn a_run_that_is_dropped_between_two_attempts_makes_no_other() {
 }
 
 #[tokio::test]
-async fn a_run_that_is_dropped_while_it_compensates_goes_on_with_it() {
+async fn run_dropped_during_compensation_finishes_it() {
     let trace = Trace::default();
     let (release, go_on) = held(&trace, "release");
     let saga = Saga::named("s")
@@ -145,7 +145,7 @@ async fn a_run_that_is_dropped_while_it_compensates_goes_on_with_it() {
 }
 
 #[tokio::test]
-async fn a_run_that_nobody_has_awaited_does_nothing() {
+async fn unpolled_run_does_nothing() {
     let trace = Trace::default();
     let saga = Saga::named("s").step("pay", noted(&trace, "pay")).build().unwrap();
     drop(saga.run(1));
@@ -154,7 +154,7 @@ async fn a_run_that_nobody_has_awaited_does_nothing() {
 }
 
 #[test]
-fn a_run_that_the_end_of_its_runtime_cuts_off_says_what_it_leaves() {
+fn runtime_shutdown_logs_uncompensated_steps() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let trace = Trace::default();
@@ -177,7 +177,7 @@ fn a_run_that_the_end_of_its_runtime_cuts_off_says_what_it_leaves() {
 }
 
 #[tokio::test]
-async fn a_handler_that_is_stopped_leaves_no_half_a_saga() {
+async fn handler_timeout_compensates_running_saga() {
     let trace = Trace::default();
     let (book, go_on) = held(&trace, "book");
     let saga = Saga::named("s")

@@ -26,7 +26,7 @@ fn fatal() -> HandlerError {
 }
 
 #[tokio::test]
-async fn a_panic_is_a_failure_with_its_text() {
+async fn step_panic_is_failure_with_panic_message() {
     fn at_once(_: u32) -> std::future::Ready<Result<u32, HandlerError>> {
         panic!("before its future")
     }
@@ -49,7 +49,7 @@ async fn a_panic_is_a_failure_with_its_text() {
 }
 
 #[tokio::test]
-async fn a_payload_that_panics_when_it_is_copied_is_a_failure_of_its_step() {
+async fn payload_clone_panic_fails_step() {
     struct Brittle;
     impl Clone for Brittle {
         fn clone(&self) -> Self {
@@ -70,7 +70,7 @@ async fn a_payload_that_panics_when_it_is_copied_is_a_failure_of_its_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_that_takes_too_long_has_failed_and_may_have_been_done() {
+async fn timed_out_step_fails_in_doubt() {
     let trace = Trace::default();
     let saga = Saga::named("place-order")
         .step("reserve", noted(&trace, "reserve"))
@@ -95,7 +95,7 @@ async fn a_step_that_takes_too_long_has_failed_and_may_have_been_done() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_has_thirty_seconds_unless_told_otherwise_and_so_has_its_compensation() {
+async fn step_and_compensation_time_out_after_30s() {
     let saga = Saga::named("s")
         .step("one", |n: u32| async move { Ok(n) })
         .compensate_with(hangs)
@@ -110,7 +110,7 @@ async fn a_step_has_thirty_seconds_unless_told_otherwise_and_so_has_its_compensa
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_may_have_been_done_is_undone_first_where_that_is_asked_for() {
+async fn when_in_doubt_runs_before_other_compensations() {
     let trace = Trace::default();
     let saga = Saga::named("s")
         .step("reserve", noted(&trace, "reserve"))
@@ -137,7 +137,7 @@ async fn what_may_have_been_done_is_undone_first_where_that_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_step_that_says_it_has_failed_is_not_in_doubt() {
+async fn step_returning_error_is_not_in_doubt() {
     let trace = Trace::default();
     let saga = Saga::named("s")
         .step("pay", fails)
@@ -150,7 +150,7 @@ async fn a_step_that_says_it_has_failed_is_not_in_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_is_in_doubt_when_any_of_its_attempts_is() {
+async fn any_in_doubt_attempt_makes_step_in_doubt() {
     let trace = Trace::default();
     let counted = trace.clone();
     let saga = Saga::named("s")
@@ -176,7 +176,7 @@ async fn a_step_is_in_doubt_when_any_of_its_attempts_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_is_tried_again_with_what_it_was_given_and_waits_as_the_policy_says() {
+async fn step_retries_with_same_input_and_policy_delay() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let trace = Trace::default();
     let saga = Saga::named("s")
@@ -194,7 +194,7 @@ async fn a_step_is_tried_again_with_what_it_was_given_and_waits_as_the_policy_sa
 }
 
 #[tokio::test]
-async fn a_step_that_keeps_failing_is_given_up_when_its_attempts_are() {
+async fn step_fails_after_max_attempts() {
     let trace = Trace::default();
     let saga = Saga::named("s")
         .step("one", scripted(&trace, [transient; 9]))
@@ -207,7 +207,7 @@ async fn a_step_that_keeps_failing_is_given_up_when_its_attempts_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_is_not_tried_again_once_it_is_too_old() {
+async fn step_retries_stop_at_give_up_after() {
     let trace = Trace::default();
     let policy = RetryPolicy::fixed(9, Duration::from_secs(10));
     let saga = Saga::named("s")
@@ -219,7 +219,7 @@ async fn a_step_is_not_tried_again_once_it_is_too_old() {
 }
 
 #[tokio::test]
-async fn a_fatal_failure_is_not_tried_again_and_stays_fatal_for_a_handler() {
+async fn fatal_step_error_is_not_retried_and_stays_fatal() {
     let trace = Trace::default();
     let saga = Saga::named("s")
         .step("pay", scripted(&trace, [fatal; 9]))
@@ -238,7 +238,7 @@ async fn a_fatal_failure_is_not_tried_again_and_stays_fatal_for_a_handler() {
 }
 
 #[tokio::test]
-async fn a_failure_gives_the_error_that_the_step_returned() {
+async fn step_failure_source_is_step_error() {
     let saga = Saga::named("s")
         .step("one", |_: u32| async { Ok(std::fs::metadata("/does/not/exist").map(drop)?) })
         .build()
@@ -249,7 +249,7 @@ async fn a_failure_gives_the_error_that_the_step_returned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_compensation_has_attempts_and_a_timeout_of_its_own() {
+async fn compensation_has_own_retry_and_timeout() {
     let trace = Trace::default();
     let counted = trace.clone();
     let saga = Saga::named("s")

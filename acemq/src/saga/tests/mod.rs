@@ -72,7 +72,7 @@ fn names(failures: &[StepFailure]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_complete_saga_compensates_nothing_and_gives_what_its_last_step_made() {
+async fn completed_saga_returns_last_output() {
     let trace = Trace::default();
     let saga = Saga::named("place-order")
         .step("pay", noted(&trace, "pay"))
@@ -92,7 +92,7 @@ async fn a_complete_saga_compensates_nothing_and_gives_what_its_last_step_made()
 
 // promise: SG-1
 #[tokio::test]
-async fn the_finished_steps_are_compensated_last_first_each_given_what_it_made() {
+async fn compensation_runs_in_reverse_with_step_output() {
     let trace = Trace::default();
     let saga = Saga::named("place-order")
         .step("pay", noted(&trace, "pay"))
@@ -117,7 +117,7 @@ async fn the_finished_steps_are_compensated_last_first_each_given_what_it_made()
 
 // promises: SG-2, SG-3
 #[tokio::test]
-async fn a_compensation_that_fails_is_logged_and_listed_and_the_others_still_run() {
+async fn failed_compensation_is_logged_and_others_run() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let trace = Trace::default();
     let saga = Saga::named("place-order")
@@ -151,7 +151,7 @@ async fn a_compensation_that_fails_is_logged_and_listed_and_the_others_still_run
 
 // promise: SG-4
 #[tokio::test]
-async fn a_step_without_a_compensation_is_passed_over() {
+async fn step_without_compensation_is_skipped() {
     let trace = Trace::default();
     let saga = Saga::named("place-order")
         .step("pay", noted(&trace, "pay"))
@@ -170,7 +170,7 @@ async fn a_step_without_a_compensation_is_passed_over() {
 }
 
 #[tokio::test]
-async fn a_saga_runs_as_often_as_wanted_and_at_the_same_time() {
+async fn saga_runs_repeatedly_and_concurrently() {
     let trace = Trace::default();
     let saga = Saga::named("count").step("one", noted(&trace, "one")).build().unwrap();
     let (first, second) = tokio::join!(saga.run(1), saga.clone().run(5));
@@ -179,7 +179,7 @@ async fn a_saga_runs_as_often_as_wanted_and_at_the_same_time() {
 }
 
 #[tokio::test]
-async fn a_run_is_a_span_and_says_how_it_ended() {
+async fn run_span_records_outcome() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let good = Saga::named("good").step("one", |n: u32| async move { Ok(n) }).build().unwrap();
     let bad = Saga::named("bad").step("one", fails).build().unwrap();

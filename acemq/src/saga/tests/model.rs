@@ -205,7 +205,7 @@ fn paused() -> tokio::runtime::Runtime {
 proptest! {
     // promises: SG-1, SG-2, SG-3, SG-4
     #[test]
-    fn whatever_fails_each_finished_step_is_compensated_or_listed_in_order(
+    fn any_failure_compensates_or_lists_steps_in_order(
         plan in vec(planned(), 1..6),
     ) {
         paused().block_on(async {
@@ -219,7 +219,7 @@ proptest! {
 
     // promises: SG-1, SG-2
     #[test]
-    fn a_run_dropped_wherever_it_waits_begins_nothing_more_and_undoes_what_was_done(
+    fn run_dropped_at_any_poll_stops_and_compensates(
         plan in vec(planned(), 1..6),
         polls in 0..40usize,
     ) {

@@ -7,7 +7,7 @@ async fn one(n: u32) -> Result<u32, HandlerError> {
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn invalid_settings_are_config_errors() {
     let retry = |policy| Saga::named("s").step("one", one).retry(policy).build();
     let second = |name: &str| Saga::named("s").step("one", one).step(name, one).build();
     let refused = [
@@ -29,7 +29,7 @@ fn settings_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn a_saga_knows_its_steps_by_name() {
+fn saga_lists_step_names() {
     let saga = Saga::<u32>::named("s").step("one", one).step("two", one).build().unwrap();
     assert_eq!(saga.name(), "s");
     assert_eq!(saga.steps().collect::<Vec<_>>(), ["one", "two"]);
@@ -38,7 +38,7 @@ fn a_saga_knows_its_steps_by_name() {
 }
 
 #[tokio::test]
-async fn the_types_can_be_named_and_steps_may_be_closures_with_state() {
+async fn saga_types_are_nameable_and_steps_capture_state() {
     struct Service {
         saga: Saga<String, usize>,
     }

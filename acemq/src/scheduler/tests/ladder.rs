@@ -33,7 +33,7 @@ fn way(mut remaining: i64, hop: i64) -> Vec<&'static str> {
 
 // promise: SC-1
 #[test]
-fn a_message_waits_in_the_longest_queue_that_does_not_make_it_late() {
+fn next_rung_is_longest_that_is_not_late() {
     let table = [
         (i64::MIN, None),
         (-HOUR, None),
@@ -65,7 +65,7 @@ fn a_message_waits_in_the_longest_queue_that_does_not_make_it_late() {
 
 // promise: SC-3
 #[test]
-fn four_hours_are_four_hops_of_an_hour_and_a_day_is_twenty_four() {
+fn long_delay_hops_through_hourly_rung() {
     assert_eq!(way(4 * HOUR, 0), ["1h"; 4]);
     assert_eq!(way(24 * HOUR, 0), ["1h"; 24]);
     assert_eq!(
@@ -81,7 +81,7 @@ fn four_hours_are_four_hops_of_an_hour_and_a_day_is_twenty_four() {
 proptest! {
     /// However long the delay and however slow the hops.
     #[test]
-    fn a_message_is_never_early_and_at_most_a_second_and_a_hop_late(
+    fn delivery_is_never_early_and_lateness_is_bounded(
         due in 0..40 * HOUR,
         hop in 0..2 * SECOND,
     ) {
@@ -97,7 +97,7 @@ proptest! {
 }
 
 #[test]
-fn no_queue_keeps_a_message_for_longer_than_a_broker_can_count() {
+fn rung_ttl_fits_u32_milliseconds() {
     for due in [HOUR, YEAR, 100 * YEAR, LATEST, i64::MAX] {
         let wait = CLASSIC.next(due, 0).unwrap().wait.as_millis();
         assert!(wait < u128::from(u32::MAX), "{due}");
@@ -107,7 +107,7 @@ fn no_queue_keeps_a_message_for_longer_than_a_broker_can_count() {
 
 // The wire is the family's: another argument is a conflict with their libraries.
 #[test]
-fn the_ladder_is_declared_argument_for_argument_as_by_the_family() {
+fn ladder_arguments_match_other_libraries() {
     let topology = CLASSIC.topology();
     let [exchange] = &*topology.exchanges else { panic!("{topology:?}") };
     let exchange = &exchange.0;

@@ -106,7 +106,7 @@ fn text<'a>(delivery: &'a Delivery, name: &str) -> &'a str {
 
 on_every_broker! {
     // promise: SC-5
-    async fn a_message_of_another_language_is_delivered_as_they_deliver_it(broker: Broker) {
+    async fn foreign_scheduled_message_is_delivered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         // As they write it: an envelope of its own, and a number of any width or a text.
         let headers = bench.headers([
@@ -143,7 +143,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_without_an_envelope_gets_one_and_the_rest_of_it_stays(broker: Broker) {
+    async fn message_without_envelope_gets_one_on_delivery(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut headers = bench.headers([
             ("x-tenant", "acme".into()),
@@ -181,7 +181,7 @@ on_every_broker! {
     }
 
     // promise: SC-7
-    async fn what_is_no_scheduled_message_is_dead_lettered_as_it_came_and_harms_nobody(
+    async fn unscheduled_message_is_dead_lettered_unchanged(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -226,7 +226,7 @@ on_every_broker! {
     }
 
     // promise: SC-7
-    async fn a_hostile_id_or_table_does_not_keep_a_message_in_the_schedulers_queue(broker: Broker) {
+    async fn oversized_id_or_headers_do_not_block_scheduler(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let long = "x".repeat(300);
         let headers = bench.headers([("x-acemq-id", (&*long).into())]);
@@ -249,7 +249,7 @@ on_every_broker! {
 }
 
 #[test]
-fn what_a_message_says_of_itself_is_read_whoever_wrote_it() {
+fn schedule_headers_parse_from_any_writer() {
     let mut written = headers([
         ("x-schedule-exchange", "billing".into()),
         ("x-schedule-routing-key", "".into()),

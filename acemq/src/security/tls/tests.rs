@@ -12,7 +12,7 @@ fn refused(tls: &Tls) -> (ErrorKind, String) {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn contradictory_tls_settings_are_rejected() {
     for tls in [
         Tls::disabled().authority_file("ca.pem"),
         Tls::disabled().only_tls_1_3(),
@@ -28,7 +28,7 @@ fn settings_that_contradict_each_other_are_refused() {
 }
 
 #[test]
-fn files_and_pem_that_cannot_be_used_are_named() {
+fn unusable_pem_or_file_is_named_in_error() {
     let authority = Authority::new("an authority");
     let (one, other) = (authority.client("one"), authority.client("other"));
     let with_key = |key: &str| Tls::required().client_certificate_pem(&one.certificate, key);
@@ -47,7 +47,7 @@ fn files_and_pem_that_cannot_be_used_are_named() {
 }
 
 #[test]
-fn a_key_that_has_lost_its_line_breaks_is_not_shown() {
+fn malformed_private_key_is_not_leaked() {
     let one = Authority::new("an authority").client("one");
     for instead in [" ", "\\n", ""] {
         let key = one.key.replace('\n', instead);
@@ -67,7 +67,7 @@ fn a_key_that_has_lost_its_line_breaks_is_not_shown() {
 }
 
 #[test]
-fn no_key_and_no_content_is_shown() {
+fn tls_debug_hides_keys_and_pem() {
     let identity = Authority::new("an authority").client("one");
     let tls = Tls::required().client_certificate_pem(&identity.certificate, &identity.key);
     let shown = format!("{tls:?}");
@@ -77,7 +77,7 @@ fn no_key_and_no_content_is_shown() {
 }
 
 #[test]
-fn what_is_our_own_must_not_be_made_for_development_either() {
+fn own_dev_certificates_require_opt_in() {
     let marked = Authority::made_for_development();
     let client = marked.client("one");
     for tls in [
@@ -95,7 +95,7 @@ fn what_is_our_own_must_not_be_made_for_development_either() {
 const CHILD: &str = "ACEMQ_TEST_PROVIDER_CHILD";
 
 #[test]
-fn the_process_s_provider_of_cryptography_neither_matters_nor_is_set() {
+fn default_crypto_provider_is_not_used_or_set() {
     if std::env::var_os(CHILD).is_some() {
         // Runs in a separate process, because the default provider cannot be uninstalled.
         let authority = Authority::new("an authority");
@@ -108,8 +108,7 @@ fn the_process_s_provider_of_cryptography_neither_matters_nor_is_set() {
         Tls::required().client_config().unwrap();
         return;
     }
-    let name =
-        "security::tls::tests::the_process_s_provider_of_cryptography_neither_matters_nor_is_set";
+    let name = "security::tls::tests::default_crypto_provider_is_not_used_or_set";
     let child = std::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(CHILD, "1")

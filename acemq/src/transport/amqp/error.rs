@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_names_the_argument_and_both_values() {
+    fn conflict_parses_argument_and_both_values() {
         for (text, expected) in [
             (
                 "PRECONDITION_FAILED - inequivalent arg 'x-message-ttl' for queue 'q' in vhost '/': received '20000' but current is '10000'",
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_virtual_host_that_is_called_after_a_limit_is_none() {
+    fn vhost_named_limit_is_not_limit_error() {
         let reached = "NOT_ALLOWED - access to vhost '/' refused for user 'ada': connection limit (1) is reached";
         assert!(says_limit(reached));
         let named = "NOT_ALLOWED - access to vhost 'rate-limits' refused for user 'ada'";
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn another_precondition_is_no_conflict() {
+    fn other_precondition_failure_is_not_conflict() {
         assert_eq!(conflict("PRECONDITION_FAILED - invalid arg 'x-max-length'"), None);
     }
 }

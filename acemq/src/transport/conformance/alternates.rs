@@ -8,14 +8,14 @@ use crate::{
 };
 
 conformance!(
-    a_chain_of_alternates_ends_where_one_has_a_queue_or_comes_round,
-    a_dead_letter_goes_to_the_alternate_exchange_too,
-    a_different_alternate_names_what_differs,
-    an_alternate_may_be_internal_or_come_later,
-    an_alternate_that_is_no_text_is_refused,
-    copies_count_before_the_alternate_does,
-    the_default_exchange_is_no_alternate,
-    what_an_exchange_has_no_queue_for_goes_to_its_alternate,
+    alternate_chain_ends_at_match_or_cycle,
+    dead_letter_uses_alternate_exchange,
+    alternate_exchange_mismatch_is_conflict,
+    alternate_may_be_internal_or_declared_later,
+    non_string_alternate_exchange_is_rejected,
+    cc_routing_precedes_alternate_exchange,
+    default_exchange_is_not_an_alternate,
+    unroutable_message_goes_to_alternate_exchange,
 );
 
 /// An exchange of this kind with an alternate one.
@@ -37,7 +37,7 @@ async fn rest(bench: &Bench) -> (String, String) {
     (exchange, queue)
 }
 
-async fn what_an_exchange_has_no_queue_for_goes_to_its_alternate(bench: Arc<Bench>) {
+async fn unroutable_message_goes_to_alternate_exchange(bench: Arc<Bench>) {
     let (alternate, rest) = rest(&bench).await;
     for kind in [ExchangeKind::Direct, ExchangeKind::Topic, ExchangeKind::Headers] {
         let exchange = with_alternate_to(&bench, kind, &alternate).await;
@@ -54,7 +54,7 @@ async fn what_an_exchange_has_no_queue_for_goes_to_its_alternate(bench: Arc<Benc
     assert!(bench.drain(&rest).await.is_empty());
 }
 
-async fn a_chain_of_alternates_ends_where_one_has_a_queue_or_comes_round(bench: Arc<Bench>) {
+async fn alternate_chain_ends_at_match_or_cycle(bench: Arc<Bench>) {
     let (last, rest) = rest(&bench).await;
     let second = with_alternate_to(&bench, ExchangeKind::Direct, &last).await;
     let first = with_alternate_to(&bench, ExchangeKind::Topic, &second).await;
@@ -76,7 +76,7 @@ async fn a_chain_of_alternates_ends_where_one_has_a_queue_or_comes_round(bench: 
     assert!(!is_routed(&bench, &two, "nowhere").await);
 }
 
-async fn copies_count_before_the_alternate_does(bench: Arc<Bench>) {
+async fn cc_routing_precedes_alternate_exchange(bench: Arc<Bench>) {
     let (alternate, rest) = rest(&bench).await;
     let exchange = with_alternate_to(&bench, ExchangeKind::Direct, &alternate).await;
     let copied = bench.queue().await;
@@ -95,7 +95,7 @@ async fn copies_count_before_the_alternate_does(bench: Arc<Bench>) {
     assert_eq!(bench.drain(&rest).await.len(), 1);
 }
 
-async fn an_alternate_may_be_internal_or_come_later(bench: Arc<Bench>) {
+async fn alternate_may_be_internal_or_declared_later(bench: Arc<Bench>) {
     let later = bench.exchange_name();
     let exchange = with_alternate_to(&bench, ExchangeKind::Topic, &later).await;
     assert!(!is_routed(&bench, &exchange, "key").await, "as if there were none");
@@ -109,13 +109,13 @@ async fn an_alternate_may_be_internal_or_come_later(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&queue).await), ["key"]);
 }
 
-async fn the_default_exchange_is_no_alternate(bench: Arc<Bench>) {
+async fn default_exchange_is_not_an_alternate(bench: Arc<Bench>) {
     let exchange = with_alternate_to(&bench, ExchangeKind::Direct, "").await;
     let queue = bench.queue().await;
     assert!(!is_routed(&bench, &exchange, &queue).await);
 }
 
-async fn a_dead_letter_goes_to_the_alternate_exchange_too(bench: Arc<Bench>) {
+async fn dead_letter_uses_alternate_exchange(bench: Arc<Bench>) {
     let (alternate, rest) = rest(&bench).await;
     let exchange = with_alternate_to(&bench, ExchangeKind::Direct, &alternate).await;
     let queue = bench.queue_with([("x-dead-letter-exchange", exchange.into())]).await;
@@ -124,7 +124,7 @@ async fn a_dead_letter_goes_to_the_alternate_exchange_too(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.take(&rest, 1).await), ["rejected"]);
 }
 
-async fn an_alternate_that_is_no_text_is_refused(bench: Arc<Bench>) {
+async fn non_string_alternate_exchange_is_rejected(bench: Arc<Bench>) {
     let name = bench.exchange_name();
     for alternate in [1.into(), HeaderValue::Null, true.into()] {
         let mut senseless = exchange(&name, ExchangeKind::Topic);
@@ -134,7 +134,7 @@ async fn an_alternate_that_is_no_text_is_refused(bench: Arc<Bench>) {
     assert!(!bench.link.exchange_exists(&name).await.unwrap());
 }
 
-async fn a_different_alternate_names_what_differs(bench: Arc<Bench>) {
+async fn alternate_exchange_mismatch_is_conflict(bench: Arc<Bench>) {
     let with = with_alternate_to(&bench, ExchangeKind::Topic, "here").await;
     let without = bench.exchange(ExchangeKind::Topic).await;
     let spec = |name: &str| exchange(name, ExchangeKind::Topic);

@@ -9,23 +9,23 @@ use crate::{
 };
 
 conformance!(
-    a_channel_that_is_dropped_gives_back_what_it_held,
-    a_consumer_that_is_cancelled_gives_what_had_arrived_and_then_ends,
-    a_consumer_that_was_cancelled_consumes_again_and_settles_what_it_had,
-    a_consumer_whose_queue_is_gone_does_not_consume_again,
-    a_message_that_is_rejected_without_dead_letters_is_gone,
-    a_message_that_is_requeued_comes_back_at_its_place,
-    a_missing_queue_cannot_be_consumed_from,
-    a_queue_that_is_deleted_cancels_its_consumers,
-    acknowledgements_before_a_close_are_kept,
-    another_prefetch_neither_loses_nor_doubles_what_is_out,
-    no_more_than_the_prefetch_is_delivered,
-    a_renewed_subscription_holds_what_it_held_and_has_room_for_as_many_again,
-    a_renewed_subscription_of_a_quorum_queue_holds_what_it_held_as_well,
-    settling_a_delivery_twice_ends_the_channel,
-    settling_after_the_end_of_the_channel_says_so,
-    the_end_of_a_link_gives_back_what_its_consumers_held,
-    what_is_unsettled_comes_back_after_the_channel_closed,
+    unacked_messages_requeue_on_channel_drop,
+    cancel_yields_buffered_deliveries_then_ends,
+    cancelled_consumer_resumes_and_acks_old_tags,
+    resume_on_deleted_queue_is_not_found,
+    reject_without_dead_letter_exchange_drops,
+    requeued_message_keeps_position,
+    subscribe_to_missing_queue_is_not_found,
+    queue_deletion_cancels_consumers,
+    acks_before_close_are_kept,
+    prefetch_change_loses_and_duplicates_nothing,
+    prefetch_limits_unacked_deliveries,
+    resubscribe_keeps_unacked_and_renews_prefetch,
+    resubscribe_keeps_unacked_on_quorum_queue,
+    double_ack_closes_channel,
+    settling_after_channel_close_returns_false,
+    unacked_messages_requeue_on_link_close,
+    unacked_messages_requeue_on_channel_close,
 );
 
 /// Long enough for a broker to deliver what it should not.
@@ -37,7 +37,7 @@ async fn fill(bench: &Bench, queue: &str, count: usize) {
     }
 }
 
-async fn no_more_than_the_prefetch_is_delivered(bench: Arc<Bench>) {
+async fn prefetch_limits_unacked_deliveries(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 10).await;
     let mut channel = bench.consume(&queue, 3).await;
@@ -53,7 +53,7 @@ async fn no_more_than_the_prefetch_is_delivered(bench: Arc<Bench>) {
     bench.until_ready(&queue, 9).await;
 }
 
-async fn a_consumer_that_was_cancelled_consumes_again_and_settles_what_it_had(bench: Arc<Bench>) {
+async fn cancelled_consumer_resumes_and_acks_old_tags(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 4).await;
     let mut channel = bench.consume(&queue, 1).await;
@@ -71,7 +71,7 @@ async fn a_consumer_that_was_cancelled_consumes_again_and_settles_what_it_had(be
     assert_eq!(bodies(&bench.drain(&queue).await), ["2", "3"]);
 }
 
-async fn a_consumer_whose_queue_is_gone_does_not_consume_again(bench: Arc<Bench>) {
+async fn resume_on_deleted_queue_is_not_found(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let mut channel = bench.consume(&queue, 1).await;
     channel.cancel().await.unwrap();
@@ -81,7 +81,7 @@ async fn a_consumer_whose_queue_is_gone_does_not_consume_again(bench: Arc<Bench>
     assert!(channel.set_prefetch(1).await.is_err());
 }
 
-async fn another_prefetch_neither_loses_nor_doubles_what_is_out(bench: Arc<Bench>) {
+async fn prefetch_change_loses_and_duplicates_nothing(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 20).await;
     let mut channel = bench.consume(&queue, 2).await;
@@ -114,7 +114,7 @@ async fn another_prefetch_neither_loses_nor_doubles_what_is_out(bench: Arc<Bench
     bench.until_ready(&queue, 0).await;
 }
 
-async fn a_message_that_is_requeued_comes_back_at_its_place(bench: Arc<Bench>) {
+async fn requeued_message_keeps_position(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 5).await;
     let mut channel = bench.consume(&queue, 3).await;
@@ -139,14 +139,12 @@ async fn a_message_that_is_requeued_comes_back_at_its_place(bench: Arc<Bench>) {
     assert_eq!(redelivered, [true, true, true, false, false]);
 }
 
-async fn a_renewed_subscription_holds_what_it_held_and_has_room_for_as_many_again(
-    bench: Arc<Bench>,
-) {
+async fn resubscribe_keeps_unacked_and_renews_prefetch(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     renewed_twice(&bench, &queue).await;
 }
 
-async fn a_renewed_subscription_of_a_quorum_queue_holds_what_it_held_as_well(bench: Arc<Bench>) {
+async fn resubscribe_keeps_unacked_on_quorum_queue(bench: Arc<Bench>) {
     let queue = bench.queue_with([("x-queue-type", "quorum".into())]).await;
     renewed_twice(&bench, &queue).await;
 }
@@ -186,7 +184,7 @@ async fn renewed_twice(bench: &Bench, queue: &str) {
     assert_eq!(bodies, ["1", "2", "3", "4", "6", "7"]);
 }
 
-async fn a_message_that_is_rejected_without_dead_letters_is_gone(bench: Arc<Bench>) {
+async fn reject_without_dead_letter_exchange_drops(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 2).await;
     let mut channel = bench.consume(&queue, 1).await;
@@ -197,7 +195,7 @@ async fn a_message_that_is_rejected_without_dead_letters_is_gone(bench: Arc<Benc
     bench.until_ready(&queue, 1).await;
 }
 
-async fn what_is_unsettled_comes_back_after_the_channel_closed(bench: Arc<Bench>) {
+async fn unacked_messages_requeue_on_channel_close(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 6).await;
     let mut channel = bench.consume(&queue, 4).await;
@@ -213,7 +211,7 @@ async fn what_is_unsettled_comes_back_after_the_channel_closed(bench: Arc<Bench>
     assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "3", "4", "5"]);
 }
 
-async fn a_channel_that_is_dropped_gives_back_what_it_held(bench: Arc<Bench>) {
+async fn unacked_messages_requeue_on_channel_drop(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 2).await;
     let mut channel = bench.consume(&queue, 10).await;
@@ -225,7 +223,7 @@ async fn a_channel_that_is_dropped_gives_back_what_it_held(bench: Arc<Bench>) {
     assert!(deliveries[0].redelivered);
 }
 
-async fn the_end_of_a_link_gives_back_what_its_consumers_held(bench: Arc<Bench>) {
+async fn unacked_messages_requeue_on_link_close(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 4).await;
     let link = bench.another_link().await;
@@ -240,7 +238,7 @@ async fn the_end_of_a_link_gives_back_what_its_consumers_held(bench: Arc<Bench>)
     assert_eq!(bodies(&bench.drain(&queue).await), ["0", "1", "2", "3"]);
 }
 
-async fn settling_after_the_end_of_the_channel_says_so(bench: Arc<Bench>) {
+async fn settling_after_channel_close_returns_false(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 2).await;
     let mut channel = bench.consume(&queue, 2).await;
@@ -257,7 +255,7 @@ async fn settling_after_the_end_of_the_channel_says_so(bench: Arc<Bench>) {
     bench.until_ready(&queue, 1).await;
 }
 
-async fn acknowledgements_before_a_close_are_kept(bench: Arc<Bench>) {
+async fn acks_before_close_are_kept(bench: Arc<Bench>) {
     for kind in ["classic", "quorum"] {
         let queue = bench.queue_with([("x-queue-type", kind.into())]).await;
         let verdicts: Vec<_> = (0..2_000)
@@ -280,7 +278,7 @@ async fn acknowledgements_before_a_close_are_kept(bench: Arc<Bench>) {
     }
 }
 
-async fn a_consumer_that_is_cancelled_gives_what_had_arrived_and_then_ends(bench: Arc<Bench>) {
+async fn cancel_yields_buffered_deliveries_then_ends(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 3).await;
     let mut channel = bench.consume(&queue, 2).await;
@@ -300,7 +298,7 @@ async fn a_consumer_that_is_cancelled_gives_what_had_arrived_and_then_ends(bench
     assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "later"]);
 }
 
-async fn a_queue_that_is_deleted_cancels_its_consumers(bench: Arc<Bench>) {
+async fn queue_deletion_cancels_consumers(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 1).await;
     let mut channel = bench.consume(&queue, 2).await;
@@ -316,14 +314,14 @@ async fn a_queue_that_is_deleted_cancels_its_consumers(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&queue).await), ["new"]);
 }
 
-async fn a_missing_queue_cannot_be_consumed_from(bench: Arc<Bench>) {
+async fn subscribe_to_missing_queue_is_not_found(bench: Arc<Bench>) {
     let missing = testkit::unique("missing");
     let error = bench.link.subscribe(subscription(&missing, 1)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.queue(), Some(missing.as_str()));
 }
 
-async fn settling_a_delivery_twice_ends_the_channel(bench: Arc<Bench>) {
+async fn double_ack_closes_channel(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     fill(&bench, &queue, 3).await;
     let mut neighbour = bench.consume(&bench.queue().await, 1).await;

@@ -7,14 +7,14 @@ use crate::{
 };
 
 conformance!(
-    a_dead_letter_for_a_missing_exchange_is_dropped,
-    a_dead_letter_goes_through_its_exchange,
-    a_dead_letter_says_where_it_died,
-    a_dead_letter_that_goes_round_by_itself_is_dropped,
-    a_dead_letter_that_is_rejected_goes_round,
-    a_dead_letter_that_nobody_rejects_counts_its_deaths,
-    a_lifetime_of_its_own_does_not_follow_a_dead_letter,
-    copies_named_in_a_header_follow_a_dead_letter_with_its_own_key,
+    dead_letter_to_missing_exchange_is_dropped,
+    dead_letter_routes_through_its_exchange,
+    dead_letter_has_x_death_headers,
+    dead_letter_cycle_without_reject_is_dropped,
+    dead_letter_cycle_with_reject_continues,
+    x_death_lists_each_expiry_queue,
+    dead_letter_drops_expiration_property,
+    dead_letter_with_original_key_follows_cc,
 );
 
 /// A queue whose dead letters go to another by the default exchange.
@@ -50,7 +50,7 @@ fn text<'a>(table: &'a Headers, name: &str) -> &'a str {
     table.get(name).and_then(HeaderValue::as_str).unwrap_or_else(|| panic!("{name}: {table:?}"))
 }
 
-async fn a_dead_letter_goes_through_its_exchange(bench: Arc<Bench>) {
+async fn dead_letter_routes_through_its_exchange(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Direct).await;
     let (by_key, renamed) = (bench.queue().await, bench.queue().await);
     let as_it_was = bench.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
@@ -80,7 +80,7 @@ async fn a_dead_letter_goes_through_its_exchange(bench: Arc<Bench>) {
     }
 }
 
-async fn a_dead_letter_says_where_it_died(bench: Arc<Bench>) {
+async fn dead_letter_has_x_death_headers(bench: Arc<Bench>) {
     let target = bench.queue().await;
     let queue = dying(&bench, &target, []).await;
     let exchange = bench.exchange(ExchangeKind::Topic).await;
@@ -112,7 +112,7 @@ async fn a_dead_letter_says_where_it_died(bench: Arc<Bench>) {
     }
 }
 
-async fn a_lifetime_of_its_own_does_not_follow_a_dead_letter(bench: Arc<Bench>) {
+async fn dead_letter_drops_expiration_property(bench: Arc<Bench>) {
     let target = bench.queue().await;
     let queue = dying(&bench, &target, []).await;
     bench.publish(with_expiration(message("", &queue, ""), "100")).await.unwrap();
@@ -123,7 +123,7 @@ async fn a_lifetime_of_its_own_does_not_follow_a_dead_letter(bench: Arc<Bench>) 
     assert_eq!(text(deaths(&letter)[0], "original-expiration"), "100");
 }
 
-async fn a_dead_letter_for_a_missing_exchange_is_dropped(bench: Arc<Bench>) {
+async fn dead_letter_to_missing_exchange_is_dropped(bench: Arc<Bench>) {
     let missing = testkit::unique("missing");
     let queue = bench.queue_with([("x-dead-letter-exchange", missing.into())]).await;
     bench.send(&queue, "").await;
@@ -131,7 +131,7 @@ async fn a_dead_letter_for_a_missing_exchange_is_dropped(bench: Arc<Bench>) {
     bench.until_ready(&queue, 0).await;
 }
 
-async fn a_dead_letter_that_goes_round_by_itself_is_dropped(bench: Arc<Bench>) {
+async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
     // Each waits and hands on to the other; nothing would ever stop it.
     let (one, two) = (bench.queue_name(), bench.queue_name());
     for (queue_name, target) in [(&one, &two), (&two, &one)] {
@@ -159,7 +159,7 @@ async fn a_dead_letter_that_goes_round_by_itself_is_dropped(bench: Arc<Bench>) {
     .await;
 }
 
-async fn a_dead_letter_that_is_rejected_goes_round(bench: Arc<Bench>) {
+async fn dead_letter_cycle_with_reject_continues(bench: Arc<Bench>) {
     // The ladder that brokers offer by themselves: rejected, waits, comes back.
     let waiting = bench.queue_name();
     let work = dying(&bench, &waiting, []).await;
@@ -196,7 +196,7 @@ async fn a_dead_letter_that_is_rejected_goes_round(bench: Arc<Bench>) {
     channel.close().await.unwrap();
 }
 
-async fn a_dead_letter_that_nobody_rejects_counts_its_deaths(bench: Arc<Bench>) {
+async fn x_death_lists_each_expiry_queue(bench: Arc<Bench>) {
     let last = bench.queue().await;
     let second = dying(&bench, &last, [("x-message-ttl", 50.into())]).await;
     let first = dying(&bench, &second, [("x-message-ttl", 50.into())]).await;
@@ -208,7 +208,7 @@ async fn a_dead_letter_that_nobody_rejects_counts_its_deaths(bench: Arc<Bench>) 
     assert_eq!(text(&letter.properties.headers, "x-first-death-queue"), first);
 }
 
-async fn copies_named_in_a_header_follow_a_dead_letter_with_its_own_key(bench: Arc<Bench>) {
+async fn dead_letter_with_original_key_follows_cc(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Direct).await;
     let queue = bench.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
     let (by_key, by_copy) = (bench.queue().await, bench.queue().await);

@@ -8,21 +8,21 @@ use crate::{
 };
 
 conformance!(
-    a_binding_of_something_missing_names_it,
-    a_broker_chooses_a_name_where_none_is_given,
-    a_declaration_that_makes_no_sense_is_refused,
-    a_different_declaration_names_what_differs,
-    a_different_limit_names_what_differs,
-    a_different_exchange_names_what_differs,
-    a_name_of_the_brokers_own_cannot_be_declared,
-    a_queue_can_be_asked_for_purged_and_deleted,
-    an_auto_delete_exchange_goes_with_its_last_binding,
-    an_auto_delete_queue_goes_with_its_last_consumer,
-    an_exclusive_queue_is_its_links_alone_and_goes_with_it,
-    declaring_the_same_again_changes_nothing,
+    bind_names_missing_queue_or_exchange,
+    empty_queue_name_gets_server_generated_name,
+    invalid_declaration_is_rejected,
+    queue_redeclare_conflict_names_argument,
+    queue_limit_mismatch_names_argument,
+    exchange_redeclare_conflict_names_argument,
+    reserved_amq_prefix_cannot_be_declared,
+    queue_inspect_purge_and_delete,
+    auto_delete_exchange_ends_with_last_binding,
+    auto_delete_queue_ends_with_last_consumer,
+    exclusive_queue_is_private_and_ends_with_link,
+    identical_redeclare_is_idempotent,
 );
 
-async fn declaring_the_same_again_changes_nothing(bench: Arc<Bench>) {
+async fn identical_redeclare_is_idempotent(bench: Arc<Bench>) {
     let arguments = [
         ("x-message-ttl", 600_000_i32.into()),
         ("x-dead-letter-exchange", "".into()),
@@ -45,7 +45,7 @@ async fn declaring_the_same_again_changes_nothing(bench: Arc<Bench>) {
     assert!(!bench.link.exchange_exists(&testkit::unique("missing")).await.unwrap());
 }
 
-async fn a_different_declaration_names_what_differs(bench: Arc<Bench>) {
+async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
     let name = bench.queue_name();
     let arguments = [("x-message-ttl", 600_000.into()), ("x-dead-letter-exchange", "here".into())];
     let declared = with_arguments(queue(&name), arguments);
@@ -99,7 +99,7 @@ async fn a_different_declaration_names_what_differs(bench: Arc<Bench>) {
     neighbour.close().await.unwrap();
 }
 
-async fn a_different_exchange_names_what_differs(bench: Arc<Bench>) {
+async fn exchange_redeclare_conflict_names_argument(bench: Arc<Bench>) {
     let name = bench.exchange(ExchangeKind::Topic).await;
     let declared = exchange(&name, ExchangeKind::Topic);
     let cases = [
@@ -121,7 +121,7 @@ async fn a_different_exchange_names_what_differs(bench: Arc<Bench>) {
     bench.link.declare_exchange(&declared).await.unwrap();
 }
 
-async fn a_binding_of_something_missing_names_it(bench: Arc<Bench>) {
+async fn bind_names_missing_queue_or_exchange(bench: Arc<Bench>) {
     let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Topic).await);
     let missing = testkit::unique("missing");
 
@@ -134,7 +134,7 @@ async fn a_binding_of_something_missing_names_it(bench: Arc<Bench>) {
     assert_eq!(error.queue(), Some(missing.as_str()));
 }
 
-async fn a_name_of_the_brokers_own_cannot_be_declared(bench: Arc<Bench>) {
+async fn reserved_amq_prefix_cannot_be_declared(bench: Arc<Bench>) {
     let name = testkit::unique("amq.conformance");
     assert_eq!(kind(bench.link.declare_queue(&queue(&name)).await), ErrorKind::Refused);
     let ours = exchange(&name, ExchangeKind::Topic);
@@ -143,7 +143,7 @@ async fn a_name_of_the_brokers_own_cannot_be_declared(bench: Arc<Bench>) {
     bench.link.declare_exchange(&theirs).await.unwrap();
 }
 
-async fn a_broker_chooses_a_name_where_none_is_given(bench: Arc<Bench>) {
+async fn empty_queue_name_gets_server_generated_name(bench: Arc<Bench>) {
     let nameless = QueueSpec { exclusive: true, durable: false, ..queue("") };
     let one = bench.link.declare_queue(&nameless).await.unwrap().name;
     let two = bench.link.declare_queue(&nameless).await.unwrap().name;
@@ -152,7 +152,7 @@ async fn a_broker_chooses_a_name_where_none_is_given(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&one).await), ["arrives"]);
 }
 
-async fn a_queue_can_be_asked_for_purged_and_deleted(bench: Arc<Bench>) {
+async fn queue_inspect_purge_and_delete(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     for _ in 0..3 {
         bench.send(&queue, "").await;
@@ -175,7 +175,7 @@ async fn a_queue_can_be_asked_for_purged_and_deleted(bench: Arc<Bench>) {
     bench.link.delete_exchange(&testkit::unique("missing")).await.unwrap();
 }
 
-async fn an_exclusive_queue_is_its_links_alone_and_goes_with_it(bench: Arc<Bench>) {
+async fn exclusive_queue_is_private_and_ends_with_link(bench: Arc<Bench>) {
     let name = bench.queue_name();
     let exclusive = QueueSpec { exclusive: true, durable: false, ..queue(&name) };
     let owner = bench.another_link().await;
@@ -201,7 +201,7 @@ async fn an_exclusive_queue_is_its_links_alone_and_goes_with_it(bench: Arc<Bench
     .await;
 }
 
-async fn an_auto_delete_queue_goes_with_its_last_consumer(bench: Arc<Bench>) {
+async fn auto_delete_queue_ends_with_last_consumer(bench: Arc<Bench>) {
     let name = bench.queue_name();
     let passing = QueueSpec { auto_delete: true, ..queue(&name) };
     bench.link.declare_queue(&passing).await.unwrap();
@@ -217,7 +217,7 @@ async fn an_auto_delete_queue_goes_with_its_last_consumer(bench: Arc<Bench>) {
     assert_eq!(end(&mut second).await, ConsumeEnd::Cancelled);
 }
 
-async fn an_auto_delete_exchange_goes_with_its_last_binding(bench: Arc<Bench>) {
+async fn auto_delete_exchange_ends_with_last_binding(bench: Arc<Bench>) {
     let name = bench.exchange_name();
     let passing = ExchangeSpec { auto_delete: true, ..exchange(&name, ExchangeKind::Topic) };
     bench.link.declare_exchange(&passing).await.unwrap();
@@ -231,7 +231,7 @@ async fn an_auto_delete_exchange_goes_with_its_last_binding(bench: Arc<Bench>) {
     assert!(!bench.link.exchange_exists(&name).await.unwrap());
 }
 
-async fn a_declaration_that_makes_no_sense_is_refused(bench: Arc<Bench>) {
+async fn invalid_declaration_is_rejected(bench: Arc<Bench>) {
     let quorum = |name: &str| with_arguments(queue(name), [("x-queue-type", "quorum".into())]);
     let name = bench.queue_name();
     let cases = [
@@ -268,7 +268,7 @@ async fn a_declaration_that_makes_no_sense_is_refused(bench: Arc<Bench>) {
     assert_eq!(kind(bench.link.bind(&default).await), ErrorKind::Refused);
 }
 
-async fn a_different_limit_names_what_differs(bench: Arc<Bench>) {
+async fn queue_limit_mismatch_names_argument(bench: Arc<Bench>) {
     let text = |text: &str| HeaderValue::from(text);
     let of_both: [(&str, HeaderValue, HeaderValue); 5] = [
         ("x-expires", 600_000.into(), 700_000.into()),

@@ -6,11 +6,11 @@ use super::{bench::*, conformance};
 use crate::envelope::HeaderValue;
 
 conformance!(
-    a_delivery_limit_of_zero_allows_one_delivery,
-    a_limit_below_zero_is_none_from_4_0_on,
-    a_quorum_queue_gives_a_message_up_after_its_delivery_limit,
-    a_quorum_queue_without_a_limit_has_one_of_twenty_from_4_0_on,
-    without_a_limit_what_is_returned_goes_to_the_end_and_what_is_left_to_its_place,
+    zero_delivery_limit_allows_one_delivery,
+    negative_delivery_limit_is_unlimited_from_v4,
+    quorum_queue_dead_letters_at_delivery_limit,
+    default_delivery_limit_is_twenty_from_v4,
+    requeue_position_depends_on_delivery_limit,
 );
 
 /// Long enough for a message to come back.
@@ -44,9 +44,7 @@ async fn deliveries(bench: &Bench, limit: Option<i32>) -> usize {
     25
 }
 
-async fn without_a_limit_what_is_returned_goes_to_the_end_and_what_is_left_to_its_place(
-    bench: Arc<Bench>,
-) {
+async fn requeue_position_depends_on_delivery_limit(bench: Arc<Bench>) {
     for (limit, expected) in
         [(Some(5), ["0", "1", "2", "3"]), (unlimited(&bench), ["1", "2", "3", "0"])]
     {
@@ -65,21 +63,21 @@ async fn without_a_limit_what_is_returned_goes_to_the_end_and_what_is_left_to_it
     }
 }
 
-async fn a_delivery_limit_of_zero_allows_one_delivery(bench: Arc<Bench>) {
+async fn zero_delivery_limit_allows_one_delivery(bench: Arc<Bench>) {
     assert_eq!(deliveries(&bench, Some(0)).await, 1);
 }
 
-async fn a_limit_below_zero_is_none_from_4_0_on(bench: Arc<Bench>) {
+async fn negative_delivery_limit_is_unlimited_from_v4(bench: Arc<Bench>) {
     let expected = if bench.version < 4 { 1 } else { 25 };
     assert_eq!(deliveries(&bench, Some(-1)).await, expected);
 }
 
-async fn a_quorum_queue_without_a_limit_has_one_of_twenty_from_4_0_on(bench: Arc<Bench>) {
+async fn default_delivery_limit_is_twenty_from_v4(bench: Arc<Bench>) {
     let expected = if bench.version < 4 { 25 } else { 21 };
     assert_eq!(deliveries(&bench, None).await, expected);
 }
 
-async fn a_quorum_queue_gives_a_message_up_after_its_delivery_limit(bench: Arc<Bench>) {
+async fn quorum_queue_dead_letters_at_delivery_limit(bench: Arc<Bench>) {
     let dead = bench.queue().await;
     let queue = bench
         .queue_with([

@@ -8,11 +8,11 @@ use crate::{
 };
 
 conformance!(
-    a_destination_routes_again_by_the_original_key,
-    a_queue_gets_one_copy_whatever_the_paths_and_cycles,
-    an_alternate_applies_only_where_no_binding_matches,
+    destination_exchange_routes_by_original_key,
+    exchange_cycles_deliver_one_copy,
+    alternate_applies_only_without_matching_binding,
     auto_delete_cascades_to_the_source,
-    both_exchanges_must_exist_and_be_named,
+    exchange_binding_needs_existing_named_exchanges,
     deleting_the_destination_removes_the_binding,
     headers_select_the_destination,
 );
@@ -31,7 +31,7 @@ async fn declare(bench: &Bench, spec: impl FnOnce(ExchangeSpec) -> ExchangeSpec)
     name
 }
 
-async fn a_destination_routes_again_by_the_original_key(bench: Arc<Bench>) {
+async fn destination_exchange_routes_by_original_key(bench: Arc<Bench>) {
     let source = bench.exchange(ExchangeKind::Topic).await;
     let destination = declare(&bench, |spec| ExchangeSpec { internal: true, ..spec }).await;
     let queue = bench.queue().await;
@@ -51,7 +51,7 @@ async fn a_destination_routes_again_by_the_original_key(bench: Arc<Bench>) {
     assert!(!is_routed(&bench, &source, "order.placed").await);
 }
 
-async fn a_queue_gets_one_copy_whatever_the_paths_and_cycles(bench: Arc<Bench>) {
+async fn exchange_cycles_deliver_one_copy(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let mut ring = Vec::new();
     for _ in 0..3 {
@@ -80,7 +80,7 @@ async fn headers_select_the_destination(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&queue).await), ["pdf"]);
 }
 
-async fn an_alternate_applies_only_where_no_binding_matches(bench: Arc<Bench>) {
+async fn alternate_applies_only_without_matching_binding(bench: Arc<Bench>) {
     let (alternate, rest) = (bench.exchange(ExchangeKind::Fanout).await, bench.queue().await);
     bench.bind(&rest, &alternate, "").await;
     let source = declare(&bench, |spec| with_alternate(spec, &alternate)).await;
@@ -118,7 +118,7 @@ async fn auto_delete_cascades_to_the_source(bench: Arc<Bench>) {
     }
 }
 
-async fn both_exchanges_must_exist_and_be_named(bench: Arc<Bench>) {
+async fn exchange_binding_needs_existing_named_exchanges(bench: Arc<Bench>) {
     let (exists, missing) = (bench.exchange(ExchangeKind::Topic).await, bench.exchange_name());
     for binding in [between(&exists, &missing, "#"), between(&missing, &exists, "#")] {
         let error = bench.link.bind(&binding).await.unwrap_err();

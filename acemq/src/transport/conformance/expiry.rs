@@ -3,24 +3,24 @@ use std::{sync::Arc, time::Duration};
 use super::{bench::*, conformance};
 
 conformance!(
-    a_message_expires_by_its_own_lifetime,
-    a_message_that_expires_at_once_still_reaches_a_waiting_consumer,
-    a_message_may_live_for_ten_years,
-    a_message_with_no_lifetime_left_is_not_kept,
-    a_queue_lets_its_messages_expire,
-    an_expired_message_waits_behind_one_that_has_not_expired,
-    the_shorter_lifetime_counts,
-    what_expired_in_a_consumers_hands_does_not_come_back,
+    per_message_ttl_expires_message,
+    zero_ttl_message_reaches_waiting_consumer,
+    ten_year_ttl_is_accepted,
+    zero_ttl_message_is_not_queued,
+    queue_message_ttl_expires_messages,
+    messages_expire_only_at_queue_head,
+    shorter_of_queue_and_message_ttl_applies,
+    expired_unacked_message_is_not_requeued,
 );
 
-async fn a_queue_lets_its_messages_expire(bench: Arc<Bench>) {
+async fn queue_message_ttl_expires_messages(bench: Arc<Bench>) {
     let queue = bench.queue_with([("x-message-ttl", 200.into())]).await;
     bench.send(&queue, "1").await;
     bench.send(&queue, "2").await;
     bench.until_ready(&queue, 0).await;
 }
 
-async fn a_message_expires_by_its_own_lifetime(bench: Arc<Bench>) {
+async fn per_message_ttl_expires_message(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.publish(with_expiration(message("", &queue, "short"), "200")).await.unwrap();
     bench.publish(with_expiration(message("", &queue, "long"), "600000")).await.unwrap();
@@ -28,7 +28,7 @@ async fn a_message_expires_by_its_own_lifetime(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&queue).await), ["long"]);
 }
 
-async fn the_shorter_lifetime_counts(bench: Arc<Bench>) {
+async fn shorter_of_queue_and_message_ttl_applies(bench: Arc<Bench>) {
     let long = bench.queue_with([("x-message-ttl", 600_000.into())]).await;
     let short = bench.queue_with([("x-message-ttl", 200.into())]).await;
     bench.publish(with_expiration(message("", &long, ""), "200")).await.unwrap();
@@ -37,7 +37,7 @@ async fn the_shorter_lifetime_counts(bench: Arc<Bench>) {
     bench.until_ready(&short, 0).await;
 }
 
-async fn an_expired_message_waits_behind_one_that_has_not_expired(bench: Arc<Bench>) {
+async fn messages_expire_only_at_queue_head(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.send(&queue, "lasting").await;
     bench.publish(with_expiration(message("", &queue, "expired"), "100")).await.unwrap();
@@ -54,14 +54,14 @@ async fn an_expired_message_waits_behind_one_that_has_not_expired(bench: Arc<Ben
     channel.close().await.unwrap();
 }
 
-async fn a_message_with_no_lifetime_left_is_not_kept(bench: Arc<Bench>) {
+async fn zero_ttl_message_is_not_queued(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.publish(with_expiration(message("", &queue, ""), "0")).await.unwrap();
     bench.until_ready(&queue, 0).await;
     assert!(bench.drain(&queue).await.is_empty());
 }
 
-async fn a_message_that_expires_at_once_still_reaches_a_waiting_consumer(bench: Arc<Bench>) {
+async fn zero_ttl_message_reaches_waiting_consumer(bench: Arc<Bench>) {
     let queue = bench.queue_with([("x-message-ttl", 0.into())]).await;
     let mut channel = bench.consume(&queue, 1).await;
     bench.send(&queue, "now").await;
@@ -72,7 +72,7 @@ async fn a_message_that_expires_at_once_still_reaches_a_waiting_consumer(bench: 
     channel.close().await.unwrap();
 }
 
-async fn what_expired_in_a_consumers_hands_does_not_come_back(bench: Arc<Bench>) {
+async fn expired_unacked_message_is_not_requeued(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.publish(with_expiration(message("", &queue, "held"), "200")).await.unwrap();
     bench.send(&queue, "next").await;
@@ -85,7 +85,7 @@ async fn what_expired_in_a_consumers_hands_does_not_come_back(bench: Arc<Bench>)
     channel.close().await.unwrap();
 }
 
-async fn a_message_may_live_for_ten_years(bench: Arc<Bench>) {
+async fn ten_year_ttl_is_accepted(bench: Arc<Bench>) {
     let decade = 10 * 365 * 86_400_000_i64;
     let queue = bench.queue_with([("x-message-ttl", decade.into())]).await;
     let sent = with_expiration(message("", &queue, "for ages"), &decade.to_string());

@@ -10,15 +10,15 @@ use crate::{
 };
 
 conformance!(
-    a_binding_to_a_headers_exchange_is_told_by_its_headers_as_well,
-    a_copy_by_header_changes_nothing_at_a_headers_exchange,
-    a_headers_exchange_asks_for_all_or_any_of_a_bindings_headers,
-    a_match_that_is_none_of_the_four_is_refused,
-    bindings_of_other_exchanges_are_told_by_their_arguments_as_well,
-    header_names_that_begin_with_x_count_only_where_asked_to,
-    header_values_are_compared_by_what_they_are,
-    timestamps_are_compared_as_the_version_does,
-    the_brokers_own_headers_exchanges_are_there,
+    headers_binding_identity_includes_arguments,
+    headers_exchange_ignores_cc,
+    headers_exchange_matches_all_or_any,
+    invalid_x_match_is_rejected,
+    topic_binding_identity_includes_arguments,
+    x_headers_match_only_in_with_x_modes,
+    header_matching_compares_values_across_types,
+    timestamp_header_matching_depends_on_version,
+    builtin_headers_exchanges_exist,
 );
 
 fn table<const N: usize>(entries: [(&str, HeaderValue); N]) -> Headers {
@@ -54,7 +54,7 @@ async fn routes<const N: usize>(
     !is_unroutable(&bench.publish(sent).await)
 }
 
-async fn a_headers_exchange_asks_for_all_or_any_of_a_bindings_headers(bench: Arc<Bench>) {
+async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
     // Of a message with a, with b, with both, with neither and with another a.
     let cases: [(&str, [bool; 5]); 3] = [
         ("all", [false, false, true, false, false]),
@@ -88,7 +88,7 @@ async fn a_headers_exchange_asks_for_all_or_any_of_a_bindings_headers(bench: Arc
     }
 }
 
-async fn header_names_that_begin_with_x_count_only_where_asked_to(bench: Arc<Bench>) {
+async fn x_headers_match_only_in_with_x_modes(bench: Arc<Bench>) {
     // Of a message with the x-header, with another one of its name, and with the plain one.
     let cases = [
         ("all", [true, true, true]),
@@ -115,7 +115,7 @@ async fn header_names_that_begin_with_x_count_only_where_asked_to(bench: Arc<Ben
     assert!(!routes(&bench, &exchange, [("X-a", 2.into())]).await);
 }
 
-async fn header_values_are_compared_by_what_they_are(bench: Arc<Bench>) {
+async fn header_matching_compares_values_across_types(bench: Arc<Bench>) {
     use HeaderValue::{Bytes as Binary, Decimal, F32, F64, I8, I16, I32, I64, Null, OpaqueText};
     use HeaderValue::{Text, U8, U16, U32};
     let list = |value: HeaderValue| HeaderValue::List(vec![value]);
@@ -161,7 +161,7 @@ async fn header_values_are_compared_by_what_they_are(bench: Arc<Bench>) {
     bench.until_ready(&any_value, sent + 1).await;
 }
 
-async fn timestamps_are_compared_as_the_version_does(bench: Arc<Bench>) {
+async fn timestamp_header_matching_depends_on_version(bench: Arc<Bench>) {
     let time = HeaderValue::Timestamp;
     let (_, by_time) = bound(&bench, [("k", time(5))]).await;
     let (_, by_number) = bound(&bench, [("k", 5_000.into())]).await;
@@ -171,7 +171,7 @@ async fn timestamps_are_compared_as_the_version_does(bench: Arc<Bench>) {
     assert_eq!(routes(&bench, &by_number, [("k", time(5))]).await, bench.version >= 4);
 }
 
-async fn a_match_that_is_none_of_the_four_is_refused(bench: Arc<Bench>) {
+async fn invalid_x_match_is_rejected(bench: Arc<Bench>) {
     let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Headers).await);
     let binary = HeaderValue::Bytes(Bytes::from_static(b"all"));
     for how in ["some".into(), "ALL".into(), "".into(), 1.into(), HeaderValue::Null, binary] {
@@ -181,7 +181,7 @@ async fn a_match_that_is_none_of_the_four_is_refused(bench: Arc<Bench>) {
     assert!(!routes(&bench, &exchange, [("a", 1.into())]).await);
 }
 
-async fn a_binding_to_a_headers_exchange_is_told_by_its_headers_as_well(bench: Arc<Bench>) {
+async fn headers_binding_identity_includes_arguments(bench: Arc<Bench>) {
     let (queue, exchange) = bound(&bench, [("a", 1_i32.into())]).await;
     let (wider, other) = ([("a", 1_i64.into())], [("b", 2.into())]);
     bench.link.bind(&asking(&queue, &exchange, wider.clone())).await.unwrap();
@@ -201,7 +201,7 @@ async fn a_binding_to_a_headers_exchange_is_told_by_its_headers_as_well(bench: A
     assert!(routes(&bench, &exchange, [("b", 2.into())]).await);
 }
 
-async fn bindings_of_other_exchanges_are_told_by_their_arguments_as_well(bench: Arc<Bench>) {
+async fn topic_binding_identity_includes_arguments(bench: Arc<Bench>) {
     let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Topic).await);
     let noted = BindingSpec {
         arguments: table([("note", "by hand".into())]),
@@ -215,7 +215,7 @@ async fn bindings_of_other_exchanges_are_told_by_their_arguments_as_well(bench: 
     assert!(is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
 }
 
-async fn a_copy_by_header_changes_nothing_at_a_headers_exchange(bench: Arc<Bench>) {
+async fn headers_exchange_ignores_cc(bench: Arc<Bench>) {
     let (queue, exchange) = bound(&bench, [("a", 1.into())]).await;
     let copies = HeaderValue::List(vec![queue.as_str().into(), "".into()]);
     assert!(routes(&bench, &exchange, [("a", 1.into()), ("CC", copies.clone())]).await);
@@ -223,7 +223,7 @@ async fn a_copy_by_header_changes_nothing_at_a_headers_exchange(bench: Arc<Bench
     assert_eq!(bench.take(&queue, 1).await.len(), 1);
 }
 
-async fn the_brokers_own_headers_exchanges_are_there(bench: Arc<Bench>) {
+async fn builtin_headers_exchanges_exist(bench: Arc<Bench>) {
     let mine = testkit::unique("mine");
     for exchange in ["amq.headers", "amq.match"] {
         let queue = bench.queue().await;

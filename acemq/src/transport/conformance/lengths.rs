@@ -7,19 +7,19 @@ use crate::{
 };
 
 conformance!(
-    a_full_queue_drops_its_oldest_messages,
-    a_full_queue_may_refuse_what_is_published,
-    a_full_queue_may_turn_what_is_published_into_dead_letters,
-    a_message_that_is_larger_than_the_limit_is_given_up,
-    a_queue_may_be_limited_by_its_bytes,
-    a_refusal_by_one_queue_keeps_no_other_from_taking_a_message,
-    a_waiting_consumer_is_given_what_a_queue_cannot_hold,
-    by_bytes_what_is_published_may_be_refused_too,
-    of_two_limits_the_lower_counts,
-    a_quorum_queue_takes_one_more_than_it_may_and_then_none_for_a_while,
-    what_comes_back_to_a_full_queue_is_not_refused,
-    what_comes_back_to_a_full_queue_pushes_out_the_oldest,
-    what_consumers_hold_does_not_count,
+    drop_head_overflow_drops_oldest,
+    reject_publish_overflow_nacks_publishes,
+    reject_publish_dlx_dead_letters_overflow,
+    message_over_max_length_bytes_is_dead_lettered,
+    max_length_bytes_counts_only_bodies,
+    rejection_by_one_queue_does_not_affect_others,
+    zero_max_length_still_feeds_waiting_consumer,
+    max_length_bytes_supports_reject_publish,
+    lower_of_length_and_bytes_limits_applies,
+    quorum_reject_publish_overshoots_then_pauses,
+    requeue_to_full_queue_is_not_rejected,
+    requeue_to_full_queue_drops_oldest,
+    unacked_messages_do_not_count_toward_max_length,
 );
 
 const DROP_HEAD: &str = "drop-head";
@@ -62,7 +62,7 @@ fn reason(letter: &Delivery) -> Option<&str> {
     letter.properties.headers["x-first-death-reason"].as_str()
 }
 
-async fn a_full_queue_drops_its_oldest_messages(bench: Arc<Bench>) {
+async fn drop_head_overflow_drops_oldest(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let limit = ("x-max-length", 3.into());
         for overflow in [None, Some(DROP_HEAD)] {
@@ -82,7 +82,7 @@ async fn a_full_queue_drops_its_oldest_messages(bench: Arc<Bench>) {
     }
 }
 
-async fn a_full_queue_may_refuse_what_is_published(bench: Arc<Bench>) {
+async fn reject_publish_overflow_nacks_publishes(bench: Arc<Bench>) {
     let limits = [("x-max-length", 3.into()), ("x-overflow", REJECT.into())];
     let (queue, dead) = limited(&bench, "classic", limits).await;
     assert_eq!(fill(&bench, &queue, 6).await, 3);
@@ -96,7 +96,7 @@ async fn a_full_queue_may_refuse_what_is_published(bench: Arc<Bench>) {
     assert_eq!(fill(&bench, &nothing, 2).await, 0, "not even for a consumer that waits");
 }
 
-async fn a_quorum_queue_takes_one_more_than_it_may_and_then_none_for_a_while(bench: Arc<Bench>) {
+async fn quorum_reject_publish_overshoots_then_pauses(bench: Arc<Bench>) {
     let limits = [("x-max-length", 10.into()), ("x-overflow", REJECT.into())];
     let (queue, dead) = limited(&bench, "quorum", limits).await;
     assert_eq!(fill(&bench, &queue, 14).await, 11);
@@ -117,7 +117,7 @@ async fn a_quorum_queue_takes_one_more_than_it_may_and_then_none_for_a_while(ben
     assert_eq!(bench.ready(&dead).await, 0);
 }
 
-async fn a_full_queue_may_turn_what_is_published_into_dead_letters(bench: Arc<Bench>) {
+async fn reject_publish_dlx_dead_letters_overflow(bench: Arc<Bench>) {
     let limits = [("x-max-length", 2.into()), ("x-overflow", "reject-publish-dlx".into())];
     let (queue, dead) = limited(&bench, "classic", limits.clone()).await;
     assert_eq!(fill(&bench, &queue, 4).await, 2);
@@ -133,7 +133,7 @@ async fn a_full_queue_may_turn_what_is_published_into_dead_letters(bench: Arc<Be
     assert_eq!(bodies(&bench.take(&dead, 2).await), ["0", "1"]);
 }
 
-async fn a_queue_may_be_limited_by_its_bytes(bench: Arc<Bench>) {
+async fn max_length_bytes_counts_only_bodies(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let limit = [("x-max-length-bytes", 10.into())];
         let (queue, dead) = limited(&bench, queue_type, limit).await;
@@ -147,7 +147,7 @@ async fn a_queue_may_be_limited_by_its_bytes(bench: Arc<Bench>) {
     }
 }
 
-async fn by_bytes_what_is_published_may_be_refused_too(bench: Arc<Bench>) {
+async fn max_length_bytes_supports_reject_publish(bench: Arc<Bench>) {
     for (queue_type, taken) in [("classic", 2), ("quorum", 3)] {
         let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
         let (queue, _) = limited(&bench, queue_type, limits).await;
@@ -168,7 +168,7 @@ async fn by_bytes_what_is_published_may_be_refused_too(bench: Arc<Bench>) {
     }
 }
 
-async fn a_message_that_is_larger_than_the_limit_is_given_up(bench: Arc<Bench>) {
+async fn message_over_max_length_bytes_is_dead_lettered(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let (queue, dead) = limited(&bench, queue_type, [("x-max-length-bytes", 10.into())]).await;
         bench.send(&queue, "small").await;
@@ -181,7 +181,7 @@ async fn a_message_that_is_larger_than_the_limit_is_given_up(bench: Arc<Bench>) 
     }
 }
 
-async fn of_two_limits_the_lower_counts(bench: Arc<Bench>) {
+async fn lower_of_length_and_bytes_limits_applies(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         for (messages, bytes) in [(2, 1_000), (1_000, 2)] {
             let limits = [("x-max-length", messages.into()), ("x-max-length-bytes", bytes.into())];
@@ -193,7 +193,7 @@ async fn of_two_limits_the_lower_counts(bench: Arc<Bench>) {
     }
 }
 
-async fn a_waiting_consumer_is_given_what_a_queue_cannot_hold(bench: Arc<Bench>) {
+async fn zero_max_length_still_feeds_waiting_consumer(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let (queue, dead) = limited(&bench, queue_type, [("x-max-length", 0.into())]).await;
         let mut channel = bench.consume(&queue, 1).await;
@@ -203,7 +203,7 @@ async fn a_waiting_consumer_is_given_what_a_queue_cannot_hold(bench: Arc<Bench>)
     }
 }
 
-async fn what_consumers_hold_does_not_count(bench: Arc<Bench>) {
+async fn unacked_messages_do_not_count_toward_max_length(bench: Arc<Bench>) {
     for (queue_type, room) in [("classic", 3), ("quorum", 4)] {
         let limits = [("x-max-length", 3.into()), ("x-overflow", REJECT.into())];
         let (queue, _) = limited(&bench, queue_type, limits).await;
@@ -214,7 +214,7 @@ async fn what_consumers_hold_does_not_count(bench: Arc<Bench>) {
     }
 }
 
-async fn what_comes_back_to_a_full_queue_is_not_refused(bench: Arc<Bench>) {
+async fn requeue_to_full_queue_is_not_rejected(bench: Arc<Bench>) {
     for (queue_type, room) in [("classic", 2), ("quorum", 3)] {
         let limits = [("x-max-length", 2.into()), ("x-overflow", REJECT.into())];
         let (queue, _) = limited(&bench, queue_type, limits).await;
@@ -227,7 +227,7 @@ async fn what_comes_back_to_a_full_queue_is_not_refused(bench: Arc<Bench>) {
     }
 }
 
-async fn what_comes_back_to_a_full_queue_pushes_out_the_oldest(bench: Arc<Bench>) {
+async fn requeue_to_full_queue_drops_oldest(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let (queue, dead) = limited(&bench, queue_type, [("x-max-length", 2.into())]).await;
         bench.send(&queue, "held").await;
@@ -241,7 +241,7 @@ async fn what_comes_back_to_a_full_queue_pushes_out_the_oldest(bench: Arc<Bench>
     }
 }
 
-async fn a_refusal_by_one_queue_keeps_no_other_from_taking_a_message(bench: Arc<Bench>) {
+async fn rejection_by_one_queue_does_not_affect_others(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Fanout).await;
     let limits = [("x-max-length", 1.into()), ("x-overflow", REJECT.into())];
     let (full, free) = (bench.queue_with(limits).await, bench.queue().await);

@@ -17,9 +17,9 @@ use crate::{
 };
 
 conformance! {
-    names_over_255_bytes_are_refused_wherever_they_stand,
+    names_over_255_bytes_are_rejected,
     properties_over_255_bytes_are_refused,
-    arguments_that_no_frame_holds_are_refused,
+    arguments_over_frame_max_are_rejected,
 }
 
 /// 255 bytes that are not as many characters, and that nobody else has.
@@ -41,7 +41,7 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, what: &str) {
     assert!(error.to_string().len() < 1_200, "{what}: {error}");
 }
 
-async fn names_over_255_bytes_are_refused_wherever_they_stand(bench: Arc<Bench>) {
+async fn names_over_255_bytes_are_rejected(bench: Arc<Bench>) {
     let (link, own) = (&bench.link, bench.queue().await);
     let events = bench.exchange(ExchangeKind::Topic).await;
     let long = too_long();
@@ -130,7 +130,7 @@ async fn properties_over_255_bytes_are_refused(bench: Arc<Bench>) {
     assert_eq!(bench.drain(&own).await[0].properties, sent);
 }
 
-async fn arguments_that_no_frame_holds_are_refused(bench: Arc<Bench>) {
+async fn arguments_over_frame_max_are_rejected(bench: Arc<Bench>) {
     let (link, own) = (&bench.link, bench.queue().await);
     let events = bench.exchange(ExchangeKind::Topic).await;
     // Without a meaning to any broker.

@@ -9,10 +9,10 @@ use crate::{
 };
 
 conformance!(
-    a_body_may_be_empty_or_look_like_nothing,
-    every_header_type_arrives_as_it_was_sent,
-    every_property_arrives_as_it_was_sent,
-    what_has_no_properties_arrives_without_any,
+    empty_nul_and_large_bodies_arrive_unchanged,
+    all_header_types_arrive_unchanged,
+    all_properties_arrive_unchanged,
+    message_without_properties_arrives_bare,
 );
 
 async fn through(bench: &Bench, sent: Outgoing) -> Delivery {
@@ -21,7 +21,7 @@ async fn through(bench: &Bench, sent: Outgoing) -> Delivery {
     bench.drain(&queue).await.remove(0)
 }
 
-async fn every_header_type_arrives_as_it_was_sent(bench: Arc<Bench>) {
+async fn all_header_types_arrive_unchanged(bench: Arc<Bench>) {
     let table = |entries: &[(&str, HeaderValue)]| -> Headers {
         entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
     };
@@ -70,7 +70,7 @@ async fn every_header_type_arrives_as_it_was_sent(bench: Arc<Bench>) {
     assert_eq!(through(&bench, sent).await.properties.headers, headers.into());
 }
 
-async fn every_property_arrives_as_it_was_sent(bench: Arc<Bench>) {
+async fn all_properties_arrive_unchanged(bench: Arc<Bench>) {
     let text = |text: &str| Some(text.to_owned());
     let properties = Properties {
         content_type: text("application/json").map(Into::into),
@@ -96,12 +96,12 @@ async fn every_property_arrives_as_it_was_sent(bench: Arc<Bench>) {
     assert!(!arrived.redelivered);
 }
 
-async fn what_has_no_properties_arrives_without_any(bench: Arc<Bench>) {
+async fn message_without_properties_arrives_bare(bench: Arc<Bench>) {
     let sent = Outgoing { properties: Properties::default(), ..message("", "", "bare") };
     assert_eq!(through(&bench, sent).await.properties, Properties::default());
 }
 
-async fn a_body_may_be_empty_or_look_like_nothing(bench: Arc<Bench>) {
+async fn empty_nul_and_large_bodies_arrive_unchanged(bench: Arc<Bench>) {
     let large = "x".repeat(300_000);
     for body in ["", "0", "null", "\0", &large] {
         assert_eq!(through(&bench, message("", "", body)).await.body, body);

@@ -9,32 +9,32 @@ use crate::{
 };
 
 conformance!(
-    a_link_that_has_ended_writes_nothing,
-    a_link_that_was_not_made_for_publishing_writes_nothing,
-    a_message_nobody_waits_for_gives_its_permit_back,
-    a_message_that_need_not_be_routed_is_confirmed,
-    a_message_that_the_broker_refuses_harms_no_neighbour,
-    a_missing_exchange_is_refused_and_harms_no_neighbour,
-    an_exchange_that_is_deleted_is_missing_from_then_on,
-    what_is_too_large_is_refused_before_it_is_written,
-    messages_are_taken_in_the_order_they_were_handed_over,
-    with_thousands_in_flight_no_return_is_misattributed,
-    with_thousands_in_flight_no_return_is_misattributed_on_a_quorum_queue,
+    ended_link_fails_without_writing,
+    non_publishing_link_fails_without_writing,
+    abandoned_publish_releases_permit,
+    non_mandatory_unroutable_publish_is_confirmed,
+    refused_publish_does_not_affect_others,
+    missing_exchange_fails_only_its_publish,
+    publish_to_deleted_exchange_is_not_found,
+    oversized_publish_is_rejected_before_write,
+    messages_arrive_in_publish_order,
+    returns_match_with_thousands_in_flight,
+    quorum_returns_match_with_thousands_in_flight,
 );
 
-async fn a_message_that_need_not_be_routed_is_confirmed(bench: Arc<Bench>) {
+async fn non_mandatory_unroutable_publish_is_confirmed(bench: Arc<Bench>) {
     let nowhere = Outgoing { mandatory: false, ..message("", &testkit::unique("nowhere"), "") };
     bench.publish(nowhere).await.unwrap();
 }
 
 // promise: RT-5
-async fn with_thousands_in_flight_no_return_is_misattributed(bench: Arc<Bench>) {
+async fn returns_match_with_thousands_in_flight(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     misattribute_none(&bench, &queue).await;
 }
 
 // promise: RT-5
-async fn with_thousands_in_flight_no_return_is_misattributed_on_a_quorum_queue(bench: Arc<Bench>) {
+async fn quorum_returns_match_with_thousands_in_flight(bench: Arc<Bench>) {
     let queue = bench.queue_with([("x-queue-type", "quorum".into())]).await;
     misattribute_none(&bench, &queue).await;
 }
@@ -63,7 +63,7 @@ async fn misattribute_none(bench: &Bench, queue: &str) {
     }
 }
 
-async fn messages_are_taken_in_the_order_they_were_handed_over(bench: Arc<Bench>) {
+async fn messages_arrive_in_publish_order(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let sent: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
     let verdicts: Vec<_> =
@@ -74,14 +74,14 @@ async fn messages_are_taken_in_the_order_they_were_handed_over(bench: Arc<Bench>
     assert_eq!(bodies(&bench.drain(&queue).await), sent);
 }
 
-async fn a_missing_exchange_is_refused_and_harms_no_neighbour(bench: Arc<Bench>) {
+async fn missing_exchange_fails_only_its_publish(bench: Arc<Bench>) {
     let missing = testkit::unique("missing");
     let error = refuse_among_neighbours(&bench, message(&missing, "key", "")).await;
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.exchange(), Some(missing.as_str()));
 }
 
-async fn a_message_that_the_broker_refuses_harms_no_neighbour(bench: Arc<Bench>) {
+async fn refused_publish_does_not_affect_others(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     for expiration in ["soon", "-1", "1.5", "", "315360000001"] {
         let bad = with_expiration(message("", &queue, ""), expiration);
@@ -129,7 +129,7 @@ async fn refuse_among_neighbours(bench: &Bench, bad: Outgoing) -> crate::Error {
     error
 }
 
-async fn an_exchange_that_is_deleted_is_missing_from_then_on(bench: Arc<Bench>) {
+async fn publish_to_deleted_exchange_is_not_found(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Fanout).await;
     let queue = bench.queue().await;
     bench.bind(&queue, &exchange, "").await;
@@ -141,7 +141,7 @@ async fn an_exchange_that_is_deleted_is_missing_from_then_on(bench: Arc<Bench>) 
     assert_eq!(bodies(&bench.drain(&queue).await), ["there", "goes on"]);
 }
 
-async fn a_link_that_has_ended_writes_nothing(bench: Arc<Bench>) {
+async fn ended_link_fails_without_writing(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let link = bench.another_link().await;
     publish(&link, message("", &queue, "first")).await.unwrap();
@@ -155,7 +155,7 @@ async fn a_link_that_has_ended_writes_nothing(bench: Arc<Bench>) {
     assert_eq!(kind(link.subscribe(subscription(&queue, 1)).await), ErrorKind::Lost);
 }
 
-async fn a_link_that_was_not_made_for_publishing_writes_nothing(bench: Arc<Bench>) {
+async fn non_publishing_link_fails_without_writing(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let link = bench.link_that_does_not_publish().await;
     let verdict = publish(&link, message("", &queue, "")).await;
@@ -164,7 +164,7 @@ async fn a_link_that_was_not_made_for_publishing_writes_nothing(bench: Arc<Bench
     link.close().await;
 }
 
-async fn a_message_nobody_waits_for_gives_its_permit_back(bench: Arc<Bench>) {
+async fn abandoned_publish_releases_permit(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let permits = Arc::new(Semaphore::new(50));
     for _ in 0..500 {
@@ -181,7 +181,7 @@ async fn a_message_nobody_waits_for_gives_its_permit_back(bench: Arc<Bench>) {
     .await;
 }
 
-async fn what_is_too_large_is_refused_before_it_is_written(bench: Arc<Bench>) {
+async fn oversized_publish_is_rejected_before_write(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let link = bench.link_with_body_max(1_000).await;
     assert_eq!(link.limits().body_max, 1_000);

@@ -6,12 +6,12 @@ use super::{bench::*, conformance};
 use crate::transport::ExchangeKind;
 
 conformance!(
-    a_classic_queue_that_is_asked_for_is_in_use,
-    a_queue_goes_with_its_messages_when_nobody_uses_it,
-    a_queue_that_has_a_consumer_is_in_use,
-    a_quorum_queue_is_in_use_while_its_messages_are_held,
-    asking_for_a_quorum_queue_does_not_keep_it,
-    publishing_and_purging_are_no_use_of_a_queue,
+    declare_and_inspect_reset_classic_queue_expiry,
+    unused_queue_expires_with_its_messages,
+    consumer_prevents_queue_expiry,
+    unacked_messages_prevent_quorum_queue_expiry,
+    inspect_does_not_reset_quorum_queue_expiry,
+    publish_and_purge_do_not_reset_queue_expiry,
 );
 
 /// How long a queue may be unused here.
@@ -40,7 +40,7 @@ async fn until_gone(bench: &Bench, queue: &str) {
     testkit::eventually(&what, DEADLINE, async || !is_there(bench, queue).await).await;
 }
 
-async fn a_queue_goes_with_its_messages_when_nobody_uses_it(bench: Arc<Bench>) {
+async fn unused_queue_expires_with_its_messages(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let dead = bench.queue().await;
         let millis = i64::try_from(EXPIRES.as_millis()).unwrap();
@@ -61,7 +61,7 @@ async fn a_queue_goes_with_its_messages_when_nobody_uses_it(bench: Arc<Bench>) {
     }
 }
 
-async fn publishing_and_purging_are_no_use_of_a_queue(bench: Arc<Bench>) {
+async fn publish_and_purge_do_not_reset_queue_expiry(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let exchange = bench.exchange(ExchangeKind::Fanout).await;
         let queue = expiring(&bench, queue_type).await;
@@ -75,7 +75,7 @@ async fn publishing_and_purging_are_no_use_of_a_queue(bench: Arc<Bench>) {
     }
 }
 
-async fn a_queue_that_has_a_consumer_is_in_use(bench: Arc<Bench>) {
+async fn consumer_prevents_queue_expiry(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let queue = expiring(&bench, queue_type).await;
         let mut channel = bench.consume(&queue, 1).await;
@@ -89,7 +89,7 @@ async fn a_queue_that_has_a_consumer_is_in_use(bench: Arc<Bench>) {
     }
 }
 
-async fn a_classic_queue_that_is_asked_for_is_in_use(bench: Arc<Bench>) {
+async fn declare_and_inspect_reset_classic_queue_expiry(bench: Arc<Bench>) {
     let queue = expiring(&bench, "classic").await;
     let millis = i64::try_from(EXPIRES.as_millis()).unwrap();
     let same = with_arguments(super::bench::queue(&queue), [("x-expires", millis.into())]);
@@ -105,7 +105,7 @@ async fn a_classic_queue_that_is_asked_for_is_in_use(bench: Arc<Bench>) {
     until_gone(&bench, &queue).await;
 }
 
-async fn asking_for_a_quorum_queue_does_not_keep_it(bench: Arc<Bench>) {
+async fn inspect_does_not_reset_quorum_queue_expiry(bench: Arc<Bench>) {
     let queue = expiring(&bench, "quorum").await;
     testkit::eventually("the queue is gone", DEADLINE, async || {
         bench.link.inspect_queue(&queue).await.unwrap().is_none()
@@ -113,7 +113,7 @@ async fn asking_for_a_quorum_queue_does_not_keep_it(bench: Arc<Bench>) {
     .await;
 }
 
-async fn a_quorum_queue_is_in_use_while_its_messages_are_held(bench: Arc<Bench>) {
+async fn unacked_messages_prevent_quorum_queue_expiry(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         let queue = expiring(&bench, queue_type).await;
         bench.send(&queue, "held").await;

@@ -4,13 +4,13 @@ use super::{bench::*, conformance};
 use crate::{envelope::HeaderValue, transport::ExchangeKind};
 
 conformance!(
-    a_direct_exchange_routes_by_the_exact_key,
-    a_fanout_exchange_routes_whatever_the_key,
-    a_topic_pattern_matches_by_words,
-    blind_copies_are_routed_and_not_shown,
-    several_bindings_of_one_queue_bring_one_copy,
-    the_default_exchange_routes_to_the_queue_by_its_name,
-    what_was_unbound_is_not_routed,
+    direct_exchange_routes_by_exact_key,
+    fanout_exchange_ignores_routing_key,
+    topic_exchange_matches_by_words,
+    cc_and_bcc_route_and_bcc_is_stripped,
+    overlapping_bindings_deliver_one_copy,
+    default_exchange_routes_by_queue_name,
+    unbind_stops_routing,
 );
 
 /// The routing keys of what a queue holds.
@@ -18,7 +18,7 @@ async fn keys(bench: &Bench, queue: &str) -> Vec<String> {
     bench.drain(queue).await.into_iter().map(|delivery| delivery.routing_key.into()).collect()
 }
 
-async fn a_topic_pattern_matches_by_words(bench: Arc<Bench>) {
+async fn topic_exchange_matches_by_words(bench: Arc<Bench>) {
     let keys_sent = ["", ".", "a", "a.", "a..b", "a.b", "a.b.c", "a.x.b", "b", "x.y.b"];
     let expected: [(&str, &[&str]); 14] = [
         ("#", &keys_sent),
@@ -51,7 +51,7 @@ async fn a_topic_pattern_matches_by_words(bench: Arc<Bench>) {
     }
 }
 
-async fn a_direct_exchange_routes_by_the_exact_key(bench: Arc<Bench>) {
+async fn direct_exchange_routes_by_exact_key(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Direct).await;
     let (one, two) = (bench.queue().await, bench.queue().await);
     bench.bind(&one, &exchange, "a.b").await;
@@ -65,7 +65,7 @@ async fn a_direct_exchange_routes_by_the_exact_key(bench: Arc<Bench>) {
     assert_eq!(keys(&bench, &two).await, ["#", ""]);
 }
 
-async fn a_fanout_exchange_routes_whatever_the_key(bench: Arc<Bench>) {
+async fn fanout_exchange_ignores_routing_key(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Fanout).await;
     let (one, two) = (bench.queue().await, bench.queue().await);
     bench.bind(&one, &exchange, "").await;
@@ -75,7 +75,7 @@ async fn a_fanout_exchange_routes_whatever_the_key(bench: Arc<Bench>) {
     assert_eq!(keys(&bench, &two).await, ["any.key"]);
 }
 
-async fn the_default_exchange_routes_to_the_queue_by_its_name(bench: Arc<Bench>) {
+async fn default_exchange_routes_by_queue_name(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     bench.send(&queue, "here").await;
     let verdict = bench.publish(message("", &format!("{queue}.not"), "")).await;
@@ -85,7 +85,7 @@ async fn the_default_exchange_routes_to_the_queue_by_its_name(bench: Arc<Bench>)
     assert_eq!((deliveries[0].exchange.as_str(), &*deliveries[0].routing_key), ("", &*queue));
 }
 
-async fn several_bindings_of_one_queue_bring_one_copy(bench: Arc<Bench>) {
+async fn overlapping_bindings_deliver_one_copy(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Topic).await;
     let queue = bench.queue().await;
     for pattern in ["#", "a.*", "*.b", "a.b", "a.b"] {
@@ -95,7 +95,7 @@ async fn several_bindings_of_one_queue_bring_one_copy(bench: Arc<Bench>) {
     assert_eq!(bodies(&bench.drain(&queue).await), ["once"]);
 }
 
-async fn what_was_unbound_is_not_routed(bench: Arc<Bench>) {
+async fn unbind_stops_routing(bench: Arc<Bench>) {
     let exchange = bench.exchange(ExchangeKind::Direct).await;
     let queue = bench.queue().await;
     bench.bind(&queue, &exchange, "a").await;
@@ -113,7 +113,7 @@ async fn what_was_unbound_is_not_routed(bench: Arc<Bench>) {
     bench.link.unbind(&missing).await.unwrap();
 }
 
-async fn blind_copies_are_routed_and_not_shown(bench: Arc<Bench>) {
+async fn cc_and_bcc_route_and_bcc_is_stripped(bench: Arc<Bench>) {
     let (to, copy, blind) = (bench.queue().await, bench.queue().await, bench.queue().await);
     let list = |keys: &[&String]| -> HeaderValue {
         keys.iter().map(|key| HeaderValue::from(key.as_str())).collect::<Vec<_>>().into()

@@ -7,12 +7,12 @@ use crate::{
 };
 
 conformance!(
-    a_quorum_queue_does_not_look_at_whether_a_consumer_is_exclusive,
-    a_single_active_consumer_that_is_cancelled_hands_on_and_settles_what_it_had,
-    an_exclusive_consumer_is_the_only_one,
-    of_the_consumers_of_a_queue_with_a_single_active_one_the_next_takes_over,
-    consumers_of_one_queue_take_turns,
-    where_one_consumer_is_active_none_can_be_exclusive,
+    quorum_queue_ignores_exclusive_consumer_flag,
+    cancelled_single_active_consumer_hands_over,
+    exclusive_consumer_excludes_others,
+    single_active_consumer_fails_over_to_next,
+    consumers_share_queue_round_robin,
+    classic_single_active_queue_refuses_exclusive,
 );
 
 /// Long enough for a broker to deliver what it should not.
@@ -28,9 +28,7 @@ async fn fill(bench: &Bench, queue: &str, count: usize) {
     }
 }
 
-async fn of_the_consumers_of_a_queue_with_a_single_active_one_the_next_takes_over(
-    bench: Arc<Bench>,
-) {
+async fn single_active_consumer_fails_over_to_next(bench: Arc<Bench>) {
     for kind in ["classic", "quorum"] {
         let queue = bench
             .queue_with([("x-queue-type", kind.into()), ("x-single-active-consumer", true.into())])
@@ -58,7 +56,7 @@ async fn of_the_consumers_of_a_queue_with_a_single_active_one_the_next_takes_ove
     }
 }
 
-async fn an_exclusive_consumer_is_the_only_one(bench: Arc<Bench>) {
+async fn exclusive_consumer_excludes_others(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let exclusive = exclusively(&queue);
     let first = bench.link.subscribe(exclusive.clone()).await.unwrap();
@@ -71,7 +69,7 @@ async fn an_exclusive_consumer_is_the_only_one(bench: Arc<Bench>) {
     shared.close().await.unwrap();
 }
 
-async fn consumers_of_one_queue_take_turns(bench: Arc<Bench>) {
+async fn consumers_share_queue_round_robin(bench: Arc<Bench>) {
     let queue = bench.queue().await;
     let mut channels = Vec::new();
     for _ in 0..3 {
@@ -90,7 +88,7 @@ async fn consumers_of_one_queue_take_turns(bench: Arc<Bench>) {
     assert_eq!(taken.len(), 9);
 }
 
-async fn a_quorum_queue_does_not_look_at_whether_a_consumer_is_exclusive(bench: Arc<Bench>) {
+async fn quorum_queue_ignores_exclusive_consumer_flag(bench: Arc<Bench>) {
     let queue = bench.queue_with([("x-queue-type", "quorum".into())]).await;
     let shared = bench.consume(&queue, 1).await;
     let mut exclusive = bench.link.subscribe(exclusively(&queue)).await.unwrap();
@@ -101,7 +99,7 @@ async fn a_quorum_queue_does_not_look_at_whether_a_consumer_is_exclusive(bench: 
     assert_eq!(delivery(&mut exclusive).await.body, "one");
 }
 
-async fn where_one_consumer_is_active_none_can_be_exclusive(bench: Arc<Bench>) {
+async fn classic_single_active_queue_refuses_exclusive(bench: Arc<Bench>) {
     let single = ("x-single-active-consumer", true.into());
     let classic = bench.queue_with([single.clone()]).await;
     assert_eq!(kind(bench.link.subscribe(exclusively(&classic)).await), ErrorKind::Refused);
@@ -110,9 +108,7 @@ async fn where_one_consumer_is_active_none_can_be_exclusive(bench: Arc<Bench>) {
     bench.link.subscribe(exclusively(&quorum)).await.unwrap().close().await.unwrap();
 }
 
-async fn a_single_active_consumer_that_is_cancelled_hands_on_and_settles_what_it_had(
-    bench: Arc<Bench>,
-) {
+async fn cancelled_single_active_consumer_hands_over(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
         // A classic queue of 3.10 hands nothing on until the channel closes.
         if queue_type == "classic" && bench.version < 4 {

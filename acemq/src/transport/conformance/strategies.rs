@@ -4,10 +4,10 @@ use super::{bench::*, conformance};
 use crate::{envelope::HeaderValue, error::ErrorKind};
 
 conformance!(
-    a_dead_letter_that_has_not_arrived_takes_room_and_is_not_purged,
-    a_dead_letter_that_is_given_at_least_once_looks_the_same,
-    dead_letters_at_least_once_are_for_quorum_queues,
-    where_the_oldest_message_is_dropped_a_dead_letter_is_sent_once,
+    pending_dead_letter_takes_room_and_survives_purge,
+    at_least_once_dead_letter_has_same_headers,
+    at_least_once_strategy_requires_quorum_queue,
+    drop_head_disables_at_least_once_dead_lettering,
 );
 
 const LIMIT: u64 = 3;
@@ -43,7 +43,7 @@ async fn room(bench: &Bench, queue: &str) -> u64 {
     taken
 }
 
-async fn a_dead_letter_that_is_given_at_least_once_looks_the_same(bench: Arc<Bench>) {
+async fn at_least_once_dead_letter_has_same_headers(bench: Arc<Bench>) {
     let target = bench.queue().await;
     let queue = keeping(&bench, &target, []).await;
     bench.send(&queue, "rejected").await;
@@ -60,7 +60,7 @@ async fn a_dead_letter_that_is_given_at_least_once_looks_the_same(bench: Arc<Ben
     assert_eq!(letter.properties.headers["x-first-death-reason"].as_str(), Some("expired"));
 }
 
-async fn a_dead_letter_that_has_not_arrived_takes_room_and_is_not_purged(bench: Arc<Bench>) {
+async fn pending_dead_letter_takes_room_and_survives_purge(bench: Arc<Bench>) {
     let nowhere = testkit::unique("nowhere");
     // Nobody takes it: no queue is there, or one that is full.
     let full = bench
@@ -84,7 +84,7 @@ async fn a_dead_letter_that_has_not_arrived_takes_room_and_is_not_purged(bench: 
     }
 }
 
-async fn where_the_oldest_message_is_dropped_a_dead_letter_is_sent_once(bench: Arc<Bench>) {
+async fn drop_head_disables_at_least_once_dead_lettering(bench: Arc<Bench>) {
     let nowhere = testkit::unique("nowhere");
     let queue = keeping(&bench, &nowhere, [("x-overflow", "drop-head".into())]).await;
     bench.send(&queue, "gone").await;
@@ -95,7 +95,7 @@ async fn where_the_oldest_message_is_dropped_a_dead_letter_is_sent_once(bench: A
     assert_eq!(bodies(&bench.take(&queue, LIMIT).await), ["2", "3", "4"]);
 }
 
-async fn dead_letters_at_least_once_are_for_quorum_queues(bench: Arc<Bench>) {
+async fn at_least_once_strategy_requires_quorum_queue(bench: Arc<Bench>) {
     let name = bench.queue_name();
     let strategy = |how: HeaderValue| [("x-dead-letter-strategy", how)];
     let quorum = with_arguments(queue(&name), [("x-queue-type", "quorum".into())]);

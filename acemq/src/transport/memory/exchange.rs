@@ -204,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn topic_patterns_match_as_defined(
+        fn topic_matching_agrees_with_reference(
             pattern in "([ab*#]?\\.){0,5}[ab*#]?", key in "([ab]?\\.){0,6}[ab]?",
         ) {
             let by_definition = defined(

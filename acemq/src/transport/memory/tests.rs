@@ -101,7 +101,7 @@ fn bodies(broker: &MemoryBroker, queue: &str) -> Vec<String> {
 
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_day_in_a_waiting_queue_passes_with_a_paused_clock() {
+async fn day_long_ttl_expires_under_paused_clock() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("orders")).await.unwrap();
@@ -121,7 +121,7 @@ async fn a_day_in_a_waiting_queue_passes_with_a_paused_clock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_deadline_is_kept_beside_a_later_one() {
+async fn earlier_ttl_fires_before_later_one() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("due")).await.unwrap();
@@ -144,7 +144,7 @@ async fn an_earlier_deadline_is_kept_beside_a_later_one() {
 }
 
 #[tokio::test]
-async fn the_same_name_is_the_same_broker_for_as_long_as_somebody_uses_it() {
+async fn named_broker_lives_while_referenced() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("orders")).await.unwrap();
@@ -158,7 +158,7 @@ async fn the_same_name_is_the_same_broker_for_as_long_as_somebody_uses_it() {
 }
 
 #[tokio::test]
-async fn no_task_outlives_the_broker() {
+async fn dropping_broker_stops_timer_task() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&with(queue("waiting"), "x-message-ttl", 60_000)).await.unwrap();
@@ -171,7 +171,7 @@ async fn no_task_outlives_the_broker() {
 }
 
 #[tokio::test]
-async fn a_broker_that_outlives_a_runtime_still_expires() {
+async fn ttl_expiry_survives_runtime_change() {
     let broker = MemoryBroker::new();
     let other = broker.clone();
     tokio::task::spawn_blocking(move || {
@@ -201,7 +201,7 @@ async fn a_broker_that_outlives_a_runtime_still_expires() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_blocked_broker_answers_when_it_is_unblocked() {
+async fn blocked_broker_confirms_after_unblock() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("orders")).await.unwrap();
@@ -225,7 +225,7 @@ async fn a_blocked_broker_answers_when_it_is_unblocked() {
 }
 
 #[tokio::test]
-async fn a_link_that_ends_while_blocked_leaves_its_publishes_in_doubt() {
+async fn link_lost_while_blocked_leaves_publish_in_doubt() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("orders")).await.unwrap();
@@ -238,7 +238,7 @@ async fn a_link_that_ends_while_blocked_leaves_its_publishes_in_doubt() {
 }
 
 #[tokio::test]
-async fn dropped_connections_keep_what_is_not_exclusive() {
+async fn drop_connections_keeps_non_exclusive_queues() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("durable")).await.unwrap();
@@ -259,7 +259,7 @@ async fn dropped_connections_keep_what_is_not_exclusive() {
 }
 
 #[tokio::test]
-async fn a_restart_keeps_what_is_durable() {
+async fn restart_keeps_only_durable_state() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("durable")).await.unwrap();
@@ -286,7 +286,7 @@ async fn a_restart_keeps_what_is_durable() {
 }
 
 #[tokio::test]
-async fn what_was_published_can_be_looked_at() {
+async fn published_messages_can_be_inspected() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("orders")).await.unwrap();
@@ -306,7 +306,7 @@ async fn what_was_published_can_be_looked_at() {
 }
 
 #[tokio::test]
-async fn a_quorum_queue_gives_a_message_up_after_its_delivery_limit() {
+async fn quorum_queue_dead_letters_at_delivery_limit() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&queue("dead")).await.unwrap();
@@ -328,7 +328,7 @@ async fn a_quorum_queue_gives_a_message_up_after_its_delivery_limit() {
 }
 
 #[test]
-fn an_address_that_is_more_than_a_name_is_refused() {
+fn invalid_memory_broker_name_is_rejected() {
     for name in ["", "a/b", "a?x=1", "user@a"] {
         assert_eq!(MemoryTransport::new(name).unwrap_err().kind(), ErrorKind::Config);
     }

@@ -29,7 +29,7 @@ async fn comes_to_say(actuator: &Actuator, words: &str) {
 
 on_every_broker! {
     // promise: HE-8
-    async fn a_consumer_that_does_not_receive_is_named_with_503(broker: Broker) {
+    async fn non_receiving_consumer_is_named_with_503(broker: Broker) {
         let mq = broker.client().await;
         let actuator = serve(Actuator::builder(&mq)).await;
         let orders = broker.name("orders");
@@ -58,7 +58,7 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
-    async fn a_lost_connection_is_down_and_live_until_it_is_back(broker: Broker) {
+    async fn lost_connection_is_down_but_live_until_recovered(broker: Broker) {
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         let actuator = serve(Actuator::builder(&mq)).await;
@@ -75,7 +75,7 @@ on_every_rabbitmq! {
 
 // promise: HE-8
 #[tokio::test]
-async fn back_pressure_is_up_and_says_why() {
+async fn blocked_connection_is_up_with_reason() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let actuator = serve(Actuator::builder(&mq)).await;
@@ -99,7 +99,7 @@ async fn back_pressure_is_up_and_says_why() {
 
 // promise: HE-8
 #[tokio::test]
-async fn a_store_that_is_down_and_a_relay_that_is_behind_are_named_with_200() {
+async fn store_outage_and_relay_lag_are_degraded_with_200() {
     let mq = in_memory().await;
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     let (away, slow) = (Faulty::new(), Faulty::new());
@@ -121,7 +121,7 @@ async fn a_store_that_is_down_and_a_relay_that_is_behind_are_named_with_200() {
 }
 
 #[tokio::test]
-async fn of_several_clients_the_worst_decides_and_is_named() {
+async fn worst_of_several_clients_decides_status() {
     let mq = in_memory().await;
     let audit = acemq::connect(MemoryBroker::new().url()).client_name("audit").await.unwrap();
     let actuator = serve(Actuator::builder(&mq).also(&audit)).await;

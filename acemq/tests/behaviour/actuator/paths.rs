@@ -37,7 +37,7 @@ async fn metrics_are_prometheus_text_with_descriptions_and_buckets() {
 }
 
 #[tokio::test]
-async fn metrics_without_a_recorder_or_with_one_that_panics_say_so_and_the_rest_goes_on() {
+async fn missing_or_panicking_recorder_fails_only_metrics() {
     let mq = in_memory().await;
     for (actuator, status, words) in [
         (Actuator::builder(&mq), 404, "Prometheus::install"),
@@ -53,7 +53,7 @@ async fn metrics_without_a_recorder_or_with_one_that_panics_say_so_and_the_rest_
 }
 
 on_every_broker! {
-    async fn info_names_library_application_and_what_the_broker_can_do(broker: Broker) {
+    async fn info_lists_library_application_and_capabilities(broker: Broker) {
         let mq = broker.client().await;
         let actuator = serve(Actuator::builder(&mq).application("shop", "1.4.0")).await;
         let (status, info) = get(&actuator, "/acemq-info").await;
@@ -71,7 +71,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn only_get_and_head_are_answered_and_only_at_the_paths() {
+async fn only_get_and_head_on_known_paths_are_served() {
     let actuator =
         serve(Actuator::builder(&in_memory().await).metrics_with(|| "up 1\n".into())).await;
     let address = actuator.address();
@@ -86,7 +86,7 @@ async fn only_get_and_head_are_answered_and_only_at_the_paths() {
 }
 
 #[tokio::test]
-async fn the_router_joins_an_application_that_has_a_state_and_a_fallback() {
+async fn router_merges_into_app_with_state_and_fallback() {
     let mq = in_memory().await;
     let app = Router::new()
         .route("/", routing::get(|State(name): State<&'static str>| async move { name }))

@@ -64,7 +64,7 @@ fn tasks() -> usize {
 
 // promise: HE-9
 #[tokio::test]
-async fn silent_clients_keep_no_probe_out_and_cut_no_answer_off() {
+async fn idle_clients_do_not_block_probes() {
     let mq = in_memory().await;
     let actuator = serve(Actuator::builder(&mq)).await;
     let before = tasks();
@@ -81,7 +81,7 @@ async fn silent_clients_keep_no_probe_out_and_cut_no_answer_off() {
 
 // promise: HE-9
 #[tokio::test]
-async fn a_client_has_five_seconds_to_ask_and_thirty_to_read() {
+async fn request_times_out_at_5s_and_response_at_30s() {
     let mq = in_memory().await;
     let server_alone = tasks() + 1;
     let (_actuator, _clients) = beset(&mq).await;
@@ -94,7 +94,7 @@ async fn a_client_has_five_seconds_to_ask_and_thirty_to_read() {
 
 // promise: HE-9
 #[tokio::test]
-async fn closing_finishes_an_answer_waits_for_no_slow_client_and_leaves_no_task() {
+async fn close_finishes_response_and_drops_slow_clients() {
     let mq = in_memory().await;
     let before = tasks();
     let (actuator, _clients) = beset(&mq).await;
@@ -109,7 +109,7 @@ async fn closing_finishes_an_answer_waits_for_no_slow_client_and_leaves_no_task(
 }
 
 #[tokio::test]
-async fn dropping_leaves_no_task() {
+async fn dropping_actuator_leaves_no_task() {
     let mq = in_memory().await;
     let before = tasks();
     let (actuator, _clients) = beset(&mq).await;
@@ -119,7 +119,7 @@ async fn dropping_leaves_no_task() {
 }
 
 #[tokio::test]
-async fn nonsense_is_refused_and_a_client_that_closes_its_side_is_answered() {
+async fn bad_request_is_rejected_and_half_close_is_served() {
     let actuator = serve(Actuator::builder(&in_memory().await)).await;
     let tls = sending(&actuator, b"\x16\x03\x01\x02\x00\x01").await;
     assert!(answer(tls).await.starts_with("HTTP/1.1 400"));
@@ -131,7 +131,7 @@ async fn nonsense_is_refused_and_a_client_that_closes_its_side_is_answered() {
 }
 
 #[tokio::test]
-async fn it_listens_on_loopback_unless_told_otherwise_and_a_port_that_is_taken_is_named() {
+async fn default_bind_is_loopback_and_conflict_is_named() {
     let mq = in_memory().await;
     // Taken by this one, or by whoever had it before.
     let _first = Actuator::builder(&mq).serve().await;

@@ -19,7 +19,7 @@ fn names(folder: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_payload_is_one_file_named_by_its_key() {
+async fn payload_is_one_file_named_by_key() {
     let (store, folder) = in_a_folder();
     let key = store.put(Bytes::from_static(b"a scan")).await.unwrap();
     assert_eq!(names(folder.path()), [&*key]);
@@ -27,7 +27,7 @@ async fn a_payload_is_one_file_named_by_its_key() {
 }
 
 #[tokio::test]
-async fn files_of_the_familys_other_languages_are_read() {
+async fn files_written_by_other_libraries_are_read() {
     let (store, folder) = in_a_folder();
     for key in ["0d9c7b52-8d42-4c55-9a86-0f8e3a7c2b11", "from.Java_1"] {
         fs::write(folder.path().join(key), key).unwrap();
@@ -36,7 +36,7 @@ async fn files_of_the_familys_other_languages_are_read() {
 }
 
 #[tokio::test]
-async fn a_crash_in_the_middle_of_a_write_leaves_no_half_a_payload_to_read() {
+async fn partial_file_from_crash_is_never_read() {
     let (store, folder) = in_a_folder();
     let key = "0d9c7b52-8d42-4c55-9a86-0f8e3a7c2b11";
     let partial = format!("{key}.partial");
@@ -49,7 +49,7 @@ async fn a_crash_in_the_middle_of_a_write_leaves_no_half_a_payload_to_read() {
 }
 
 #[tokio::test]
-async fn a_failed_write_leaves_nothing_and_may_pass() {
+async fn failed_write_is_transient_and_leaves_no_file() {
     let folder = tempdir().unwrap();
     let occupied = folder.path().join("claims");
     fs::write(&occupied, "not a directory").unwrap();
@@ -64,7 +64,7 @@ async fn a_failed_write_leaves_nothing_and_may_pass() {
 }
 
 #[tokio::test]
-async fn a_disk_that_is_not_mounted_is_no_missing_payload() {
+async fn missing_directory_is_transient_error() {
     let folder = tempdir().unwrap();
     let store = FileClaimCheckStore::new(folder.path().join("not-mounted"));
     let error = store.get("0d9c7b52-8d42-4c55-9a86-0f8e3a7c2b11").await.unwrap_err();
@@ -73,14 +73,14 @@ async fn a_disk_that_is_not_mounted_is_no_missing_payload() {
 }
 
 #[tokio::test]
-async fn what_is_no_file_is_no_payload() {
+async fn directory_under_key_is_not_found() {
     let (store, folder) = in_a_folder();
     fs::create_dir(folder.path().join("folder")).unwrap();
     assert_eq!(store.get("folder").await.unwrap_err().kind(), ErrorKind::NotFound);
 }
 
 #[tokio::test]
-async fn a_payload_over_the_limit_is_refused_on_both_ways() {
+async fn oversized_payload_is_rejected_on_put_and_get() {
     let (store, folder) = in_a_folder();
     let small = store.clone().largest_object(1_000);
     small.put(payload(1_000)).await.unwrap();

@@ -72,7 +72,7 @@ impl ClaimCheckStore for Away {
 on_every_broker! {
     // promise: CC-1
     // promise: CC-2
-    async fn a_large_payload_travels_as_its_key_and_a_small_one_as_it_is(broker: Broker) {
+    async fn large_payload_sends_key_and_small_is_inline(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone());
@@ -100,7 +100,7 @@ on_every_broker! {
     }
 
     // promise: CC-2
-    async fn messages_from_before_the_claim_check_are_read(broker: Broker) {
+    async fn claim_check_consumer_reads_unframed_messages(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder();
         let codec = ClaimCheck::new(Json, MemoryClaimCheckStore::new());
@@ -111,7 +111,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_that_has_no_claim_check_says_what_it_was_given(broker: Broker) {
+    async fn consumer_without_claim_check_parks_with_hint(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, _seen) = recorder();
         let builder = bench.mq.consumer::<String>(&*bench.queue);
@@ -133,7 +133,7 @@ on_every_broker! {
 
     // promise: CC-3
     // promise: CC-4
-    async fn a_message_whose_payload_is_gone_is_parked_with_that_reason(broker: Broker) {
+    async fn missing_payload_parks_message_with_reason(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone()).threshold(0);
@@ -163,7 +163,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_body_that_names_no_key_is_parked_and_the_store_is_not_asked(broker: Broker) {
+    async fn invalid_key_parks_message_without_store_call(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = Away::default();
         let (record, _seen) = recorder();
@@ -182,7 +182,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn while_the_store_is_away_a_message_is_retried_and_then_goes_through(broker: Broker) {
+    async fn store_outage_retries_message_until_recovery(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let healthy = checked(MemoryClaimCheckStore::new()).threshold(0);
         let sending = publisher(&bench.mq, &bench.queue, healthy);
@@ -203,7 +203,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_payload_that_cannot_be_put_is_not_published(broker: Broker) {
+    async fn failed_put_publishes_nothing(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let away = Away { until: 4, ..Away::default() };
         let sending = publisher(&bench.mq, &bench.queue, checked(away).threshold(0));
@@ -218,7 +218,7 @@ on_every_broker! {
     }
 
     // promise: CC-5
-    async fn publishers_with_other_thresholds_share_a_queue_and_a_consumer(broker: Broker) {
+    async fn mixed_thresholds_share_queue_and_consumer(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let sending = |threshold| {
@@ -241,7 +241,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_empty_body_and_a_one_byte_body_come_back_at_a_threshold_of_zero(broker: Broker) {
+    async fn tiny_bodies_round_trip_at_zero_threshold(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let codec = checked(MemoryClaimCheckStore::new()).threshold(0);
         let (record, mut seen) = recorder();
@@ -254,7 +254,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_outbox_record_carries_the_key_of_what_was_put_when_it_was_made(broker: Broker) {
+    async fn outbox_record_stores_payload_on_creation(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone());
@@ -276,7 +276,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_the_broker_would_refuse_for_its_size_goes_through(broker: Broker) {
+    async fn claim_check_bypasses_largest_body(broker: Broker) {
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         goes_through_with_a_claim_check_only(&mq, 1_001, 900).await;
         mq.close().await.unwrap();
@@ -284,7 +284,7 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_over_the_limit_of_rabbitmq_4_goes_through() {
+async fn claim_check_bypasses_rabbitmq_4_size_limit() {
     let Some(url) = testkit::amqp4_url() else { return };
     let mq = acemq::connect(&*url).await.unwrap();
     goes_through_with_a_claim_check_only(&mq, 17 * 1024 * 1024, 64 * 1024).await;

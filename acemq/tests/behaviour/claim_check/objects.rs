@@ -54,7 +54,7 @@ fn bucket_named(name: &str, url: &str, secret: &str) -> Arc<dyn ObjectStore> {
 }
 
 #[tokio::test]
-async fn objects_are_named_by_prefix_and_key_and_only_the_key_travels() {
+async fn object_path_is_prefix_and_key() {
     let server = S3Server::start().await;
     let objects = bucket(&server.url(), S3Server::SECRET_KEY);
     let store = ObjectClaimCheckStore::new(Arc::clone(&objects)).prefix("orders/scans");
@@ -71,7 +71,7 @@ async fn objects_are_named_by_prefix_and_key_and_only_the_key_travels() {
 }
 
 #[tokio::test]
-async fn a_store_that_cannot_be_reached_is_tried_again_and_then_goes_through() {
+async fn unreachable_s3_is_transient_and_recovers() {
     let server = S3Server::start().await;
     let mut proxy = Proxy::in_front_of(&server.url()).await;
     let url = proxy.url_for(&server.url());
@@ -93,7 +93,7 @@ async fn a_store_that_cannot_be_reached_is_tried_again_and_then_goes_through() {
 }
 
 #[tokio::test]
-async fn a_login_that_is_refused_fails_the_send_and_parks_nothing() {
+async fn bad_s3_credentials_fail_send_without_parking() {
     let server = S3Server::start().await;
     let wrong = ObjectClaimCheckStore::new(bucket(&server.url(), "wrong-secret"));
     let codec = ClaimCheck::new(RawBytes::default(), wrong.clone()).threshold(0);
@@ -108,7 +108,7 @@ async fn a_login_that_is_refused_fails_the_send_and_parks_nothing() {
 }
 
 #[tokio::test]
-async fn a_bucket_that_is_not_there_parks_nothing() {
+async fn missing_bucket_is_transient_error() {
     let server = S3Server::start().await;
     let objects = bucket_named("elsewhere", &server.url(), S3Server::SECRET_KEY);
     let codec = ClaimCheck::new(RawBytes::default(), ObjectClaimCheckStore::new(objects));
@@ -119,7 +119,7 @@ async fn a_bucket_that_is_not_there_parks_nothing() {
 }
 
 #[tokio::test]
-async fn a_payload_over_the_limit_is_refused_on_both_ways() {
+async fn oversized_payload_is_rejected_on_put_and_get() {
     let store = ObjectClaimCheckStore::new(Arc::new(InMemory::new()));
     let small = store.clone().largest_object(1_000);
     small.put(payload(1_000)).await.unwrap();
@@ -133,7 +133,7 @@ async fn a_payload_over_the_limit_is_refused_on_both_ways() {
 }
 
 #[tokio::test]
-async fn an_upload_in_parts_that_breaks_shows_no_object() {
+async fn broken_multipart_upload_leaves_no_object() {
     let server = S3Server::start().await;
     let mut proxy = Proxy::in_front_of(&server.url()).await;
     let url = proxy.url_for(&server.url());

@@ -78,7 +78,7 @@ pub(super) fn payload(bytes: usize) -> Bytes {
 }
 
 on_every_store! {
-    async fn what_was_put_is_got(store: SharedClaimCheckStore) {
+    async fn put_and_get_round_trip(store: SharedClaimCheckStore) {
         const PART: usize = 8 * 1024 * 1024;
         for bytes in [0, 1, 70_000, PART, 2 * PART + 17] {
             let put = payload(bytes);
@@ -89,7 +89,7 @@ on_every_store! {
         }
     }
 
-    async fn each_payload_has_a_random_uuid_of_its_own_as_its_key(store: SharedClaimCheckStore) {
+    async fn each_put_gets_unique_uuid_key(store: SharedClaimCheckStore) {
         let first = store.put(payload(10)).await.unwrap();
         let second = store.put(payload(10)).await.unwrap();
         assert_ne!(first, second);
@@ -99,7 +99,7 @@ on_every_store! {
         }
     }
 
-    async fn what_is_not_there_is_told_from_what_cannot_be_read(store: SharedClaimCheckStore) {
+    async fn missing_key_is_not_found_and_delete_is_idempotent(store: SharedClaimCheckStore) {
         store.put(payload(10)).await.unwrap();
         let kept = store.put(payload(10)).await.unwrap();
         let deleted = store.put(payload(10)).await.unwrap();
@@ -114,7 +114,7 @@ on_every_store! {
         assert_eq!(store.get(&kept).await.unwrap(), payload(10));
     }
 
-    async fn what_is_no_key_leads_nowhere(store: SharedClaimCheckStore) {
+    async fn invalid_keys_are_rejected_by_get_and_delete(store: SharedClaimCheckStore) {
         store.put(payload(10)).await.unwrap();
         for key in ["", ".", "..", "../secret", "/etc/passwd", "a/b", "key\n", "key\0", "C:\\key"] {
             let read = store.get(key).await.unwrap_err();
@@ -125,7 +125,7 @@ on_every_store! {
         }
     }
 
-    async fn many_may_put_and_get_at_once(store: SharedClaimCheckStore) {
+    async fn concurrent_puts_and_gets_round_trip(store: SharedClaimCheckStore) {
         let put = |n: usize| async move {
             let key = store.put(payload(10_000 + n)).await.unwrap();
             (n, key)

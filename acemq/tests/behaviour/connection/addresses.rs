@@ -27,7 +27,7 @@ fn at(url: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_next_address_is_tried_where_one_is_dead_or_silent() {
+async fn connect_skips_dead_or_silent_address() {
     let Some(url) = amqp_url() else { return };
     // Accepts, and never says a word.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -52,7 +52,7 @@ async fn the_next_address_is_tried_where_one_is_dead_or_silent() {
 }
 
 #[tokio::test]
-async fn a_lost_node_is_left_for_another_one_and_the_state_says_which() {
+async fn lost_node_fails_over_and_reports_address() {
     let Some(url) = amqp_url() else { return };
     let mut nodes = [Proxy::in_front_of(&url).await, Proxy::in_front_of(&url).await];
     let urls = [nodes[0].url_for(&url), nodes[1].url_for(&url)];
@@ -73,7 +73,7 @@ async fn a_lost_node_is_left_for_another_one_and_the_state_says_which() {
 }
 
 #[tokio::test]
-async fn where_no_address_lets_us_in_the_error_names_them_all() {
+async fn connect_error_names_every_address() {
     let error = acemq::connect(NOBODY).also_at("amqp://no-such-host.invalid").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect);
     let text = error.to_string();
@@ -87,7 +87,7 @@ async fn where_no_address_lets_us_in_the_error_names_them_all() {
 }
 
 #[tokio::test]
-async fn a_name_that_does_not_resolve_is_tried_again() {
+async fn unresolvable_host_is_retried() {
     let mq = acemq::connect_lazy("amqp://no-such-host.invalid").unwrap();
     let mut states = mq.publishing();
     let send = mq.send_to_queue("orders", "o-1").into_future();
@@ -106,7 +106,7 @@ async fn a_name_that_does_not_resolve_is_tried_again() {
 }
 
 #[tokio::test]
-async fn an_address_bounds_the_way_to_its_host() {
+async fn url_connection_timeout_bounds_tcp_connect() {
     // Never answered: a listener whose backlog is full.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -178,7 +178,7 @@ async fn until_ill(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_takes_logins_and_can_do_no_more_is_left_for_another_one() {
+async fn unhealthy_node_accepting_logins_fails_over() {
     for (_, url) in testkit::brokers() {
         let ill = IllNode::in_front_of(&url).await;
         let first = url.replace(&at(&url), &format!("127.0.0.1:{}", ill.port));

@@ -63,7 +63,7 @@ async fn alarm(broker: &OwnBroker, call: &str) {
     broker.ctl(&["eval", &format!("rabbit_alarm:{call}.")]).await;
 }
 
-async fn a_pause_is_bounded_and_harms_nothing_else(broker: Broker) {
+async fn blocked_publish_is_bounded(broker: Broker) {
     let mq = broker.client().await;
     mq.declare_queue(&Queue::new("orders").classic()).await.unwrap();
     mq.declare_queue(&Queue::new("late").classic()).await.unwrap();
@@ -147,27 +147,27 @@ async fn a_pause_is_bounded_and_harms_nothing_else(broker: Broker) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_memory_a_pause_is_bounded_and_harms_nothing_else() {
-    a_pause_is_bounded_and_harms_nothing_else(Broker::Memory(MemoryBroker::new())).await;
+async fn in_memory_blocked_publish_is_bounded() {
+    blocked_publish_is_bounded(Broker::Memory(MemoryBroker::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_rabbitmq_3_a_pause_is_bounded_and_harms_nothing_else() {
+async fn on_rabbitmq_3_blocked_publish_is_bounded() {
     if let Some(broker) = OwnBroker::start().await {
-        a_pause_is_bounded_and_harms_nothing_else(Broker::RabbitMq(Box::new(broker))).await;
+        blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_rabbitmq_4_a_pause_is_bounded_and_harms_nothing_else() {
+async fn on_rabbitmq_4_blocked_publish_is_bounded() {
     let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
     if let Some(broker) = OwnBroker::start_with(options).await {
-        a_pause_is_bounded_and_harms_nothing_else(Broker::RabbitMq(Box::new(broker))).await;
+        blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_confirm_timeout_does_not_run_while_publishing_is_paused() {
+async fn confirm_timeout_is_suspended_while_blocked() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -184,7 +184,7 @@ async fn the_confirm_timeout_does_not_run_while_publishing_is_paused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_send_beyond_the_outstanding_ones_waits_for_a_pause_as_long_as_they_do() {
+async fn send_waiting_for_permit_uses_blocked_timeout() {
     // Both are longer than the 10 s for a confirm; the second is longer than the 30 s for a pause.
     for (seconds, expected) in [(25, Ok(())), (35, Err(ErrorKind::Blocked))] {
         let broker = MemoryBroker::new();
@@ -202,7 +202,7 @@ async fn a_send_beyond_the_outstanding_ones_waits_for_a_pause_as_long_as_they_do
 }
 
 #[tokio::test(start_paused = true)]
-async fn sends_count_the_blocked_timeout_from_the_start_of_the_block() {
+async fn blocked_timeout_counts_from_start_of_block() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -244,7 +244,7 @@ async fn sends_count_the_blocked_timeout_from_the_start_of_the_block() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_letter_waits_its_own_timeout_late_in_a_block() {
+async fn dead_letter_gets_own_timeout_late_in_block() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();

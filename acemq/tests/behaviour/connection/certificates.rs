@@ -38,7 +38,7 @@ async fn refused_by_tls(connect: Connect, says: &str) {
 }
 
 #[tokio::test]
-async fn the_broker_has_to_show_a_certificate_of_a_trusted_authority_for_its_name() {
+async fn broker_certificate_needs_trusted_ca_and_name() {
     let authority = Authority::new("the authority");
     let Some(broker) = broker(BrokerVersion::V3, authority.files(), "").await else { return };
     let url = broker.tls_url();
@@ -82,7 +82,7 @@ async fn the_broker_has_to_show_a_certificate_of_a_trusted_authority_for_its_nam
 }
 
 #[tokio::test]
-async fn what_has_expired_is_taken_only_where_nothing_is_verified_and_that_is_said() {
+async fn expired_certificate_needs_verify_none_and_warns() {
     let authority = Authority::new("the authority");
     let files = authority.files_of(authority.expired_server(&["localhost"]));
     let Some(broker) = broker(BrokerVersion::V4, files, "").await else { return };
@@ -99,7 +99,7 @@ async fn what_has_expired_is_taken_only_where_nothing_is_verified_and_that_is_sa
 }
 
 #[tokio::test]
-async fn a_version_that_is_too_old_is_refused() {
+async fn only_tls_1_3_rejects_tls_1_2_broker() {
     let authority = Authority::new("the authority");
     let config = "ssl_options.versions.1 = tlsv1.2";
     let Some(broker) = broker(BrokerVersion::V3, authority.files(), config).await else { return };
@@ -173,18 +173,18 @@ ssl_cert_login_from = common_name
 }
 
 #[tokio::test]
-async fn rabbitmq_3_demands_a_client_certificate_and_takes_it_for_a_login() {
+async fn rabbitmq_3_client_certificate_login() {
     a_client_certificate_is_demanded(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
-async fn rabbitmq_4_demands_a_client_certificate_and_takes_it_for_a_login() {
+async fn rabbitmq_4_client_certificate_login() {
     a_client_certificate_is_demanded(BrokerVersion::V4).await;
 }
 
 #[cfg(feature = "dev-certificates")]
 #[tokio::test]
-async fn certificates_made_for_development_are_refused_under_every_policy_unless_allowed() {
+async fn dev_certificates_are_rejected_unless_allowed() {
     let folder = tempfile::tempdir().unwrap();
     acemq::DevelopmentCertificates::new().write_to(folder.path()).unwrap();
     let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();

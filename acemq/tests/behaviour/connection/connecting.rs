@@ -17,7 +17,7 @@ fn alive_tasks() -> usize {
 }
 
 #[tokio::test]
-async fn a_lazy_client_dials_when_it_is_first_used() {
+async fn lazy_client_connects_on_first_use() {
     // Nothing listens there, and nobody notices yet.
     let nowhere = acemq::connect_lazy("amqp://guest:guest@127.0.0.1:1").unwrap();
     assert_eq!(nowhere.publishing().current(), ConnectionState::Idle);
@@ -35,7 +35,7 @@ async fn a_lazy_client_dials_when_it_is_first_used() {
 }
 
 on_every_broker! {
-    async fn after_close_every_use_is_a_typed_error(broker: Broker) {
+    async fn use_after_close_is_closed_error(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         let publisher = mq.publisher::<String>("", &*queue);
@@ -66,7 +66,7 @@ on_every_broker! {
         relay.close().await.unwrap();
     }
 
-    async fn a_closed_or_dropped_client_leaves_no_task(broker: Broker) {
+    async fn closed_or_dropped_client_leaves_no_task(broker: Broker) {
         let before = alive_tasks();
         for dropped in [false, true] {
             let mq = broker.client().await;
@@ -93,7 +93,7 @@ async fn connections(broker: &Node, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_has_two_named_connections_and_none_once_it_is_gone() {
+async fn client_has_two_named_connections_until_dropped() {
     let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
     let shop = unique("shop");
     for dropped in [false, true] {

@@ -67,7 +67,7 @@ async fn cut_and_mend(line: &mut Line, mq: &Client) {
 
 on_every_broker! {
     // promise: BX-9
-    async fn every_change_of_both_connections_is_told_in_order(broker: Broker) {
+    async fn events_report_both_connections_in_order(broker: Broker) {
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let mut events = mq.events();
@@ -97,7 +97,7 @@ on_every_broker! {
 
 // In one thread: nobody looks between the loss and the return.
 #[tokio::test]
-async fn a_loss_that_nobody_could_see_is_told_all_the_same() {
+async fn brief_connection_loss_still_emits_events() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let mut events = mq.events();
@@ -112,7 +112,7 @@ async fn a_loss_that_nobody_could_see_is_told_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_pause_of_publishing_and_its_end_are_told() {
+async fn block_and_unblock_emit_events() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();

@@ -116,11 +116,11 @@ async fn nothing_in_flight_is_lost_track_of(version: BrokerVersion) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_publishes_in_flight_at_a_killed_rabbitmq_3_are_all_accounted_for() {
+async fn killed_rabbitmq_3_resolves_all_in_flight_sends() {
     nothing_in_flight_is_lost_track_of(BrokerVersion::V3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_publishes_in_flight_at_a_killed_rabbitmq_4_are_all_accounted_for() {
+async fn killed_rabbitmq_4_resolves_all_in_flight_sends() {
     nothing_in_flight_is_lost_track_of(BrokerVersion::V4).await;
 }

@@ -42,7 +42,7 @@ fn never_lost(mq: &Client) {
 }
 
 on_every_broker! {
-    async fn a_name_over_255_bytes_is_refused_before_anything_is_written(broker: Broker) {
+    async fn name_over_255_bytes_is_rejected_before_write(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (mq, own, long) = (&bench.mq, &*bench.queue, name_of(256));
         let events = broker.exchange("events");
@@ -78,7 +78,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_name_that_leaves_no_room_for_those_made_of_it_is_refused_by_name(broker: Broker) {
+    async fn derived_name_over_255_bytes_is_rejected(broker: Broker) {
         let mq = broker.client().await;
         // Of 255 bytes, and yet with no room for its dead letters.
         for (bytes, made) in [(255, ".dlq"), (252, ".dlq"), (249, ".parked")] {
@@ -125,7 +125,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn arguments_that_no_frame_holds_are_refused_and_end_no_connection(broker: Broker) {
+    async fn oversized_arguments_fail_without_connection_loss(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let large = "n".repeat(200_000);
         let name = broker.name("large");
@@ -145,7 +145,7 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
-    async fn consumers_share_the_channels_that_there_are(broker: Broker) {
+    async fn consumers_beyond_channel_max_hit_limit(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mq = acemq::connect(format!("{}?channel_max=4", broker.url)).await.unwrap();
         let (record, mut seen) = recorder::<String>();
@@ -187,7 +187,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_that_lost_its_channel_waits_until_there_is_one_again(broker: Broker) {
+    async fn consumer_recovery_waits_for_free_channel(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mq = acemq::connect(format!("{}?channel_max=2", broker.url)).await.unwrap();
         let lost = broker.name("lost");
@@ -275,7 +275,7 @@ async fn frames_of(url: &str, size: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_smallest_frames_carry_what_large_ones_do() {
+async fn minimum_frame_max_carries_messages() {
     for (name, url) in testkit::brokers() {
         // Current RabbitMQ 4 rejects frames below 8,192 bytes.
         let smallest = if name == "rabbitmq3" { 4_096 } else { 8_192 };
@@ -284,7 +284,7 @@ async fn the_smallest_frames_carry_what_large_ones_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_s_small_frames_are_kept_to() {
+async fn broker_frame_max_is_respected() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let own = async |size: usize| {
             let config = format!("frame_max = {size}");
@@ -306,7 +306,7 @@ async fn a_broker_s_small_frames_are_kept_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exclusive_queue_that_the_broker_has_no_room_for_keeps_no_other_consumer_away() {
+async fn exclusive_queue_over_limit_spares_other_consumers() {
     let soon = Duration::from_secs(60);
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let Some(broker) = VirtualHost::create(version).await else { continue };

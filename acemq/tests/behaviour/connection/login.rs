@@ -18,7 +18,7 @@ async fn wait_for(states: &mut StateWatch, wanted: impl FnMut(&ConnectionState) 
 }
 
 #[tokio::test]
-async fn a_login_that_was_changed_is_used_from_the_next_connection_on() {
+async fn rotated_credentials_apply_on_reconnect() {
     let Some(broker) = VirtualHost::create(BrokerVersion::V3).await else { return };
     let user = unique("ada");
     broker.node().ctl(&["add_user", &user, "one:hush"]).await;
@@ -54,7 +54,7 @@ async fn a_login_that_was_changed_is_used_from_the_next_connection_on() {
 }
 
 #[tokio::test]
-async fn a_password_may_hold_any_character() {
+async fn password_may_contain_any_character() {
     let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
     let at = broker.url().split_once('@').unwrap().1.to_owned();
     let password = " p@ss/w:ö,rd?#%[]\"'&=+\\ ";
@@ -70,7 +70,7 @@ async fn a_password_may_hold_any_character() {
 }
 
 #[tokio::test]
-async fn a_provider_that_fails_fails_the_attempt_and_is_asked_again() {
+async fn failing_credentials_provider_is_retried() {
     let Some(url) = amqp_url() else { return };
     let mut proxy = Proxy::in_front_of(&url).await;
     let sealed = Arc::new(AtomicBool::new(true));
@@ -108,7 +108,7 @@ async fn a_provider_that_fails_fails_the_attempt_and_is_asked_again() {
 }
 
 #[tokio::test]
-async fn a_provider_that_never_answers_costs_the_bound() {
+async fn hanging_credentials_provider_times_out() {
     let error = acemq::connect("amqp://127.0.0.1:1")
         .credentials(CredentialsProvider::function(std::future::pending))
         .connect_timeout(Duration::from_millis(50))

@@ -29,7 +29,7 @@ async fn again_with_own_hosts() {
     let output = unshare()
         .args(["sh", "-ec", script])
         .arg(env::current_exe().unwrap())
-        .arg("a_name_that_stops_resolving")
+        .arg("reconnect_retries_dns_until_name_resolves")
         .current_dir(folder.path())
         .env(HOSTS, folder.path().join("hosts"))
         .output()
@@ -40,7 +40,7 @@ async fn again_with_own_hosts() {
 
 // promise: BX-9
 #[tokio::test]
-async fn a_name_that_stops_resolving_is_asked_for_until_it_does_again() {
+async fn reconnect_retries_dns_until_name_resolves() {
     let Some(url) = amqp_url() else { return };
     let Some(hosts) = env::var_os(HOSTS) else { return again_with_own_hosts().await };
     let resolve = |name: &str| fs::write(&hosts, format!("127.0.0.1 localhost {name}\n")).unwrap();
@@ -81,7 +81,7 @@ async fn first_words(listener: TcpListener, start: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_ipv6_address_is_dialled() {
+async fn ipv6_address_is_dialled() {
     let Ok(listener) = TcpListener::bind("[::1]:0").await else {
         return eprintln!("LEFT OUT: this machine has no IPv6");
     };
@@ -89,7 +89,7 @@ async fn an_ipv6_address_is_dialled() {
 }
 
 #[tokio::test]
-async fn tls_announces_the_name_of_the_host() {
+async fn tls_client_hello_has_sni() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let hello = first_words(listener, "amqps://localhost").await;
     // RFC 6066, section 3: the type of the name, its length, the name.

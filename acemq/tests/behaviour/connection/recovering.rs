@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const SOON: Duration = Duration::from_secs(30);
 
 #[tokio::test]
-async fn a_publish_waits_out_a_lost_connection_and_the_states_tell() {
+async fn publish_waits_for_reconnect_and_states_follow() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url)).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_publish_waits_out_a_lost_connection_and_the_states_tell() {
 }
 
 #[tokio::test]
-async fn while_the_broker_is_away_a_publish_fails_in_time_and_says_it_was_not_published() {
+async fn publish_during_outage_fails_as_not_published() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url))
@@ -72,7 +72,7 @@ async fn while_the_broker_is_away_a_publish_fails_in_time_and_says_it_was_not_pu
 }
 
 #[tokio::test]
-async fn what_was_in_flight_when_the_connection_was_lost_is_reported_as_uncertain() {
+async fn in_flight_at_loss_may_have_been_published() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url)).max_outstanding_publishes(10).await.unwrap();
@@ -151,7 +151,7 @@ async fn publishing_survives_a_killed_rabbitmq_4() {
 }
 
 #[tokio::test]
-async fn in_memory_connections_come_back_and_what_was_in_flight_is_uncertain() {
+async fn in_memory_loss_recovers_with_uncertain_publish() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -171,7 +171,7 @@ async fn in_memory_connections_come_back_and_what_was_in_flight_is_uncertain() {
 }
 
 #[tokio::test]
-async fn an_exclusive_queue_without_a_name_comes_back_under_the_same_name() {
+async fn unnamed_exclusive_queue_keeps_name_on_recovery() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url)).await.unwrap();

@@ -14,7 +14,7 @@ const PLAIN: &str = "amqp://ada:hush@broker";
 const SAFE: &str = "amqps://ada:hush@broker";
 
 #[tokio::test]
-async fn tls_is_never_given_up_or_promised_in_vain() {
+async fn tls_setting_must_match_url_scheme() {
     for (connect, says) in [
         (connect(SAFE).tls(Tls::disabled()), "disabled"),
         (connect(PLAIN).tls(Tls::required()), "use amqps://"),
@@ -36,7 +36,7 @@ async fn tls_is_never_given_up_or_promised_in_vain() {
 }
 
 #[tokio::test]
-async fn a_login_by_certificate_takes_a_certificate_and_no_other_login() {
+async fn external_login_needs_certificate_and_no_password() {
     let with = Tls::required().client_certificate_files("client.pem", "client.key");
     for (connect, says) in [
         (connect(PLAIN).external_login(), "requires a client certificate"),
@@ -59,7 +59,7 @@ async fn a_login_by_certificate_takes_a_certificate_and_no_other_login() {
 }
 
 #[tokio::test]
-async fn an_address_among_others_is_one_of_a_broker() {
+async fn memory_url_cannot_be_among_several_addresses() {
     for (connect, says) in [
         (connect(PLAIN).also_at("memory://demo"), "memory://"),
         (connect("memory://demo").also_at(PLAIN), "memory://"),
@@ -72,7 +72,7 @@ async fn an_address_among_others_is_one_of_a_broker() {
 }
 
 #[tokio::test]
-async fn in_memory_there_is_no_login_and_no_network_to_keep_safe() {
+async fn memory_broker_ignores_credentials_and_tls() {
     let mq = connect("memory://settings")
         .credentials(Credentials::new("ada", "hush"))
         .tls(Tls::required())

@@ -150,17 +150,17 @@ async fn drains(broker: &Broker, signal: Signal) {
 
 on_every_rabbitmq! {
     // promise: HE-7
-    async fn sigterm_lets_the_handler_end_and_its_message_is_acknowledged(broker: Broker) {
+    async fn sigterm_drains_handlers(broker: Broker) {
         drains(&broker, Signal::TERM).await;
     }
 
     // promise: HE-7
-    async fn so_does_ctrl_c(broker: Broker) {
+    async fn sigint_drains_handlers(broker: Broker) {
         drains(&broker, Signal::INT).await;
     }
 
     // promise: HE-7
-    async fn a_second_signal_ends_at_once_says_what_is_left_and_the_message_comes_again(broker: Broker) {
+    async fn second_signal_aborts_drain_and_requeues(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("orders"));
         let mut program = Program::start(&broker, &mq, &queue).await;
         program.signal(Signal::TERM);
@@ -182,8 +182,8 @@ async fn client() -> Client {
 }
 
 #[tokio::test]
-async fn a_client_that_somebody_else_closes_ends_the_waiting() {
-    apart("a_client_that_somebody_else_closes_ends_the_waiting", async {
+async fn run_until_signal_ends_when_all_clients_close() {
+    apart("run_until_signal_ends_when_all_clients_close", async {
         let (mq, other) = (client().await, client().await);
         let running = tokio::spawn(mq.run_until_signal().and(&other).into_future());
         mq.close().await.unwrap();
@@ -195,8 +195,8 @@ async fn a_client_that_somebody_else_closes_ends_the_waiting() {
 }
 
 #[tokio::test]
-async fn what_is_served_ends_before_the_client_closes() {
-    apart("what_is_served_ends_before_the_client_closes", async {
+async fn serving_failure_ends_run_and_closes_client() {
+    apart("serving_failure_ends_run_and_closes_client", async {
         let mq = client().await;
         let serving = mq.clone();
         let failed = mq.run_until_signal().serving(move |_stop| async move {
@@ -212,8 +212,8 @@ async fn what_is_served_ends_before_the_client_closes() {
 }
 
 #[tokio::test]
-async fn what_is_served_is_told_to_stop_and_has_half_of_the_time() {
-    apart("what_is_served_is_told_to_stop_and_has_half_of_the_time", async {
+async fn serving_task_gets_stop_and_half_drain_timeout() {
+    apart("serving_task_gets_stop_and_half_drain_timeout", async {
         let mq = client().await;
         let running = mq.run_until_signal().serving(|stop| async {
             stop.await;

@@ -41,19 +41,19 @@ async fn blocking_handler_runs_once(url: String) {
 }
 
 #[tokio::test]
-async fn a_blocking_handler_runs_once_on_a_single_thread() {
+async fn blocking_handler_runs_once_on_single_thread() {
     let Some(url) = testkit::amqp_url() else { return };
     blocking_handler_runs_once(format!("{url}?heartbeat=1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
-async fn a_blocking_handler_runs_once_with_idle_workers() {
+async fn blocking_handler_runs_once_with_idle_workers() {
     let Some(url) = testkit::amqp_url() else { return };
     blocking_handler_runs_once(format!("{url}?heartbeat=1")).await;
 }
 
 #[tokio::test]
-async fn a_blocking_handler_runs_once_over_tls() {
+async fn blocking_handler_runs_once_over_tls() {
     let options =
         BrokerOptions { version: BrokerVersion::V4, tls: true, ..BrokerOptions::default() };
     let Some(broker) = OwnBroker::start_with(options).await else { return };

@@ -93,12 +93,12 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 // In one thread: the states are written down before the broker answers the next question.
 // promise: BX-9
 #[tokio::test]
-async fn a_handler_that_outlives_the_ack_timeout_of_rabbitmq_3_is_named_and_consuming_goes_on() {
+async fn exceeded_ack_timeout_of_rabbitmq_3_is_recovered() {
     outlives_the_ack_timeout(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test]
-async fn a_handler_that_outlives_the_ack_timeout_of_rabbitmq_4_is_named_and_consuming_goes_on() {
+async fn exceeded_ack_timeout_of_rabbitmq_4_is_recovered() {
     outlives_the_ack_timeout(BrokerVersion::V4).await;
 }

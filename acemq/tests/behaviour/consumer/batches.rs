@@ -96,7 +96,7 @@ async fn close(consumer: Consumer, bench: &Bench) {
 }
 
 on_every_broker! {
-    async fn batches_are_bounded_by_size_and_keep_the_queue_order(broker: Broker) {
+    async fn batches_respect_size_and_queue_order(broker: Broker) {
         let (bench, calls) = (Bench::new(&broker).await, Calls::default());
         send(&bench, "a b c d e f").await;
         let running = calls.start(consumer(&bench), 3, NEVER).await.unwrap();
@@ -106,7 +106,7 @@ on_every_broker! {
     }
 
     // promise: RT-9
-    async fn only_the_message_that_fails_a_batch_uses_attempts(broker: Broker) {
+    async fn failed_batch_charges_only_failing_message(broker: Broker) {
         let (bench, calls) = (Bench::new(&broker).await, Calls::default());
         send(&bench, "a fail b fatal").await;
         let running = calls.start(consumer(&bench), 4, NEVER).await.unwrap();
@@ -119,7 +119,7 @@ on_every_broker! {
     }
 
     // promise: ID-23
-    async fn duplicates_and_undecodable_messages_stay_out_of_a_batch(broker: Broker) {
+    async fn batch_excludes_duplicate_and_undecodable(broker: Broker) {
         let (bench, calls) = (Bench::new(&broker).await, Calls::default());
         let (store, key) = (MemoryIdempotencyStore::new(), |id| format!("{}/{id}", bench.queue));
         store.confirm(&acemq::Lease::new(key("old"), "")).await.unwrap();
@@ -137,7 +137,7 @@ on_every_broker! {
         close(running, &bench).await;
     }
 
-    async fn closing_finishes_the_running_batch_and_requeues_the_next(broker: Broker) {
+    async fn close_finishes_running_batch_and_requeues_next(broker: Broker) {
         let (bench, calls) = (Bench::new(&broker).await, Calls::held());
         send(&bench, "a b c d e").await;
         let running = calls.start(consumer(&bench).concurrency(2), 3, NEVER).await.unwrap();
@@ -150,7 +150,7 @@ on_every_broker! {
     }
 
     // promise: OR-1
-    async fn a_batch_has_one_message_per_key_and_keeps_each_key_in_order(broker: Broker) {
+    async fn ordered_batch_has_one_message_per_key(broker: Broker) {
         let (bench, calls) = (Bench::new(&broker).await, Calls::default());
         let words = (0..20).flat_map(|n| ["a", "b", "c"].map(|key| format!("{key}{n:02}")));
         let mut words: Vec<String> = words.collect();
@@ -171,7 +171,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partial_batch_starts_when_its_wait_ends() {
+async fn partial_batch_starts_after_max_wait() {
     let (bench, calls) = in_memory("a b").await;
     let running = calls.start(consumer(&bench), 100, Duration::from_secs(10)).await.unwrap();
     sleep(Duration::from_secs(9)).await;
@@ -183,7 +183,7 @@ async fn a_partial_batch_starts_when_its_wait_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_prefetch_fills_a_batch_for_every_handler() {
+async fn default_prefetch_fills_batch_per_handler() {
     let words: Vec<String> = (0..90).map(|n| n.to_string()).collect();
     let ((bench, _), calls) = (in_memory(&words.join(" ")).await, Calls::held());
     let running = calls.start(consumer(&bench).concurrency(2), 30, NEVER).await.unwrap();
@@ -195,7 +195,7 @@ async fn the_default_prefetch_fills_a_batch_for_every_handler() {
 
 // promise: RT-9
 #[tokio::test(start_paused = true)]
-async fn a_panic_or_timeout_fails_one_message_and_its_retry_runs_alone() {
+async fn batch_panic_or_timeout_isolates_one_message() {
     for culprit in ["panic", "hang"] {
         let (bench, calls) = in_memory(&format!("a {culprit} b")).await;
         let builder = consumer(&bench).retry(RetryPolicy::fixed(2, Duration::ZERO));
@@ -212,7 +212,7 @@ async fn a_panic_or_timeout_fails_one_message_and_its_retry_runs_alone() {
 
 // promise: OR-2
 #[tokio::test(start_paused = true)]
-async fn a_failed_batch_halts_only_the_key_at_fault() {
+async fn failed_batch_halts_only_failing_key() {
     let (bench, calls) = in_memory("a1 fail b1 a2 f2 b2").await;
     let builder = consumer(&bench).ordered_by_header("key").on_failure(OnFailure::stop());
     // It does not wait for a fourth key, because the three have more messages.
@@ -227,7 +227,7 @@ async fn a_failed_batch_halts_only_the_key_at_fault() {
 
 // promise: ID-5
 #[tokio::test(start_paused = true)]
-async fn a_message_in_progress_elsewhere_waits_outside_the_batch() {
+async fn in_progress_message_waits_outside_batch() {
     let ((bench, calls), store) = (in_memory("a taken b").await, MemoryIdempotencyStore::new());
     let claim = store.try_claim(&format!("{}/taken", bench.queue)).await.unwrap();
     let Claim::Owned(lease) = claim else { panic!("a new key") };
@@ -241,7 +241,7 @@ async fn a_message_in_progress_elsewhere_waits_outside_the_batch() {
 
 // promise: BX-4, BX-7
 #[tokio::test(start_paused = true)]
-async fn a_batch_renews_its_leases_and_outlasts_store_outages() {
+async fn batch_renews_leases_and_survives_store_outage() {
     let ((bench, _), calls) = (in_memory("a b").await, Calls::held());
     let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
     let spy = Spy::on(store.clone());
@@ -268,7 +268,7 @@ async fn a_batch_renews_its_leases_and_outlasts_store_outages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_the_consumer_requeues_the_batch_and_releases_its_claims() {
+async fn drop_requeues_batch_and_releases_claims() {
     let ((bench, calls), store) = (in_memory("a hang").await, MemoryIdempotencyStore::new());
     let running = calls.start(consumer(&bench).idempotent(store.clone()), 2, NEVER).await.unwrap();
     calls.begun(1).await;
@@ -291,7 +291,7 @@ async fn pausing_requeues_a_partial_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rate_limit_counts_messages() {
+async fn batch_rate_limit_counts_messages() {
     let (bench, calls) = in_memory("a b c d e f").await;
     let (builder, started) =
         (consumer(&bench).rate_limit(RateLimit::per_second(1)), Instant::now());
@@ -302,7 +302,7 @@ async fn the_rate_limit_counts_messages() {
 
 // promise: OR-1
 #[tokio::test(start_paused = true)]
-async fn after_a_lost_connection_a_running_batch_is_not_overtaken_or_handled_again() {
+async fn reconnect_does_not_overtake_or_repeat_batch() {
     let (broker, calls) = (Broker::memory(), Calls::held());
     let bench = Bench::new(&broker).await;
     send(&bench, "a1 b1 a2 b2").await;
@@ -320,7 +320,7 @@ async fn after_a_lost_connection_a_running_batch_is_not_overtaken_or_handled_aga
 
 // promise: RT-8
 #[tokio::test(start_paused = true)]
-async fn an_outage_opens_the_circuit_breaker_and_uses_no_attempt() {
+async fn batch_outage_opens_breaker_without_attempts() {
     let (bench, calls) = in_memory("fail fail fail fail").await;
     let builder = consumer(&bench).circuit_breaker(2, NEVER);
     let running = calls.start(builder, 4, NEVER).await.unwrap();
@@ -345,7 +345,7 @@ impl ConsumeInterceptor for Doorman {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_interceptor_sees_each_message_and_refuses_only_one() {
+async fn interceptor_runs_per_message_in_batch() {
     let (broker, calls, doorman) = (Broker::memory(), Calls::default(), Doorman::default());
     let bench = Bench::new(&broker).await;
     send(&bench, "a b c refused").await;
@@ -388,7 +388,7 @@ async fn metrics_count_each_message_once_and_each_batch() {
 
 #[cfg(feature = "opentelemetry")]
 #[tokio::test]
-async fn each_message_continues_its_trace_and_the_batch_links_to_them() {
+async fn batch_span_links_to_message_traces() {
     use testkit::traces::{Traces, assert_chain, attribute};
 
     let traces = Traces::of_this_thread();

@@ -53,7 +53,7 @@ impl Drop for Flag {
 }
 
 on_every_broker! {
-    async fn closing_finishes_what_runs_and_hands_the_rest_back_once(broker: Broker) {
+    async fn close_finishes_running_and_requeues_rest_once(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for _ in 0..100 {
             bench.send("o-1").await;
@@ -99,7 +99,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn acknowledgements_right_before_the_close_are_not_lost(broker: Broker) {
+    async fn acks_just_before_close_are_not_lost(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let payloads: Vec<String> = (0..500).map(|n| n.to_string()).collect();
         bench.mq.publisher::<String>("", &*bench.queue).send_all(&payloads).await.unwrap();
@@ -126,7 +126,7 @@ on_every_broker! {
         assert_eq!(Bench::new(&broker).await.ready(&bench.queue).await, 0);
     }
 
-    async fn a_handler_past_the_bound_is_stopped_and_its_message_and_claim_go_back(broker: Broker) {
+    async fn drain_timeout_cancels_handler_and_releases_claim(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let bound = Duration::from_millis(300);
         let mq = acemq::connect(&*broker.url).drain_timeout(bound).await.unwrap();
@@ -160,7 +160,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_twice_and_closing_the_client_afterwards_is_no_error(broker: Broker) {
+    async fn consumer_close_is_idempotent(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let consumer = builder.start(recorder().0).await.unwrap();
@@ -174,7 +174,7 @@ on_every_broker! {
         assert_eq!(builder.start(recorder().0).await.unwrap_err().kind(), ErrorKind::Closed);
     }
 
-    async fn dropping_a_consumer_stops_its_handlers_and_gives_the_messages_back(broker: Broker) {
+    async fn drop_cancels_handlers_and_requeues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let stopped = Arc::new(AtomicBool::new(false));
         let handler = {
@@ -199,7 +199,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_dropped_consumer_begins_nothing_of_what_waited(broker: Broker) {
+    async fn drop_starts_no_prefetched_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for _ in 0..10 {
             bench.send("o-1").await;
@@ -224,7 +224,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn dropping_a_consumer_does_not_double_a_message_that_waits_for_its_retry(broker: Broker) {
+    async fn drop_does_not_duplicate_waiting_retry(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = RetryPolicy::fixed(2, VERY_LONG).wait_in_broker_from(Duration::ZERO);
         let (record, mut seen) = recorder::<String>();
@@ -246,7 +246,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_start_that_is_dropped_leaves_no_consumer(broker: Broker) {
+    async fn cancelled_start_leaves_no_consumer(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for step in 0..20 {
             let start = bench.mq.consumer::<String>(&*bench.queue).start(recorder().0);
@@ -259,7 +259,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn nothing_is_left_running_after_a_close(broker: Broker) {
+    async fn close_leaves_no_consumer_task(broker: Broker) {
         let bench = Bench::new(&broker).await;
         bench.mq.close().await.unwrap();
         let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
@@ -280,7 +280,7 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_while_the_broker_is_away_keeps_its_bound() {
+async fn close_during_outage_is_bounded() {
     for (_, url) in testkit::brokers() {
         for stalled in [false, true] {
             let broker = Broker::rabbitmq(Some(url.clone())).unwrap();
@@ -322,7 +322,7 @@ async fn closes_without_a_broker(broker: Broker, stalled: bool) {
 
 // In one thread, where the handler that ends runs on before the reader learns of the closing.
 #[tokio::test]
-async fn nothing_is_begun_once_close_is_called() {
+async fn no_handler_starts_after_close() {
     let bench = Bench::new(&Broker::memory()).await;
     let (begun, finish) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
     let handler = {

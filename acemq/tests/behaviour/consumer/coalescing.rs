@@ -77,7 +77,7 @@ async fn start(ids: &str) -> (Bench, Consumer, Remote, Gate) {
 
 // promise: ID-24
 #[tokio::test(start_paused = true)]
-async fn the_first_claim_starts_at_once_and_those_behind_it_share_a_call() {
+async fn first_claim_is_immediate_and_rest_coalesce() {
     let (_bench, consumer, store, gate) = start("a b c d c").await;
     sleep(ROUND_TRIP / 2).await;
     assert_eq!(*store.claims.lock().unwrap(), [1]);
@@ -89,7 +89,7 @@ async fn the_first_claim_starts_at_once_and_those_behind_it_share_a_call() {
 
 // promise: ID-24
 #[tokio::test(start_paused = true)]
-async fn a_blocked_claim_does_not_hold_up_other_keys() {
+async fn blocked_claim_does_not_delay_other_keys() {
     let (_bench, consumer, _, gate) = start("locked a b").await;
     sleep(ROUND_TRIP * 10).await;
     assert_eq!(gate.begun_sorted(), ["a", "b"]);
@@ -98,7 +98,7 @@ async fn a_blocked_claim_does_not_hold_up_other_keys() {
 
 // promise: ID-10
 #[tokio::test(start_paused = true)]
-async fn after_a_shared_claim_fails_each_key_is_claimed_by_itself() {
+async fn failed_coalesced_claim_falls_back_per_key() {
     let (_bench, consumer, store, gate) = start("a broken b").await;
     settled(&consumer, 3).await;
     assert_eq!(*store.claims.lock().unwrap(), [1, 2, 1, 1]);

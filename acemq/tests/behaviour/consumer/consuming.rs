@@ -27,7 +27,7 @@ const VERY_LONG: Duration = Duration::from_secs(1_000);
 const A_WHILE: Duration = Duration::from_secs(5);
 
 on_every_broker! {
-    async fn as_many_handlers_run_at_once_as_asked_for_whatever_the_number_of_cores(broker: Broker) {
+    async fn concurrency_is_independent_of_core_count(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let all_here = Arc::new(Barrier::new(32));
         let handler = move |_: Message<String>| {
@@ -46,7 +46,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn handlers_that_never_wait_run_side_by_side_as_well(broker: Broker) {
+    async fn non_yielding_handlers_run_in_parallel(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for _ in 0..2 {
             bench.send("o-1").await;
@@ -76,7 +76,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn no_more_is_taken_than_the_prefetch_and_in_flight_falls_after_settling(broker: Broker) {
+    async fn in_flight_is_capped_by_prefetch(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let finish = Arc::new(Semaphore::new(0));
         let handler = {
@@ -104,7 +104,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_that_waits_for_its_retry_occupies_no_handler(broker: Broker) {
+    async fn waiting_retry_occupies_no_handler(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -132,7 +132,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_handler_that_panics_fails_its_own_message_and_nothing_else(broker: Broker) {
+    async fn handler_panic_fails_only_its_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -163,7 +163,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_handler_that_runs_too_long_is_stopped_and_has_failed(broker: Broker) {
+    async fn handler_timeout_cancels_and_retries(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler = |message: Message<String>| async move {
             if message.attempt() == 1 {
@@ -185,7 +185,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_hundred_undecodable_messages_do_not_keep_a_good_one_waiting(broker: Broker) {
+    async fn undecodable_messages_do_not_block_good_one(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let json = RawBytes::of_type("application/json");
         let bad = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(json);
@@ -203,7 +203,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_empty_body_is_a_body(broker: Broker) {
+    async fn empty_body_is_delivered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(RawBytes::default());
         publisher.send(&Bytes::new()).await.unwrap();
@@ -214,7 +214,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_of_a_missing_queue_does_not_start(broker: Broker) {
+    async fn start_on_missing_queue_is_not_found(broker: Broker) {
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let queue = broker.name("missing");
         let error = mq.consumer::<String>(&*queue).start(recorder().0).await.unwrap_err();
@@ -222,7 +222,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_consumer_whose_dead_letter_queue_is_auto_delete_does_not_start(broker: Broker) {
+    async fn auto_delete_dead_letter_queue_fails_start(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let dead_letters = bench.dead_letters();
         bench.mq.delete_queue(&dead_letters).await.unwrap();
@@ -237,7 +237,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn settings_that_cannot_work_are_refused_before_anything_is_asked_of_the_broker() {
+async fn invalid_consumer_settings_fail_before_declare() {
     let broker = Broker::memory();
     let mq = acemq::connect(&*broker.url).await.unwrap();
     let refused = [
@@ -260,7 +260,7 @@ async fn settings_that_cannot_work_are_refused_before_anything_is_asked_of_the_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn handlers_that_keep_their_thread_do_not_cost_the_connection() {
+async fn blocking_handlers_do_not_miss_heartbeats() {
     const MESSAGES: u64 = 8;
     for (_, url) in testkit::brokers() {
         let broker = Broker::rabbitmq(Some(url)).unwrap();
@@ -308,7 +308,7 @@ where
 
 // In one thread, whose subscriber is the test's own.
 #[tokio::test]
-async fn a_panic_after_a_handler_lets_no_more_handlers_run_at_once() {
+async fn panic_after_handler_keeps_concurrency_limit() {
     let subscriber = tracing_subscriber::registry().with(Panics(AtomicBool::new(false)));
     let _guard = testkit::logs::to_this_thread(subscriber);
     let bench = Bench::new(&Broker::memory()).await;

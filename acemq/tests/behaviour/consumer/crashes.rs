@@ -120,8 +120,8 @@ async fn on_rabbitmq_4() {
 /// With a limit of 3, one crash beside a suspect dead-letters it.
 // promise: RT-6
 #[tokio::test]
-async fn a_second_poison_is_not_blamed_on_suspects() {
-    let test = "a_second_poison_is_not_blamed_on_suspects";
+async fn second_poison_is_not_blamed_on_suspects() {
+    let test = "second_poison_is_not_blamed_on_suspects";
     only_the_poison_is_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;
 }
 
@@ -276,7 +276,7 @@ async fn later_poison_messages_are_not_blamed_on_suspects() {
 
 // promise: RT-6
 #[tokio::test(start_paused = true)]
-async fn nine_kills_cost_no_time_or_order_and_twelve_dead_letter_nothing() {
+async fn unrelated_kills_keep_order_and_dead_letter_nothing() {
     let run = async |kills, configure: Configure| {
         let service = Service::default();
         service.fill(Queue::new("orders"), "orders", orders("o")).await;
@@ -324,7 +324,7 @@ async fn reconnects_beyond_the_delivery_limit_lose_nothing() {
 
 // promise: RT-6
 #[tokio::test(start_paused = true)]
-async fn a_suspect_waits_a_second_and_then_for_other_consumers() {
+async fn suspect_waits_a_second_then_for_other_consumers() {
     let service = Service::default();
     for (queue, kills) in [("orders", 2), ("mails", 1)] {
         service.fill(Queue::new(queue), queue, orders(queue).take(1)).await;
@@ -344,7 +344,7 @@ async fn a_suspect_waits_a_second_and_then_for_other_consumers() {
 
 // promise: RT-6
 #[tokio::test(start_paused = true)]
-async fn after_a_suspect_20_messages_run_one_at_a_time_within_a_minute() {
+async fn suspect_serializes_next_20_messages_for_a_minute() {
     // Each takes a second, and the 20th restores the concurrency of four.
     for (pause, seconds) in [(0, 19 + 3), (60, 7)] {
         let service = Service::default();
@@ -363,7 +363,7 @@ async fn after_a_suspect_20_messages_run_one_at_a_time_within_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_active_consumer_stays_active_after_one_crash() {
+async fn single_active_consumer_stays_active_after_crash() {
     let service = Service::default();
     let queue = Queue::new("orders").argument("x-single-active-consumer", true);
     service.fill(queue, "orders", orders("o")).await;
@@ -376,7 +376,7 @@ async fn a_single_active_consumer_stays_active_after_one_crash() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_classic_queue_counts_crashes_on_request() {
+async fn crash_limit_counts_crashes_on_classic_queue() {
     let service = Service::default();
     service.fill(Queue::new("orders").classic(), "orders", poisoned()).await;
     assert_eq!(service.run(&["orders"], |builder| builder.crash_limit(3)).await, 3);
@@ -385,7 +385,7 @@ async fn a_classic_queue_counts_crashes_on_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_count_survives_waiting_for_the_lease_of_the_crashed_process() {
+async fn crash_count_survives_wait_for_stale_lease() {
     // The leases of a durable store outlive the process, and those of an in-memory store do not.
     let cases =
         [&[Call::Release][..], &[]].into_iter().flat_map(|it| LIMITS.map(|limit| (it, limit)));

@@ -49,7 +49,7 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
-    async fn a_parked_plain_message_is_replayed_with_its_routing_key_as_type(broker: Broker) {
+    async fn parked_plain_message_replays_with_key_as_type(broker: Broker) {
         let (bench, exchange) = bound(&broker).await;
         let consumer = bench.mq.consumer::<u32>(&*bench.queue).start(recorder().0).await.unwrap();
         let plain = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();

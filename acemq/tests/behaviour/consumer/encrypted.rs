@@ -10,7 +10,7 @@ use crate::{
 
 on_every_broker! {
     // promise: EN-2
-    async fn the_broker_sees_a_frame_and_the_consumer_the_payload_also_after_a_rotation(broker: Broker) {
+    async fn encrypted_messages_decode_across_key_rotation(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let keys = Keyring::new("2026-01", Keyring::generate_key().unwrap()).unwrap();
         let codec = Encrypted::new(Json, keys.clone());
@@ -33,7 +33,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_without_keys_is_told_that_it_takes_them(broker: Broker) {
+    async fn consumer_without_keys_parks_with_hint(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let keys = Keyring::new("ours", [1; 32]).unwrap();
         let (record, _seen) = recorder::<String>();
@@ -59,7 +59,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_no_key_here_opens_is_parked_as_it_came(broker: Broker) {
+    async fn unknown_key_id_parks_message_unchanged(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let theirs = Keyring::new("theirs", [1; 32]).unwrap();
         let orders = bench.mq.publisher::<String>("", &*bench.queue);

@@ -20,7 +20,7 @@ use crate::{
 
 on_every_broker! {
     // promise: BX-7
-    async fn while_the_store_is_down_a_message_is_held_and_goes_on_when_it_is_back(broker: Broker) {
+    async fn store_outage_holds_message_until_recovery(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         // Down from the start on: the consumer starts all the same.
@@ -58,7 +58,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_while_the_store_is_down_gives_the_messages_back(broker: Broker) {
+    async fn close_during_store_outage_requeues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         spy.fail(&[Call::Claim]);
@@ -74,7 +74,7 @@ on_every_broker! {
     }
 
     // promise: BX-7
-    async fn a_handler_that_ends_while_a_duplicate_waits_for_the_store_is_not_run_for_it(
+    async fn duplicate_waiting_for_store_is_not_rehandled(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -119,7 +119,7 @@ on_every_broker! {
     }
 
     // promise: BX-7
-    async fn a_handler_is_not_run_again_because_its_confirmation_could_not_be_written(
+    async fn failed_confirm_does_not_rerun_handler(
         broker: Broker
     ) {
         for breaks in [Spy::fail, Spy::panic] {
@@ -159,7 +159,7 @@ on_every_broker! {
     }
 
     // promise: BX-7
-    async fn a_handler_is_not_run_again_because_its_confirmation_outlasts_its_lease(
+    async fn confirm_outlasting_lease_does_not_rerun_handler(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -193,7 +193,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_claim_that_could_not_be_given_up_delays_the_retry_and_loses_nothing(broker: Broker) {
+    async fn failed_release_delays_retry_without_loss(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_secs(2)));
         spy.fail(&[Call::Release]);

@@ -49,7 +49,7 @@ async fn health(mq: &Client) -> (HealthStatus, String) {
 }
 
 on_every_broker! {
-    async fn a_healthy_message_does_not_wait_for_the_retries_before_it(broker: Broker) {
+    async fn healthy_message_overtakes_waiting_retries(broker: Broker) {
         let bench = Bench::new(&broker).await;
         broker.leaves(format!("{}.retry.quorum.29s", bench.queue));
         let (payloads, calls) = (Vec::from_iter(-100..=0), Calls::default());
@@ -63,7 +63,7 @@ on_every_broker! {
         assert_eq!(consumer.counters().retried, 100);
     }
 
-    async fn probing_does_not_use_up_attempts_or_the_delivery_limit(broker: Broker) {
+    async fn breaker_probes_use_no_attempts_or_deliveries(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("orders"));
         // RabbitMQ itself requeues a delivery that is in transit when a subscription is cancelled.
         let strict = Queue::new(&*queue).dead_letters().argument("x-delivery-limit", 1);
@@ -83,7 +83,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_client_pauses_drains_and_resumes(broker: Broker) {
+    async fn client_pauses_drains_and_resumes(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (mq, gate) = (&bench.mq, Arc::new(Semaphore::new(0)));
         let (record, mut seen) = recorder::<String>();
@@ -121,7 +121,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_that_times_out_names_the_handler_and_flushes_waiting_retries() {
+async fn drain_timeout_names_handler_and_flushes_retries() {
     let (broker, mq) = orders(Queue::new("orders"), [-1, 1]).await;
     let handle = async |message: Message<i32>| match message.payload() {
         -1 => Err(HandlerError::transient("no")),
@@ -138,7 +138,7 @@ async fn a_drain_that_times_out_names_the_handler_and_flushes_waiting_retries() 
 
 // promise: RT-7
 #[tokio::test(start_paused = true)]
-async fn a_healthy_message_waits_under_10_s_while_100_keep_failing() {
+async fn healthy_message_waits_under_10s_among_failures() {
     for policy in
         [RetryPolicy::exponential(8, SECOND, 300 * SECOND), RetryPolicy::fixed(99, 9 * SECOND)]
     {
@@ -155,7 +155,7 @@ async fn a_healthy_message_waits_under_10_s_while_100_keep_failing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_longer_than_the_retry_schedule_does_not_use_up_a_backlog() {
+async fn long_outage_does_not_dead_letter_backlog() {
     for attempts in [5, 8] {
         let (broker, mq) = orders(Queue::new("orders"), 0..500).await;
         let builder =
@@ -168,7 +168,7 @@ async fn an_outage_longer_than_the_retry_schedule_does_not_use_up_a_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retries_beyond_a_quarter_of_the_prefetch_overflow_if_they_may() {
+async fn retries_over_quarter_prefetch_overflow_to_broker() {
     let policy = || RetryPolicy::fixed(2, 10 * SECOND);
     let in_consumer = policy().wait_in_broker_from(Duration::ZERO);
     for (policy, declares, overflowed) in
@@ -206,7 +206,7 @@ async fn overflowing_retries_survive_deleted_queues() {
 
 // promise: RT-3
 #[tokio::test(start_paused = true)]
-async fn five_minutes_without_a_dead_letter_queue_spend_no_delivery_and_block_nothing() {
+async fn missing_dlq_spends_no_delivery_and_blocks_nothing() {
     let (broker, mq) = orders(Queue::new("orders").delivery_limit(0), -70..0).await;
     mq.delete_queue("orders.dlq").await.unwrap();
     let builder = mq.consumer("orders").declare(false);
@@ -224,7 +224,7 @@ async fn five_minutes_without_a_dead_letter_queue_spend_no_delivery_and_block_no
 
 // promise: RT-3
 #[tokio::test(start_paused = true)]
-async fn a_message_that_can_be_copied_nowhere_stays_in_the_consumer() {
+async fn uncopyable_message_stays_in_consumer() {
     let full = Queue::new("orders").delivery_limit(0).argument("x-max-length", 0);
     let (broker, mq) = orders(full.argument("x-overflow", "reject-publish"), [-1]).await;
     mq.delete_queue("orders.dlq").await.unwrap();
@@ -242,7 +242,7 @@ async fn a_message_that_can_be_copied_nowhere_stays_in_the_consumer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_that_dead_letters_nearly_everything_is_degraded() {
+async fn high_dead_letter_rate_degrades_health() {
     let (broker, mq) = orders(Queue::new("orders"), -30..0).await;
     let state = (Calls::default(), Instant::now());
     let _consumer = mq.consumer("orders").with_state(state).start(call).await.unwrap();
@@ -258,7 +258,7 @@ async fn a_consumer_that_dead_letters_nearly_everything_is_degraded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_handler_shows_in_health_and_a_gauge() {
+async fn stalled_handler_shows_in_health_and_gauge() {
     let metrics = Metrics::of_this_thread();
     let (broker, mq) = orders(Queue::new("orders"), [1]).await;
     let slow = async |_: Message<i32>| {
@@ -282,7 +282,7 @@ async fn a_stalled_handler_shows_in_health_and_a_gauge() {
 
 // promise: RT-8
 #[tokio::test(start_paused = true)]
-async fn a_breaker_rides_out_ten_minutes_with_10_000_messages() {
+async fn circuit_breaker_rides_out_ten_minute_outage() {
     let strict = Queue::new("orders").argument("x-delivery-limit", 0);
     let (broker, mq) = orders(strict, 0..10_000).await;
     let calls = Calls::default();
@@ -305,7 +305,7 @@ async fn a_breaker_rides_out_ten_minutes_with_10_000_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_breaker_still_dead_letters_isolated_failures() {
+async fn circuit_breaker_dead_letters_isolated_failures() {
     let (broker, mq) = orders(Queue::new("orders"), [-1, 1, -2, -3, 2, -4]).await;
     let builder = mq.consumer("orders").circuit_breaker(3, 10 * SECOND);
     let consumer =
@@ -337,7 +337,7 @@ async fn consumers_share_a_rate_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_rate_limit_lowers_the_prefetch() {
+async fn slow_rate_limit_lowers_prefetch() {
     let (broker, mq) = orders(Queue::new("orders"), 0..10).await;
     let builder = mq.consumer("orders").rate_limit(RateLimit::new(1, 600 * SECOND));
     let _consumer =

@@ -40,7 +40,7 @@ fn seen(message: &Message<OrderPlaced>) -> (OrderPlaced, String) {
 }
 
 on_every_broker! {
-    async fn a_consumer_reads_each_message_in_the_format_that_it_is_in(broker: Broker) {
+    async fn consumer_decodes_each_message_by_content_type(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
         let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
@@ -75,7 +75,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_body_that_is_not_in_its_format_is_parked_with_the_reason(broker: Broker) {
+    async fn malformed_body_is_parked_with_reason(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
         let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
@@ -106,7 +106,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_codec_that_is_chosen_reads_what_it_accepts_and_nothing_else(broker: Broker) {
+    async fn explicit_codec_parks_other_content_types(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
         let builder = bench.mq.consumer(&*bench.queue).codec((Toml, Yaml));
@@ -126,7 +126,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_a_format_cannot_say_is_not_sent(broker: Broker) {
+    async fn unencodable_payload_is_not_published(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let numbers = bench.mq.publisher::<Vec<f64>>("", &*bench.queue);
         let error = numbers.send(&vec![1.0, f64::NAN]).await.unwrap_err();

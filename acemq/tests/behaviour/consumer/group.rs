@@ -35,7 +35,7 @@ async fn settled(group: &ConsumerGroup, acknowledged: u64) {
 }
 
 on_every_broker! {
-    async fn the_members_of_a_group_share_a_queue_and_count_together(broker: Broker) {
+    async fn group_members_share_queue_and_counters(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).start(gate.handler());
@@ -55,7 +55,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_group_grows_at_once_and_shrinks_by_members_that_finish_what_they_began(
+    async fn scale_up_is_immediate_and_scale_down_drains(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -90,7 +90,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn nothing_is_lost_or_doubled_and_no_counter_falls_however_often_it_is_scaled(
+    async fn repeated_scaling_loses_and_duplicates_nothing(
         broker: Broker
     ) {
         const MESSAGES: usize = 2_000;
@@ -130,7 +130,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn changes_asked_for_at_once_are_made_one_after_the_other(broker: Broker) {
+    async fn concurrent_scale_calls_are_serialized(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
         let group = start.group(2).await.unwrap();
@@ -142,7 +142,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn another_prefetch_is_for_members_that_are_there_and_for_those_to_come(broker: Broker) {
+    async fn group_prefetch_applies_to_old_and_new_members(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).concurrency(100);
@@ -157,7 +157,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_group_is_paused_and_resumed_with_the_members_that_come_meanwhile(broker: Broker) {
+    async fn group_pause_applies_to_new_members(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
@@ -175,7 +175,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_group_has_everything_that_its_builder_has(broker: Broker) {
+    async fn group_inherits_retry_and_idempotency(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -212,7 +212,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_group_whose_members_can_not_start_does_not_start(broker: Broker) {
+    async fn group_on_missing_queue_fails_to_start(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let missing = broker.name("missing");
         let start = bench.mq.consumer::<String>(&*missing).start(Gate::open().handler());
@@ -221,7 +221,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_group_that_can_not_grow_is_as_it_was(broker: Broker) {
+    async fn failed_scale_up_leaves_group_unchanged(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
@@ -239,7 +239,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_change_whose_future_is_dropped_leaves_no_member_behind(broker: Broker) {
+    async fn cancelled_scale_leaves_no_stray_member(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).start(gate.handler());
@@ -274,7 +274,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_closed_group_refuses_further_calls_and_closing_twice_is_no_error(broker: Broker) {
+    async fn closed_group_rejects_calls_and_closes_again(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
         let group = start.group(2).await.unwrap();
@@ -294,7 +294,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_while_it_grows_leaves_no_member_behind(broker: Broker) {
+    async fn close_during_scale_up_leaves_no_member(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
         let group = start.group(1).await.unwrap();
@@ -307,7 +307,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_the_client_closes_its_groups_and_dropping_a_group_stops_it(broker: Broker) {
+    async fn client_close_or_drop_stops_group(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let group = || bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
         drop(group().group(3).await.unwrap());
@@ -325,7 +325,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn a_group_without_members_and_several_exclusive_members_are_refused() {
+async fn empty_or_multi_exclusive_group_is_rejected() {
     let bench = Bench::new(&Broker::memory()).await;
     let builder = || bench.mq.consumer::<String>(&*bench.queue);
     let starts = [
@@ -345,7 +345,7 @@ async fn a_group_without_members_and_several_exclusive_members_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_members_are_closed_within_one_bound_and_what_still_ran_is_counted() {
+async fn group_close_shares_one_drain_timeout() {
     let broker = Broker::memory();
     let mq = acemq::connect(&*broker.url).drain_timeout(Duration::from_secs(20)).await.unwrap();
     let bench = Bench { queue: Bench::new(&broker).await.queue, mq };
@@ -368,7 +368,7 @@ async fn all_members_are_closed_within_one_bound_and_what_still_ran_is_counted()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_which_some_members_can_not_start_closes_those_that_have() {
+async fn partial_group_start_closes_started_members() {
     for (_, url) in testkit::brokers() {
         let broker = Broker::rabbitmq(Some(url)).unwrap();
         broker

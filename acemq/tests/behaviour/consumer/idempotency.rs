@@ -25,7 +25,7 @@ const MOMENT: Duration = Duration::from_millis(50);
 
 on_every_broker! {
     // promise: ID-1
-    async fn a_second_delivery_of_a_confirmed_message_does_not_run_the_handler(broker: Broker) {
+    async fn confirmed_duplicate_skips_handler(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let consumer = bench
@@ -50,7 +50,7 @@ on_every_broker! {
 
     // promise: ID-2
     // promise: ID-3
-    async fn the_claim_on_the_message_id_is_taken_before_the_handler_and_settled_after_it(
+    async fn claim_precedes_handler_and_is_settled_after(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -86,7 +86,7 @@ on_every_broker! {
     }
 
     // promise: ID-2
-    async fn the_key_is_the_bare_id_where_the_family_shares_it(broker: Broker) {
+    async fn key_shared_with_family_is_bare_message_id(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         let consumer = bench
@@ -105,7 +105,7 @@ on_every_broker! {
 
     // promise: ID-5
     // promise: ID-6
-    async fn a_message_that_somebody_else_handles_goes_round_unchanged_until_it_is_confirmed(
+    async fn in_progress_message_is_deferred_until_confirmed(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -142,7 +142,7 @@ on_every_broker! {
 
     // promise: ID-5
     // promise: ID-6
-    async fn a_message_whose_claim_runs_out_is_handled_as_its_first_attempt(broker: Broker) {
+    async fn expired_claim_is_handled_as_first_attempt(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
         let key = format!("{}/id-1", bench.queue);
@@ -167,7 +167,7 @@ on_every_broker! {
     }
 
     // promise: ID-16
-    async fn a_failed_handler_gives_up_its_own_claim_only(broker: Broker) {
+    async fn failed_handler_releases_only_own_claim(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_millis(100));
         let spy = Spy::on(store.clone());
@@ -208,7 +208,7 @@ on_every_broker! {
     }
 
     // promise: ID-17
-    async fn a_duplicate_after_the_retention_is_handled_again(broker: Broker) {
+    async fn duplicate_after_retention_is_handled_again(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new().retention(MOMENT);
         let (record, mut seen) = recorder::<String>();
@@ -233,7 +233,7 @@ on_every_broker! {
     }
 
     // promise: ID-18
-    async fn a_consumer_killed_in_its_handler_costs_the_lease_and_not_the_message(broker: Broker) {
+    async fn killed_consumer_message_is_handled_after_lease(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
         let begun = Arc::new(Notify::new());
@@ -278,7 +278,7 @@ on_every_broker! {
     }
 
     // promise: ID-20
-    async fn consumers_of_different_queues_on_one_store_do_not_suppress_each_other(broker: Broker) {
+    async fn idempotency_keys_are_scoped_by_queue(broker: Broker) {
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let exchange = unique("events");
         let (billing, shipping) = (broker.name("billing"), broker.name("shipping"));
@@ -310,7 +310,7 @@ on_every_broker! {
     }
 
     // promise: BX-4
-    async fn a_handler_slower_than_its_lease_is_not_run_twice(broker: Broker) {
+    async fn handler_slower_than_lease_runs_once(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_secs(1)));
         let runs = Arc::new(AtomicU32::new(0));
@@ -349,7 +349,7 @@ on_every_broker! {
     }
 
     // promise: ID-2
-    async fn a_key_made_of_the_payload_recognises_what_was_sent_under_two_ids(broker: Broker) {
+    async fn payload_key_deduplicates_across_message_ids(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         let consumer = bench
@@ -371,7 +371,7 @@ on_every_broker! {
     }
 
     // promise: ID-22
-    async fn a_message_without_a_key_is_set_aside_with_that_reason_and_never_handled(
+    async fn message_without_key_is_dead_lettered_unhandled(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -405,7 +405,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn handlers_that_finish_at_the_same_time_are_confirmed_together(broker: Broker) {
+    async fn concurrent_confirms_are_coalesced(broker: Broker) {
         const HANDLERS: usize = 16;
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new();
@@ -435,7 +435,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_start_without_a_store_that_could_ever_be_used_fails(broker: Broker) {
+    async fn missing_or_unusable_store_fails_start(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let consumer = || bench.mq.consumer::<String>(&*bench.queue);
         let keyed = consumer().idempotency_key(|message| message.id().to_owned());

@@ -79,7 +79,7 @@ async fn connect(broker: &Broker, interceptor: impl ConsumeInterceptor) -> Clien
 }
 
 on_every_broker! {
-    async fn they_run_in_order_on_the_way_in_and_backwards_on_the_way_out(broker: Broker) {
+    async fn interceptors_run_in_order_and_unwind_in_reverse(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let log = Log::default();
         let watcher = |name, order| Watcher { name, order, log: Arc::clone(&log) };
@@ -118,7 +118,7 @@ on_every_broker! {
         assert_eq!(seen(2), [before.map(str::to_owned), after("Acknowledged")].concat());
     }
 
-    async fn a_changed_envelope_reaches_the_handler_and_the_dead_letter(broker: Broker) {
+    async fn modified_envelope_reaches_handler_and_dead_letter(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mq = connect(&broker, Judge).await;
         let handler = |message: Message<String>| async move {
@@ -133,7 +133,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_refusal_is_a_failure_and_a_panic_is_fatal(broker: Broker) {
+    async fn interceptor_error_fails_and_panic_is_fatal(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mq = connect(&broker, Judge).await;
         let (record, mut seen) = recorder::<String>();

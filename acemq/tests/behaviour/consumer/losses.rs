@@ -64,7 +64,7 @@ pub(crate) async fn own_broker(version: BrokerVersion, config: &str) -> Option<O
 
 on_every_rabbitmq! {
     // promise: BX-9
-    async fn a_broker_that_falls_silent_is_lost_within_a_few_heartbeats(broker: Broker) {
+    async fn silent_broker_is_detected_by_heartbeats(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(format!("{}?heartbeat=1", proxy.url_for(&broker.url)));
@@ -91,7 +91,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_consumer_of_a_lost_node_goes_on_at_another_one(broker: Broker) {
+    async fn consumer_fails_over_to_another_node(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut nodes =
             [Proxy::in_front_of(&broker.url).await, Proxy::in_front_of(&broker.url).await];
@@ -111,7 +111,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_queue_that_is_missing_when_the_connection_is_back_is_waited_for(broker: Broker) {
+    async fn recovery_waits_for_missing_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
@@ -136,7 +136,7 @@ on_every_rabbitmq! {
     }
 
     // promise: RT-3
-    async fn a_copy_that_was_on_its_way_when_the_line_was_cut_settles_nothing(broker: Broker) {
+    async fn retry_copy_lost_in_flight_does_not_ack_original(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
@@ -181,7 +181,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn late_settlements_settle_nothing_on_the_channel_that_came_after(broker: Broker) {
+    async fn stale_acks_do_not_settle_on_new_channel(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
@@ -276,20 +276,20 @@ async fn waits_for_its_permission(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_whose_permission_was_revoked_on_rabbitmq_3_goes_on_once_it_is_granted() {
+async fn revoked_permission_on_rabbitmq_3_recovers_on_grant() {
     waits_for_its_permission(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_whose_permission_was_revoked_on_rabbitmq_4_goes_on_once_it_is_granted() {
+async fn revoked_permission_on_rabbitmq_4_recovers_on_grant() {
     waits_for_its_permission(BrokerVersion::V4).await;
 }
 
 // A pause longer than any that a test would wait out: the return of the connection ends it.
 // promise: BX-9
 #[tokio::test(start_paused = true)]
-async fn a_consumer_does_not_wait_out_its_pause_when_its_connection_is_back() {
+async fn reconnect_cuts_consumer_backoff_short() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let queue = unique("orders");

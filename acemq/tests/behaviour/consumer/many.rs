@@ -62,13 +62,13 @@ async fn two_hundred_consumers_come_back(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_hundred_consumers_of_a_restarted_and_killed_rabbitmq_3_come_back() {
+async fn many_consumers_survive_rabbitmq_3_restart_and_kill() {
     two_hundred_consumers_come_back(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_hundred_consumers_of_a_restarted_and_killed_rabbitmq_4_come_back() {
+async fn many_consumers_survive_rabbitmq_4_restart_and_kill() {
     two_hundred_consumers_come_back(BrokerVersion::V4).await;
 }
 
@@ -87,7 +87,7 @@ fn process_time() -> Duration {
 // In a process of its own, whose processor time nobody else takes.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_without_heartbeats_rests() {
+async fn connection_without_heartbeats_idles_without_cpu() {
     if let Ok(url) = std::env::var(CHILD) {
         let mq = acemq::connect(url).await.unwrap();
         mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -104,7 +104,7 @@ async fn a_connection_without_heartbeats_rests() {
         return;
     }
     let Some(broker) = own_broker(BrokerVersion::V3, "heartbeat = 0").await else { return };
-    let name = "consumer::many::a_connection_without_heartbeats_rests";
+    let name = "consumer::many::connection_without_heartbeats_idles_without_cpu";
     let child = tokio::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(CHILD, format!("{}?heartbeat=0", broker.url()))

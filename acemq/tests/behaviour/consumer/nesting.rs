@@ -87,7 +87,7 @@ fn publish_nested(url: &str, queue: &str, depth: usize) {
 }
 
 #[tokio::test]
-async fn headers_nested_without_end_end_nobody() {
+async fn deeply_nested_headers_do_not_crash_consumer() {
     for (_, url) in testkit::brokers() {
         let mq = acemq::connect(&*url).await.unwrap();
         let queue = testkit::unique("nested");

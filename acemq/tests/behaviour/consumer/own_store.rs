@@ -43,7 +43,7 @@ impl IdempotencyStore for Keys {
 
 // promise: ID-7
 #[tokio::test(start_paused = true)]
-async fn a_store_of_four_methods_tells_a_claim_in_progress_from_a_duplicate() {
+async fn minimal_store_tells_in_progress_from_duplicate() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let store = Keys::default();
@@ -65,7 +65,7 @@ async fn a_store_of_four_methods_tells_a_claim_in_progress_from_a_duplicate() {
 
 // promise: HE-11
 #[tokio::test(start_paused = true)]
-async fn message_deferred_for_long_degrades_health_until_it_is_handled() {
+async fn long_deferred_message_degrades_health() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();

@@ -21,7 +21,7 @@ async fn send(bench: &Bench, payloads: &[String]) {
 }
 
 on_every_broker! {
-    async fn a_paused_consumer_takes_nothing_and_goes_on_once_it_is_resumed(broker: Broker) {
+    async fn paused_consumer_receives_nothing_until_resume(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let consumer =
@@ -48,7 +48,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn pausing_lets_handlers_finish_and_hands_back_what_none_has_begun(broker: Broker) {
+    async fn pause_finishes_handlers_and_requeues_rest(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(10);
@@ -72,7 +72,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_in_flight_over_a_pause_is_settled_once(broker: Broker) {
+    async fn in_flight_message_settles_once_across_pause(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(10);
@@ -89,7 +89,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn another_prefetch_takes_effect_while_messages_are_in_flight(broker: Broker) {
+    async fn set_prefetch_applies_with_messages_in_flight(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).concurrency(100);
@@ -121,7 +121,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn another_prefetch_costs_an_auto_delete_queue_nothing(broker: Broker) {
+    async fn set_prefetch_keeps_auto_delete_queue(broker: Broker) {
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let queue = broker.name("passing");
         mq.declare_queue(&Queue::new(&*queue).auto_delete()).await.unwrap();
@@ -138,7 +138,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn nothing_is_lost_or_doubled_however_often_a_consumer_is_changed(broker: Broker) {
+    async fn repeated_pause_and_prefetch_changes_lose_nothing(broker: Broker) {
         const MESSAGES: usize = 2_000;
         let bench = Bench::new(&broker).await;
         // Classic: on a quorum queue every return costs a delivery, and there are many here.
@@ -168,7 +168,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_paused_consumer_stays_paused_over_a_lost_connection(broker: Broker) {
+    async fn paused_consumer_stays_paused_after_reconnect(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
@@ -197,7 +197,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_whose_queue_went_while_it_was_paused_says_so_and_goes_on_trying(
+    async fn resume_on_deleted_queue_fails_and_keeps_retrying(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -223,7 +223,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_exclusive_consumer_has_to_be_paused_for_another_prefetch(broker: Broker) {
+    async fn exclusive_consumer_needs_pause_for_set_prefetch(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let builder = bench.mq.consumer::<String>(&*bench.queue).exclusive();
@@ -239,7 +239,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_change_whose_future_is_dropped_is_made_all_the_same(broker: Broker) {
+    async fn dropped_pause_or_resume_future_still_applies(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let consumer =
@@ -260,7 +260,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn a_closed_consumer_can_not_be_changed_and_a_prefetch_of_0_is_refused() {
+async fn closed_consumer_and_zero_prefetch_reject_changes() {
     let bench = Bench::new(&Broker::memory()).await;
     let gate = Gate::open();
     let consumer = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler()).await.unwrap();
@@ -277,7 +277,7 @@ async fn a_closed_consumer_can_not_be_changed_and_a_prefetch_of_0_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handlers_that_run_on_in_a_paused_consumer_are_waited_for_when_it_closes() {
+async fn close_of_paused_consumer_waits_for_handlers() {
     let bench = Bench::new(&Broker::memory()).await;
     let gate = Gate::closed();
     let consumer = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler()).await.unwrap();

@@ -25,7 +25,7 @@ async fn failing(bench: &Bench, policy: RetryPolicy) -> Consumer {
 }
 
 on_every_broker! {
-    async fn a_consumer_that_may_not_declare_uses_whichever_delay_queue_exists(broker: Broker) {
+    async fn declare_false_uses_existing_delay_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600));
         let [classic, quorum] = ["1h", "quorum.1h"].map(|it| format!("{}.retry.{it}", bench.queue));
@@ -51,7 +51,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn quorum_waiting_queues_lead_back_each_time_beside_the_familys(broker: Broker) {
+    async fn classic_and_quorum_delay_queues_both_redeliver(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = in_broker(3, Duration::from_millis(100));
         for (policy, rung) in
@@ -70,7 +70,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn only_waits_in_classic_queues_are_warned_about() {
+async fn only_classic_delay_queues_log_warning() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -121,12 +121,12 @@ async fn come_due_while_it_is_down(version: BrokerVersion) {
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retries_that_come_due_while_rabbitmq_3_is_down_are_delivered() {
+async fn retries_due_while_rabbitmq_3_is_down_arrive() {
     come_due_while_it_is_down(BrokerVersion::V3).await;
 }
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retries_that_come_due_while_rabbitmq_4_is_down_are_delivered() {
+async fn retries_due_while_rabbitmq_4_is_down_arrive() {
     come_due_while_it_is_down(BrokerVersion::V4).await;
 }

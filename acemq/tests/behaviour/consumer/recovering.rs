@@ -95,7 +95,7 @@ async fn comes_back(broker: Broker, kind: fn(Queue) -> Queue, source: fn(Exchang
 
 on_every_broker! {
     // promise: BX-9
-    async fn after_a_lost_connection_a_late_settlement_is_dropped_and_the_message_comes_again(
+    async fn late_ack_after_loss_is_dropped_and_redelivered(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -141,7 +141,7 @@ on_every_broker! {
         assert_eq!(bench.ready(&bench.queue).await, 0);
     }
 
-    async fn a_failure_after_the_connection_was_lost_makes_no_copy(broker: Broker) {
+    async fn failure_after_connection_loss_makes_no_copy(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
@@ -174,7 +174,7 @@ on_every_broker! {
         assert_eq!(bench.ready(&bench.queue).await, 0, "the message was doubled");
     }
 
-    async fn a_handler_that_ran_before_the_connection_was_lost_is_not_run_again(broker: Broker) {
+    async fn idempotent_handler_is_not_rerun_after_loss(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
@@ -210,7 +210,7 @@ on_every_broker! {
     }
 
     // promise: BX-9
-    async fn a_consumer_whose_queue_was_deleted_goes_on_when_it_is_there_again(broker: Broker) {
+    async fn consumer_resumes_when_queue_is_recreated(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let builder = bench.mq.consumer::<String>(&*bench.queue);
@@ -229,22 +229,22 @@ on_every_broker! {
     }
 
     // promise: BX-9
-    async fn an_exclusive_queue_comes_back_with_its_bindings_and_its_consumer(broker: Broker) {
+    async fn exclusive_queue_recovers_with_bindings(broker: Broker) {
         comes_back(broker, Queue::exclusive, identity).await;
     }
 
     // promise: BX-9
-    async fn an_auto_delete_queue_comes_back_with_its_bindings_and_its_consumer(broker: Broker) {
+    async fn auto_delete_queue_recovers_with_bindings(broker: Broker) {
         comes_back(broker, Queue::auto_delete, identity).await;
     }
 
     // promise: BX-9
-    async fn an_exchange_that_went_with_its_last_queue_comes_back_with_it(broker: Broker) {
+    async fn auto_delete_exchange_recovers_with_its_queue(broker: Broker) {
         comes_back(broker, Queue::exclusive, Exchange::auto_delete).await;
     }
 
     // promise: BX-9
-    async fn a_consumer_whose_binding_cannot_come_back_says_so_until_it_can(broker: Broker) {
+    async fn unrestorable_binding_keeps_consumer_recovering(broker: Broker) {
         let mut line = Line::to(&broker).await;
         let (mq, other) = (acemq::connect(line.url()).await.unwrap(), broker.client().await);
         let (exchange, queue) = (broker.exchange("events"), broker.name("passing"));
@@ -272,7 +272,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn an_auto_delete_queue_does_not_come_back_without_a_consumer(broker: Broker) {
+    async fn unconsumed_auto_delete_queue_is_not_recovered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let (mq, queue) = (acemq::connect(line.url()).await.unwrap(), broker.name("session"));
@@ -291,7 +291,7 @@ on_every_broker! {
 
 // In one thread, so that the handler goes on before the consumer sees that its channel is gone.
 #[tokio::test]
-async fn what_the_broker_has_taken_back_is_not_begun() {
+async fn prefetched_message_is_not_started_after_loss() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     bench.send("o-1").await;
@@ -326,7 +326,7 @@ async fn what_the_broker_has_taken_back_is_not_begun() {
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_of_the_broker_neither_shortens_nor_loses_a_wait() {
+async fn broker_restart_keeps_retry_delay() {
     let Some(mut server) = OwnBroker::start().await else { return };
     let bench = Bench::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
     // Longer than a slow restart: what comes due during it is lost, as docs/reference/failures.md says.

@@ -25,7 +25,7 @@ fn fails_until(attempt: u32, message: &Message<String>) -> Result<(), HandlerErr
 }
 
 on_every_broker! {
-    async fn a_retry_changes_the_attempt_and_nothing_else(broker: Broker) {
+    async fn retry_changes_only_attempt(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -82,7 +82,7 @@ on_every_broker! {
     }
 
     // promise: RT-1
-    async fn a_long_wait_is_spent_in_the_broker_and_outlives_the_consumer(broker: Broker) {
+    async fn long_retry_waits_in_broker_and_outlives_consumer(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let rung = format!("{}.retry.quorum.400ms", bench.queue);
         broker.leaves(&*rung);
@@ -106,7 +106,7 @@ on_every_broker! {
     }
 
     // promise: RT-1
-    async fn a_classic_delay_queue_matches_the_familys_declaration(broker: Broker) {
+    async fn classic_delay_queue_matches_other_libraries(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let rung = format!("{}.retry.400ms", bench.queue);
         broker.leaves(&*rung);
@@ -129,7 +129,7 @@ on_every_broker! {
     }
 
     // promise: RT-3
-    async fn a_waiting_queue_that_was_deleted_is_made_again(broker: Broker) {
+    async fn deleted_delay_queue_is_redeclared(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let rung = format!("{}.retry.quorum.400ms", bench.queue);
         broker.leaves(&*rung);
@@ -148,7 +148,7 @@ on_every_broker! {
     }
 
     // promise: RT-3
-    async fn a_message_with_nowhere_to_wait_goes_back_paced_and_counts_as_nothing(broker: Broker) {
+    async fn missing_delay_queue_paces_without_using_attempts(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -188,7 +188,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_retry_is_not_seen_by_the_other_queues_of_a_fanout(broker: Broker) {
+    async fn retry_is_not_seen_by_other_fanout_queues(broker: Broker) {
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let exchange = unique("events");
         let (failing, other) = (broker.name("failing"), broker.name("other"));

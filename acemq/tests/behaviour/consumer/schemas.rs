@@ -71,7 +71,7 @@ impl SchemaRegistry for Distant {
 
 on_every_broker! {
     // promise: SR-3
-    async fn a_registered_message_is_read_by_a_consumer_that_has_only_the_registry(broker: Broker) {
+    async fn avro_reader_consumes_with_registry_only(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let registry = MemorySchemaRegistry::new();
         let (record, mut seen) = recorder::<Order>();
@@ -90,7 +90,7 @@ on_every_broker! {
     }
 
     // promise: SR-5
-    async fn a_message_with_an_unknown_schema_id_is_parked_with_that_reason(broker: Broker) {
+    async fn unknown_schema_id_parks_message_with_reason(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<Order>();
         let registry = MemorySchemaRegistry::new();
@@ -121,7 +121,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_waits_for_a_registry_that_is_away(broker: Broker) {
+    async fn registry_outage_delays_message_without_parking(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let registry = Distant { registry: MemorySchemaRegistry::new(), away: Arc::default() };
         let avro = Avro::registered(SCHEMA, registry.clone()).unwrap();
@@ -150,7 +150,7 @@ on_every_broker! {
 
 // promise: SR-4
 #[tokio::test]
-async fn a_registry_in_memory_says_that_it_is_for_tests() {
+async fn memory_registry_warns_once() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let registry = MemorySchemaRegistry::new();
     assert_eq!(

@@ -22,7 +22,7 @@ fn counted(metrics: &DebuggingRecorder, name: &str) -> BTreeMap<String, u64> {
 
 // promise: TE-8
 #[tokio::test]
-async fn message_types_beyond_a_hundred_share_a_series_whichever_consumer_meets_them() {
+async fn message_type_label_is_capped_at_100_per_queue() {
     let metrics = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&metrics);
     let Bench { mq, queue } = Bench::new(&Broker::memory()).await;
@@ -41,7 +41,7 @@ async fn message_types_beyond_a_hundred_share_a_series_whichever_consumer_meets_
 
 // promise: TE-8
 #[tokio::test]
-async fn queues_declared_without_a_name_share_a_series() {
+async fn unnamed_queues_share_one_series() {
     let metrics = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&metrics);
     let broker = Broker::memory();
@@ -59,7 +59,7 @@ async fn queues_declared_without_a_name_share_a_series() {
 
 // promise: TE-8
 #[tokio::test]
-async fn reply_addresses_and_endless_types_are_no_label_values() {
+async fn reply_queues_and_long_types_are_not_labels() {
     let metrics = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&metrics);
     let mq = Broker::memory().client().await;
@@ -95,7 +95,7 @@ impl Recorder for Panics {
 
 // promise: TE-9
 #[tokio::test]
-async fn a_recorder_that_panics_stops_neither_sending_nor_handling() {
+async fn panicking_recorder_does_not_stop_send_or_consume() {
     let _recording = metrics::set_default_local_recorder(&Panics);
     let bench = Bench::new(&Broker::memory()).await;
     let consumer = bench.mq.consumer::<String>(&*bench.queue).start(recorder().0).await.unwrap();

@@ -67,7 +67,7 @@ async fn cancelled(message: Message<String>) -> Result<Ack, HandlerError> {
 }
 
 #[tokio::test]
-async fn a_router_calls_the_handler_of_each_type() {
+async fn router_dispatches_by_message_type() {
     let ((broker, mq), log) = (orders().await, Log::default());
     let router =
         Router::with_state(Arc::clone(&log)).on("placed", placed).on("cancelled", cancelled);
@@ -92,7 +92,7 @@ async fn a_router_calls_the_handler_of_each_type() {
 }
 
 #[tokio::test]
-async fn a_router_without_handlers_or_with_two_for_a_type_fails_to_start() {
+async fn empty_or_duplicate_router_fails_to_start() {
     let (_broker, mq) = orders().await;
     for router in [Router::new(), Router::new().on("a", cancelled).on("a", cancelled)] {
         let error = mq.consumer("orders").route(router).await.unwrap_err();
@@ -110,7 +110,7 @@ async fn book(
 }
 
 #[tokio::test]
-async fn a_router_runs_its_handlers_in_transactions() {
+async fn router_runs_handlers_in_transactions() {
     let ((broker, mq), log) = (orders().await, Log::default());
     let refund = async |_: Message<String>, lines: Vec<String>| anyhow::Ok(lines);
     let router = Router::with_state("books").on("placed", book).on("refunded", refund);
@@ -147,7 +147,7 @@ async fn handlers_may_use_their_own_error_types() {
 }
 
 #[tokio::test]
-async fn middleware_wraps_the_handler_and_decides_about_its_transaction() {
+async fn middleware_wraps_handler_and_controls_commit() {
     let ((broker, mq), log) = (orders().await, Log::default());
     let outer = Arc::clone(&log);
     let _consumer = mq
@@ -186,7 +186,7 @@ async fn middleware_wraps_the_handler_and_decides_about_its_transaction() {
 }
 
 #[tokio::test]
-async fn a_follow_up_inherits_correlation_and_causation() {
+async fn follow_up_inherits_correlation_and_causation() {
     let (broker, mq) = orders().await;
     let cause = Envelope::new("placed").with_id("o-1").with_correlation_id("checkout-7");
     let message = Message::for_test(()).with_envelope(cause);
@@ -207,7 +207,7 @@ async fn a_follow_up_inherits_correlation_and_causation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_for_a_busy_broker_times_out_and_names_the_queue() {
+async fn wait_until_idle_timeout_names_queue() {
     let (broker, mq) = orders().await;
     let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
     mq.send_to_queue("orders", "o-1").await.unwrap();

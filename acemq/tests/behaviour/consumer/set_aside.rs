@@ -21,7 +21,7 @@ async fn always_fails(_: Message<String>) -> Result<(), HandlerError> {
 
 on_every_broker! {
     // promise: RT-2
-    async fn a_message_whose_attempts_are_used_up_is_a_dead_letter_with_the_reason(broker: Broker) {
+    async fn exhausted_attempts_dead_letter_with_reason(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let consumer = bench
             .mq
@@ -47,7 +47,7 @@ on_every_broker! {
     }
 
     // promise: RT-2
-    async fn a_message_that_fails_without_a_retry_policy_is_a_dead_letter_too(broker: Broker) {
+    async fn failure_without_retry_policy_is_dead_lettered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let _consumer = builder.start(always_fails).await.unwrap();
@@ -58,7 +58,7 @@ on_every_broker! {
     }
 
     // promise: RT-2
-    async fn what_will_not_get_better_spends_no_retry(broker: Broker) {
+    async fn fatal_error_reject_and_park_skip_retries(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match message.payload().as_str() {
@@ -96,7 +96,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_handler_may_ask_for_a_retry(broker: Broker) {
+    async fn ack_retry_retries_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler = |message: Message<String>| async move {
             Ok::<_, HandlerError>(match message.attempt() {
@@ -114,7 +114,7 @@ on_every_broker! {
     }
 
     // promise: RT-2
-    async fn an_undecodable_message_is_parked_with_its_bytes_untouched(broker: Broker) {
+    async fn undecodable_message_is_parked_unchanged(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let raw = |content_type| {
             let codec = RawBytes::of_type(content_type);
@@ -161,7 +161,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_past_its_age_is_given_up_with_attempts_left(broker: Broker) {
+    async fn max_age_dead_letters_with_attempts_left(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = RetryPolicy::fixed(1_000, MOMENT).give_up_after(Duration::from_secs(2));
         let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
@@ -176,7 +176,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reason_is_cut_to_a_thousand_characters(broker: Broker) {
+    async fn error_reason_is_cut_to_1000_characters(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let handler = |_: Message<String>| async {
@@ -191,7 +191,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reason_leaves_room_for_the_headers_in_the_frame(broker: Broker) {
+    async fn error_reason_is_cut_to_fit_frame(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let handler = |_: Message<String>| async {
@@ -209,7 +209,7 @@ on_every_broker! {
     }
 
     // promise: RT-3
-    async fn a_dead_letter_queue_that_was_deleted_is_made_again(broker: Broker) {
+    async fn deleted_dead_letter_queue_is_redeclared(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue);
         let consumer = builder.start(always_fails).await.unwrap();
@@ -222,7 +222,7 @@ on_every_broker! {
     }
 
     // promise: RT-3
-    async fn a_message_that_cannot_be_set_aside_goes_back_paced_until_it_can(broker: Broker) {
+    async fn failed_dead_lettering_is_paced_until_it_succeeds(broker: Broker) {
         let bench = Bench::new(&broker).await;
         bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
         let (record, mut seen) = recorder::<String>();
@@ -256,7 +256,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_fails_is_logged_with_its_reason() {
+async fn retry_and_dead_letter_are_logged_with_reason() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();

@@ -30,7 +30,7 @@ async fn send_with_header(url: &str, queue: &str, name: &str, bytes: usize) {
 
 // promise: RT-3
 #[tokio::test]
-async fn a_message_whose_copy_would_not_fit_a_frame_is_a_dead_letter() {
+async fn copy_exceeding_frame_max_is_dead_lettered() {
     // The id would be there twice, as the correlation id; the other leaves no room for anything.
     let cases = [
         ("x-acemq-id", 70_000, 3, true),
@@ -80,7 +80,7 @@ impl<S: Subscriber> Layer<S> for Panics {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_before_a_handler_strands_no_delivery_and_breaks_no_order() {
+async fn panic_before_handler_keeps_delivery_and_order() {
     for (is_ordered, expected) in [(false, ["o-2", "o-1"]), (true, ["o-1", "o-2"])] {
         let subscriber = tracing_subscriber::registry().with(Panics(AtomicBool::new(false)));
         let _guard = testkit::logs::to_this_thread(subscriber);

@@ -20,7 +20,7 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 // One thread, so that a recorder of the test's own sees all and nothing else.
 #[tokio::test]
-async fn every_delivery_is_counted_under_the_familys_names_and_outcomes() {
+async fn consume_metrics_use_shared_names_and_outcomes() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -105,7 +105,7 @@ async fn every_delivery_is_counted_under_the_familys_names_and_outcomes() {
 
 // promise: RT-3
 #[tokio::test]
-async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
+async fn failed_copies_are_counted_by_target_queue() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -148,7 +148,7 @@ async fn copies_that_do_not_land_are_counted_by_the_queue_they_were_for() {
 
 // promise: BX-7
 #[tokio::test]
-async fn deliveries_that_wait_for_a_store_that_is_down_are_gauged() {
+async fn deliveries_waiting_for_store_are_gauged() {
     let recorder_of_metrics = DebuggingRecorder::new();
     let snapshotter = recorder_of_metrics.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder_of_metrics);
@@ -177,7 +177,7 @@ async fn deliveries_that_wait_for_a_store_that_is_down_are_gauged() {
 
 // promise: ID-21
 #[tokio::test]
-async fn a_retention_shorter_than_the_retry_ladder_is_warned_about() {
+async fn retention_shorter_than_retries_logs_warning() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -193,7 +193,7 @@ async fn a_retention_shorter_than_the_retry_ladder_is_warned_about() {
 
 // promise: ID-15
 #[tokio::test(start_paused = true)]
-async fn taking_over_an_expired_claim_is_warned_about() {
+async fn consumer_warns_on_expired_claim_takeover() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -209,7 +209,7 @@ async fn taking_over_an_expired_claim_is_warned_about() {
 }
 
 #[tokio::test]
-async fn a_quorum_queue_without_a_dead_letter_target_is_warned_about() {
+async fn quorum_queue_without_dead_letter_target_warns() {
     let broker = Broker::memory();
     let mq = acemq::connect(&*broker.url).await.unwrap();
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -223,7 +223,7 @@ async fn a_quorum_queue_without_a_dead_letter_target_is_warned_about() {
 }
 
 #[tokio::test]
-async fn a_handler_runs_in_a_span_that_names_its_message_and_ends_with_the_outcome() {
+async fn consume_span_has_message_fields_and_outcome() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();

@@ -19,7 +19,7 @@ fn in_no_time(begun: Instant) {
 // promise: BX-10
 // promise: RT-1
 #[tokio::test(start_paused = true)]
-async fn a_ladder_of_hours_is_climbed_in_no_time_and_each_wait_is_exact() {
+async fn hour_long_retries_are_exact_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
@@ -60,7 +60,7 @@ async fn a_ladder_of_hours_is_climbed_in_no_time_and_each_wait_is_exact() {
 
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_restart_of_the_broker_in_the_middle_of_a_four_hour_wait_does_not_shorten_it() {
+async fn broker_restart_does_not_shorten_four_hour_retry() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
@@ -84,7 +84,7 @@ async fn a_restart_of_the_broker_in_the_middle_of_a_four_hour_wait_does_not_shor
 // promise: BX-10
 // promises: ID-5, ID-8, ID-18
 #[tokio::test(start_paused = true)]
-async fn a_five_minute_lease_and_a_day_of_retention_pass_in_no_time() {
+async fn lease_and_retention_expire_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
@@ -117,7 +117,7 @@ async fn a_five_minute_lease_and_a_day_of_retention_pass_in_no_time() {
 
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_message_is_given_up_after_two_days_in_no_time() {
+async fn two_day_max_age_expires_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;

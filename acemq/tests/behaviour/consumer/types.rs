@@ -46,7 +46,7 @@ impl Bench {
 
 on_every_broker! {
     // promise: TY-1
-    async fn each_message_is_read_as_what_its_type_and_version_say(broker: Broker) {
+    async fn by_type_decodes_by_type_and_version(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder();
         let builder = bench.mq.consumer::<Event>(&*bench.queue).codec(events());
@@ -66,7 +66,7 @@ on_every_broker! {
     }
 
     #[cfg(feature = "encryption")]
-    async fn types_are_told_apart_inside_of_other_codecs(broker: Broker) {
+    async fn by_type_works_inside_other_codecs(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let keys = acemq::Keyring::new("k", [7; 32]).unwrap();
         let (record, mut seen) = recorder();
@@ -83,7 +83,7 @@ on_every_broker! {
     }
 
     // promise: TY-1
-    async fn a_type_that_is_not_known_is_parked_and_the_reason_names_those_that_are(broker: Broker) {
+    async fn unknown_type_is_parked_listing_known_types(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (record, _seen) = recorder();
         let builder = bench.mq.consumer::<Event>(&*bench.queue).codec(events());
@@ -104,7 +104,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_is_not_known_may_be_handled_all_the_same(broker: Broker) {
+    async fn by_type_otherwise_handles_unknown_types(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let events = ByType::new(Json)
             .read_version("order.placed", 2, Event::Placed)

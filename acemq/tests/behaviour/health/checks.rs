@@ -13,7 +13,7 @@ fn panics() -> io::Result<()> {
 
 // promise: HE-2
 #[tokio::test(start_paused = true)]
-async fn each_check_is_named_whether_it_answers_fails_hangs_or_panics() {
+async fn custom_checks_report_ok_error_timeout_and_panic() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.health_check("orders database", || async { Ok::<_, io::Error>(()) });
     assert_eq!(mq.health().await.status, HealthStatus::Up);
@@ -41,7 +41,7 @@ async fn each_check_is_named_whether_it_answers_fails_hangs_or_panics() {
 }
 
 #[tokio::test]
-async fn a_check_that_holds_the_client_goes_with_the_close() {
+async fn close_drops_custom_checks() {
     let held = std::sync::Arc::new(());
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let (client, holds) = (mq.clone(), std::sync::Arc::clone(&held));

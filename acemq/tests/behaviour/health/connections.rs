@@ -14,7 +14,7 @@ const NAMES: [&str; 2] = ["acemq (publishing)", "acemq (consuming)"];
 
 on_every_broker! {
     // promise: HE-1
-    async fn both_connections_are_asked_and_up(broker: Broker) {
+    async fn health_probes_both_connections(broker: Broker) {
         let mq = broker.client().await;
         let health = mq.health().await;
         assert_eq!(health.status, HealthStatus::Up, "{health}");
@@ -30,7 +30,7 @@ on_every_broker! {
         assert!(!mq.is_ready() && mq.is_live());
     }
 
-    async fn a_lazy_client_connects_when_it_is_asked(broker: Broker) {
+    async fn health_check_connects_lazy_client(broker: Broker) {
         let mq = acemq::connect_lazy(&*broker.url).unwrap();
         assert!(!mq.is_ready());
         eventually("it is ready", SOON, async || mq.is_ready()).await;
@@ -44,7 +44,7 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
-    async fn a_connection_can_be_asked_as_often_as_one_likes(broker: Broker) {
+    async fn repeated_health_probes_leak_no_channels(broker: Broker) {
         let mq = acemq::connect(format!("{}?channel_max=16", broker.url)).await.unwrap();
         let watches = [mq.publishing(), mq.consuming()];
         let ended = watches.map(|mut watch| {
@@ -63,7 +63,7 @@ on_every_rabbitmq! {
 
 // promise: HE-1
 #[tokio::test]
-async fn a_connection_that_is_lost_is_down_and_not_ready_but_live() {
+async fn lost_connection_is_down_unready_but_live() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url)).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_connection_that_is_lost_is_down_and_not_ready_but_live() {
 
 // promise: HE-2
 #[tokio::test]
-async fn a_connection_that_hangs_is_down_by_name_in_time() {
+async fn hung_connection_is_down_within_timeout() {
     let Some((_, url)) = brokers().into_iter().next() else { return };
     let proxy = Proxy::in_front_of(&url).await;
     let step = Duration::from_secs(4);
@@ -117,7 +117,7 @@ async fn a_connection_that_hangs_is_down_by_name_in_time() {
 
 // promise: HE-3
 #[tokio::test]
-async fn a_blocked_connection_is_up_is_not_asked_and_says_so() {
+async fn blocked_connection_is_up_and_not_probed() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).blocked_timeout(Duration::ZERO).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();

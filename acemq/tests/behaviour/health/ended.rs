@@ -50,7 +50,7 @@ impl Subscriber for Panics {
 
 // promise: HE-6
 #[tokio::test]
-async fn only_a_task_that_ended_by_itself_makes_a_process_not_live() {
+async fn only_unexpected_task_exit_fails_liveness() {
     let _guard = testkit::logs::to_this_thread(Panics);
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();

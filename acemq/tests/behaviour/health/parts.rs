@@ -33,7 +33,7 @@ async fn refuse(_: Message<String>) -> Result<(), HandlerError> {
 
 on_every_broker! {
     // promise: HE-1
-    async fn everything_that_was_started_is_named_until_it_is_closed(broker: Broker) {
+    async fn started_components_are_listed_until_closed(broker: Broker) {
         let mq = broker.client().await;
         let [orders, events] = ["orders", "events"].map(|name| broker.name(name));
         for queue in [&orders, &events] {
@@ -75,7 +75,7 @@ on_every_broker! {
     }
 
     // promise: HE-4
-    async fn a_consumer_whose_queue_is_deleted_is_down_and_not_ready_but_live(broker: Broker) {
+    async fn deleted_queue_makes_consumer_down_but_live(broker: Broker) {
         let mq = broker.client().await;
         let [orders, events] = ["orders", "events"].map(|name| broker.name(name));
         for queue in [&orders, &events] {
@@ -109,7 +109,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_paused_consumer_is_up_and_ready(broker: Broker) {
+    async fn paused_consumer_is_up_and_ready(broker: Broker) {
         let mq = broker.client().await;
         let orders = broker.name("orders");
         mq.declare_queue(&Queue::new(&*orders).dead_letters()).await.unwrap();
@@ -121,7 +121,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_partition_that_has_halted_is_degraded_and_ready(broker: Broker) {
+    async fn halted_partition_is_degraded_but_ready(broker: Broker) {
         let mq = broker.client().await;
         let name = crate::ordered::partitions_of(&broker, "orders", 2);
         let orders = mq.partitions(&*name, 2).await.unwrap();
@@ -145,7 +145,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_client_that_closes_is_not_ready_but_live(broker: Broker) {
+    async fn closing_client_is_unready_but_live(broker: Broker) {
         let mq = broker.client().await;
         let orders = broker.name("orders");
         mq.declare_queue(&Queue::new(&*orders).dead_letters()).await.unwrap();
@@ -168,7 +168,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn keys_that_have_halted_are_named() {
+async fn halted_keys_are_named_in_health() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
     for key in ["a", "b"] {
@@ -219,7 +219,7 @@ impl IdempotencyStore for Away {
 
 // promises: BX-7, HE-5
 #[tokio::test(start_paused = true)]
-async fn a_consumer_whose_store_is_down_is_degraded_until_it_is_back() {
+async fn store_outage_degrades_consumer_until_recovery() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
     mq.send_to_queue("orders", "o-1").await.unwrap();
@@ -242,7 +242,7 @@ async fn a_consumer_whose_store_is_down_is_degraded_until_it_is_back() {
 
 // promise: HE-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_fails_is_degraded_and_named() {
+async fn failing_relay_is_degraded_and_named() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let store = Faulty::new();
     store.faults.claims_that_fail.store(u32::MAX, Ordering::SeqCst);
@@ -261,7 +261,7 @@ async fn a_relay_that_fails_is_degraded_and_named() {
 
 // promise: HE-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_is_behind_is_degraded_until_it_has_caught_up() {
+async fn lagging_relay_is_degraded_until_caught_up() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     let store = Faulty::new();
@@ -284,7 +284,7 @@ async fn a_relay_that_is_behind_is_degraded_until_it_has_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn purges_that_fail_are_degraded() {
+async fn failed_purge_degrades_maintenance() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let _maintenance = Maintenance::builder(&mq).outbox(Faulty::new(), SOON).start();
     let long = Duration::from_secs(120);
@@ -298,7 +298,7 @@ async fn purges_that_fail_are_degraded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sagas_worker_that_a_client_owns_is_named_and_closed_with_it() {
+async fn owned_saga_worker_is_listed_and_closed_with_client() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let saga = Saga::durable("booking", MemorySagaStore::new())
         .step("book", |city: String, _: StepContext| async { Ok::<_, HandlerError>(city) })
@@ -315,7 +315,7 @@ async fn a_sagas_worker_that_a_client_owns_is_named_and_closed_with_it() {
 
 // promise: HE-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_names_stuck_records_until_they_are_retried() {
+async fn relay_health_names_stuck_records_until_retried() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let outbox = MemoryOutboxStore::new().max_attempts(1);
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).name("shop").start();

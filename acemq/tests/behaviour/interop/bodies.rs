@@ -49,7 +49,7 @@ async fn parked_reason(bench: &Bench) -> String {
 
 on_every_rabbitmq! {
     // promise: IO-4
-    async fn compressed_bodies_are_decoded_or_parked_with_the_encoding_named(broker: Broker) {
+    async fn compressed_bodies_decode_or_park_naming_encoding(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (_consumer, mut payloads) = consume(&bench, Decompress::new(AnyFormat).limit(1 << 20)).await;
         for mut peer in Peer::all(&broker) {
@@ -73,7 +73,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn plain_clients_read_what_a_publisher_compresses(broker: Broker) {
+    async fn plain_clients_read_compressed_publishes(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<Value>("", &*bench.queue);
         for mut peer in Peer::all(&broker) {
@@ -124,7 +124,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_step_does_not_label_its_new_body_as_compressed(broker: Broker) {
+    async fn pipeline_step_drops_compression_label(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let Some(mut kombu) = Peer::all(&broker).into_iter().nth(1) else { return };
         let name = broker.pipeline(&["a", "b"]);
@@ -139,7 +139,7 @@ on_every_rabbitmq! {
 }
 
 on_every_broker! {
-    async fn a_batch_of_small_and_large_bodies_is_compressed_in_order(broker: Broker) {
+    async fn mixed_size_batch_is_compressed_in_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let bodies = [1 << 20, 1, 1 << 16, 0].map(|length| json!("x".repeat(length)));
         for format in [Compression::Gzip, Compression::Deflate, Compression::Kombu] {

@@ -34,7 +34,7 @@ fn all_properties(broker: &Broker, at: SystemTime) -> Value {
 
 on_every_rabbitmq! {
     // promise: IO-2
-    async fn a_handler_reads_every_property(broker: Broker) {
+    async fn handler_reads_every_amqp_property(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let at = SystemTime::now() - HOUR;
         for mut peer in Peer::all(&broker) {
@@ -61,7 +61,7 @@ on_every_rabbitmq! {
     }
 
     // promise: IO-2
-    async fn a_publisher_sets_every_property(broker: Broker) {
+    async fn publisher_sets_every_amqp_property(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let at = SystemTime::now() - HOUR;
         let publisher = bench.mq.publisher::<u8>("", &*bench.queue).app_id("shop").user_id(user(&broker));
@@ -85,7 +85,7 @@ on_every_rabbitmq! {
     }
 
     // promise: IO-3
-    async fn the_type_property_routes_what_the_routing_key_does_not(broker: Broker) {
+    async fn by_type_falls_back_to_type_property(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (queue, events) = (&*bench.queue, broker.exchange("events"));
         let topology = Topology::from(Exchange::fanout(&*events)).bind(queue, &*events, "");
@@ -122,7 +122,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_timestamp_in_milliseconds_or_without_meaning_gives_a_sensible_age(broker: Broker) {
+    async fn millisecond_or_bogus_timestamp_gives_sane_age(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let Some(mut amqplib) = Peer::all(&broker).pop() else { return };
         let then = seconds(SystemTime::now() - HOUR);
@@ -150,7 +150,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_invalid_property_fails_only_its_own_send(broker: Broker) {
+    async fn invalid_property_fails_only_its_send(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<u8>("", &*bench.queue);
         let long = "x".repeat(256);

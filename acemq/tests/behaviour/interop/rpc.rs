@@ -41,7 +41,7 @@ on_every_rabbitmq! {
     }
 
     // promise: IO-1
-    async fn a_requester_calls_plain_responders(broker: Broker) {
+    async fn requester_calls_plain_responders(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requesters = [bench.mq.requester(), bench.mq.requester().direct_reply_to()];
         let mut peers = Peer::all(&broker);

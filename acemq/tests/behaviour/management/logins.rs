@@ -8,7 +8,7 @@ use super::{management, management_of, on_both_versions};
 on_both_versions! {
     Node::managed;
 
-    async fn a_login_that_is_wrong_and_one_that_may_not_are_told_apart(broker: Node) {
+    async fn bad_login_and_missing_tag_have_distinct_kinds(broker: Node) {
         let nobody = broker.add_user().await;
         let (ada, monitor) = (broker.add_user().await, broker.add_user().await);
         let login = |user: &str| format!("{user}:secret");
@@ -57,7 +57,7 @@ on_both_versions! {
 }
 
 #[tokio::test]
-async fn an_interface_behind_tls_has_to_show_a_certificate_that_is_trusted() {
+async fn management_tls_requires_trusted_certificate() {
     let options = BrokerOptions {
         plugins: vec!["rabbitmq_management"],
         tls: true,

@@ -11,7 +11,7 @@ const SOON: std::time::Duration = std::time::Duration::from_secs(30);
 on_both_versions! {
     VirtualHost::create;
 
-    async fn bindings_that_are_there_are_present_and_others_are_named(broker: VirtualHost) {
+    async fn plan_reports_present_and_other_bindings(broker: VirtualHost) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());
         let topology = Topology::new()
@@ -61,7 +61,7 @@ on_both_versions! {
         mq.close().await.unwrap();
     }
 
-    async fn drift_that_a_broker_does_not_refuse_is_shown(broker: VirtualHost) {
+    async fn plan_with_shows_drift_that_redeclare_accepts(broker: VirtualHost) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());
         let exchange = |note: &str| Topology::from(Exchange::topic("orders").argument("x-note", note));
@@ -93,7 +93,7 @@ on_both_versions! {
         mq.close().await.unwrap();
     }
 
-    async fn policies_that_set_something_are_named(broker: VirtualHost) {
+    async fn plan_names_effective_policies(broker: VirtualHost) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());
         let topology = Topology::from(Exchange::topic("orders")).queue(Queue::new("orders.new"));
@@ -113,7 +113,7 @@ on_both_versions! {
         mq.close().await.unwrap();
     }
 
-    async fn one_who_may_not_declare_is_told_the_form_of_what_is_there(broker: VirtualHost) {
+    async fn plan_with_checks_without_configure_permission(broker: VirtualHost) {
         let admin = acemq::connect(broker.url()).await.unwrap();
         let topology = Topology::from(Exchange::topic("orders")).queue(Queue::new("orders.new"));
         admin.apply(&topology).await.unwrap();
@@ -135,7 +135,7 @@ on_both_versions! {
         admin.close().await.unwrap();
     }
 
-    async fn an_interface_of_another_place_is_not_believed(broker: VirtualHost) {
+    async fn plan_with_rejects_wrong_vhost_or_port(broker: VirtualHost) {
         broker.node().ctl(&["add_vhost", "other"]).await;
         let mq = acemq::connect(broker.url()).await.unwrap();
         let topology = Topology::from(Queue::new("orders.new"));

@@ -18,7 +18,7 @@ fn names(queues: &[QueueDetails]) -> Vec<&str> {
 on_both_versions! {
     own_broker;
 
-    async fn what_a_broker_has_is_read_with_its_types(broker: OwnBroker) {
+    async fn management_reads_typed_broker_objects(broker: OwnBroker) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());
         let odd = "a/b ?#%ä";
@@ -106,7 +106,7 @@ on_both_versions! {
         mq.close().await.unwrap();
     }
 
-    async fn more_queues_than_an_answer_holds_are_all_read(broker: OwnBroker) {
+    async fn queues_are_read_across_pages(broker: OwnBroker) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());
         let mut all: Vec<String> = (0..1_100).map(|number| format!("queue.{number}")).collect();

@@ -35,7 +35,7 @@ impl Decode<String> for Brittle {
 
 on_every_broker! {
     // promise: OR-1
-    async fn messages_of_a_key_are_handled_in_order_while_other_keys_run_at_the_same_time(broker: Broker) {
+    async fn same_key_is_sequential_and_keys_are_concurrent(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 10, 30).await;
         let log = Log::default();
@@ -50,7 +50,7 @@ on_every_broker! {
     }
 
     // promise: OR-1
-    async fn a_key_is_made_of_the_payload_or_is_the_routing_key(broker: Broker) {
+    async fn ordering_key_from_payload_or_routing_key(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let exchange = testkit::unique("by_key");
         let topology = acemq::Topology::new()
@@ -82,7 +82,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_message_without_a_key_is_a_dead_letter_that_says_so(broker: Broker) {
+    async fn missing_ordering_key_is_dead_lettered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<String>("", &*bench.queue);
         let text = payload("k", 0);
@@ -118,7 +118,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_key_function_that_panics_costs_its_own_message_and_no_other(broker: Broker) {
+    async fn key_function_panic_fails_only_its_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for payload in ["k:0", "panics", "k:1"] {
             bench.send(payload).await;
@@ -138,7 +138,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_codec_that_panics_costs_its_own_message_and_no_other(broker: Broker) {
+    async fn codec_panic_fails_only_its_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         for payload in ["k:0", "panics", "k:1"] {
             bench.send(payload).await;
@@ -157,7 +157,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_cannot_be_read_is_parked_and_the_next_has_its_turn(broker: Broker) {
+    async fn undecodable_message_is_parked_and_key_continues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         bench.send("k:0").await;
         let number = bench.mq.publisher::<u32>("", &*bench.queue);
@@ -175,7 +175,7 @@ on_every_broker! {
     }
 
     // promise: OR-1
-    async fn duplicates_are_left_out_and_the_order_stands(broker: Broker) {
+    async fn duplicates_are_skipped_without_reordering(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<String>("", &*bench.queue);
         for number in [0, 1, 0, 2, 1, 3] {
@@ -200,7 +200,7 @@ on_every_broker! {
     }
 
     // promise: OR-1
-    async fn a_message_that_somebody_else_is_handling_is_waited_for_in_its_place(broker: Broker) {
+    async fn in_progress_message_blocks_its_key(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new();
         let publisher = bench.mq.publisher::<String>("", &*bench.queue);
@@ -232,7 +232,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn closing_while_messages_wait_behind_a_key_gives_them_back_in_order(broker: Broker) {
+    async fn close_requeues_waiting_messages_in_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let publisher = bench.mq.publisher::<String>("", &*bench.queue);
         send_all(&publisher, 2, 10).await;
@@ -275,7 +275,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn a_consumer_that_is_dropped_loses_nothing_and_keeps_the_order(broker: Broker) {
+    async fn dropped_ordered_consumer_keeps_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 4, 10).await;
         let log = Log::default();
@@ -312,7 +312,7 @@ on_every_broker! {
 
 // promise: OR-1
 #[tokio::test]
-async fn after_a_lost_connection_a_message_does_not_run_beside_its_first_delivery() {
+async fn redelivery_does_not_overlap_first_delivery() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await.unwrap();
@@ -350,7 +350,7 @@ async fn after_a_lost_connection_a_message_does_not_run_beside_its_first_deliver
 }
 
 #[tokio::test]
-async fn settings_that_cannot_go_together_are_refused() {
+async fn conflicting_ordering_settings_are_rejected() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await.unwrap();
     let ordered = || mq.consumer::<String>("orders").ordered_by_header("x-key");
@@ -370,7 +370,7 @@ async fn settings_that_cannot_go_together_are_refused() {
 
 // promise: OR-1
 #[tokio::test(start_paused = true)]
-async fn a_body_that_cannot_be_read_for_a_while_holds_up_what_is_behind_it() {
+async fn transient_decode_error_blocks_later_messages() {
     /// Reads nothing before it is told to.
     #[derive(Clone)]
     struct Away(Arc<Mutex<bool>>);

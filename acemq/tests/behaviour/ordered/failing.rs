@@ -57,7 +57,7 @@ impl Fails {
 
 on_every_broker! {
     // promise: OR-2
-    async fn a_key_that_failed_halts_and_the_others_go_on_until_it_is_resumed(broker: Broker) {
+    async fn failure_halts_only_its_key_until_resume(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 3, 5).await;
         let fails = Fails::at("1:2");
@@ -88,7 +88,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_message_is_tried_again_in_its_place_and_then_stops_its_key(broker: Broker) {
+    async fn retry_in_place_halts_key_when_exhausted(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 2, 3).await;
         let attempts = Arc::new(std::sync::Mutex::new(Vec::new()));
@@ -123,7 +123,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_message_that_is_skipped_is_a_dead_letter_and_the_next_has_its_turn(broker: Broker) {
+    async fn then_skip_dead_letters_and_key_continues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 1, 4).await;
         let fails = Fails::at("0:1");
@@ -147,7 +147,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_handler_that_panics_has_failed(broker: Broker) {
+    async fn handler_panic_halts_key(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 2, 3).await;
         let log = Log::default();
@@ -170,7 +170,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_the_handler_sets_aside_itself_stops_nothing(broker: Broker) {
+    async fn explicit_reject_or_park_does_not_halt_key(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 1, 4).await;
         let log = Log::default();
@@ -199,7 +199,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn a_halted_key_goes_back_whole_and_in_order_when_the_consumer_closes(broker: Broker) {
+    async fn close_requeues_halted_key_in_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 2, 6).await;
         let fails = Fails::at("0:2");
@@ -221,7 +221,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_message_that_cannot_be_set_aside_is_not_overtaken(broker: Broker) {
+    async fn failed_dead_lettering_is_not_overtaken(broker: Broker) {
         let bench = Bench::new(&broker).await;
         bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
         send_all(&bench.mq.publisher("", &*bench.queue), 1, 3).await;
@@ -246,7 +246,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn closing_does_not_wait_for_the_next_attempt(broker: Broker) {
+    async fn close_does_not_wait_for_retry_in_place(broker: Broker) {
         let bench = Bench::new(&broker).await;
         send_all(&bench.mq.publisher("", &*bench.queue), 1, 3).await;
         let fails = Fails::at("0:0");
@@ -273,7 +273,7 @@ on_every_broker! {
 
 // promise: OR-2
 #[tokio::test]
-async fn a_lost_connection_has_a_halted_key_tried_again() {
+async fn reconnect_retries_halted_key() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();

@@ -10,7 +10,7 @@ use crate::{consumer::bench::SOON, on_every_broker};
 
 on_every_broker! {
     // promise: OR-3
-    async fn each_key_has_one_partition_and_each_partition_is_handled_in_order(broker: Broker) {
+    async fn key_maps_to_one_partition_handled_in_order(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 4);
         let orders = mq.partitions(&*name, 4).await.unwrap();
@@ -55,7 +55,7 @@ on_every_broker! {
     }
 
     // promise: OR-3
-    async fn an_empty_key_is_a_key_as_any_other(broker: Broker) {
+    async fn empty_partition_key_is_valid(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 4);
         let orders = mq.partitions(&*name, 4).await.unwrap();
@@ -83,7 +83,7 @@ on_every_broker! {
     }
 
     // promise: OR-5
-    async fn another_number_of_partitions_than_there_are_is_refused(broker: Broker) {
+    async fn partition_count_mismatch_is_conflict(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 16);
         let _ = mq.partitions(&*name, 8).await.unwrap();
@@ -103,7 +103,7 @@ on_every_broker! {
     }
 
     // promise: OR-5
-    async fn of_two_numbers_that_are_asked_for_at_the_same_moment_one_is_refused(broker: Broker) {
+    async fn concurrent_partition_counts_have_one_winner(broker: Broker) {
         let clients = [broker.client().await, broker.client().await];
         for _ in 0..5 {
             let name = partitions_of(&broker, "orders", 16);
@@ -135,7 +135,7 @@ on_every_broker! {
     }
 
     // promise: OR-5
-    async fn what_a_killed_process_has_declared_says_how_many_there_were_to_be(broker: Broker) {
+    async fn interrupted_declare_still_fixes_partition_count(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 8);
         let orders = mq.partitions(&*name, 8).await.unwrap();
@@ -159,7 +159,7 @@ on_every_broker! {
     }
 
     // promise: OR-5
-    async fn another_number_that_another_language_has_declared_is_refused_and_leaves_nothing(broker: Broker) {
+    async fn foreign_partition_count_mismatch_is_conflict(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 4);
         for partition in 0..4 {
@@ -179,7 +179,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn partitions_that_were_declared_half_are_completed(broker: Broker) {
+    async fn half_declared_partitions_are_completed(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 4);
         let missing = mq.partitions(&*name, 4).declare(false).await.unwrap_err();
@@ -204,7 +204,7 @@ on_every_broker! {
     }
 
     // promise: OR-3
-    async fn queues_that_another_language_has_declared_are_used_as_they_are(broker: Broker) {
+    async fn foreign_partition_queues_are_reused(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 2);
         let topology = Topology::new()
@@ -233,7 +233,7 @@ on_every_broker! {
 
 // promise: OR-5
 #[tokio::test]
-async fn numbers_that_languages_would_not_agree_on_are_refused_unless_it_is_said() {
+async fn non_power_of_two_count_requires_rust_only() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     for (name, count, said) in [
         ("orders", 3, "not a power of two"),
@@ -254,7 +254,7 @@ async fn numbers_that_languages_would_not_agree_on_are_refused_unless_it_is_said
 }
 
 #[tokio::test]
-async fn a_record_for_the_outbox_goes_to_the_partition_of_its_key() {
+async fn outbox_record_routes_to_partition_of_key() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let orders = mq.partitions("orders", 8).await.unwrap();
     let publisher = orders.publisher::<String>();

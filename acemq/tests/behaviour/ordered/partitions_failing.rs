@@ -75,7 +75,7 @@ async fn until(consumer: &PartitionedConsumer, acknowledged: u64) {
 
 on_every_broker! {
     // promise: OR-2
-    async fn a_partition_halts_and_its_messages_go_back_until_it_is_resumed(broker: Broker) {
+    async fn halted_partition_requeues_until_resume(broker: Broker) {
         let two = Two::new(&broker).await;
         let consumer = two.start(OnFailure::stop()).await;
         until(&consumer, 7).await;
@@ -104,7 +104,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_partition_that_is_resumed_while_it_halts_is_not_stuck(broker: Broker) {
+    async fn resume_racing_with_halt_does_not_stall(broker: Broker) {
         let two = Two::new(&broker).await;
         let consumer = two.start(OnFailure::stop()).await;
         let partition = consumer.partition(0).unwrap();
@@ -125,7 +125,7 @@ on_every_broker! {
     }
 
     // promise: OR-2
-    async fn a_partition_tries_in_place_and_then_skips_where_that_is_asked_for(broker: Broker) {
+    async fn partition_retries_in_place_then_skips(broker: Broker) {
         let two = Two::new(&broker).await;
         let on_failure = OnFailure::retry_in_place(3, Duration::from_millis(10)).then_skip();
         let consumer = two.start(on_failure).await;
@@ -141,7 +141,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn a_halted_partition_is_closed_as_any_other_and_found_as_it_was(broker: Broker) {
+    async fn halted_partition_closes_and_restarts_in_order(broker: Broker) {
         let two = Two::new(&broker).await;
         let consumer = two.start(OnFailure::retry_in_place(2, Duration::from_millis(10))).await;
         eventually("it has halted", SOON, async || !consumer.halted().is_empty()).await;

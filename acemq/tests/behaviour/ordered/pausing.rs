@@ -19,7 +19,7 @@ const MOMENT: Duration = Duration::from_millis(50);
 
 on_every_broker! {
     // promise: OR-4
-    async fn an_ordered_consumer_pauses_once_its_handlers_are_done_and_goes_on_in_order(broker: Broker) {
+    async fn ordered_pause_drains_and_resumes_in_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::closed();
         let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(10).concurrency(2);
@@ -49,7 +49,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn a_message_that_waits_for_its_next_attempt_in_place_does_not_hold_up_a_pause(broker: Broker) {
+    async fn retry_in_place_does_not_delay_pause(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue).ordered_by_header("x-key");
         let consumer = builder
@@ -66,7 +66,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_larger_prefetch_keeps_the_order(broker: Broker) {
+    async fn raising_prefetch_keeps_order(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
@@ -84,7 +84,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_would_break_the_order_is_refused(broker: Broker) {
+    async fn order_breaking_operations_are_rejected(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Gate::open();
         let ordered = || bench.mq.consumer::<String>(&*bench.queue).ordered_by_header("x-key");
@@ -107,7 +107,7 @@ on_every_broker! {
     }
 
     // promise: OR-4
-    async fn a_partition_pauses_and_goes_on_in_order(broker: Broker) {
+    async fn partition_pauses_and_resumes_in_order(broker: Broker) {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 1);
         let orders = mq.partitions(&*name, 1).await.unwrap();

@@ -24,7 +24,7 @@ async fn start(orders: &Partitions, log: &Log) -> PartitionedConsumer {
 
 on_every_broker! {
     // promise: OR-3
-    async fn one_of_two_processes_has_a_partition_and_the_other_takes_over_in_order(broker: Broker) {
+    async fn standby_replica_takes_over_partition_in_order(broker: Broker) {
         let name = partitions_of(&broker, "orders", 2);
         let (first, second) = (broker.client().await, broker.client().await);
         let ours = first.partitions(&*name, 2).await.unwrap();

@@ -89,7 +89,7 @@ async fn fails_unless_fine(message: Message<String>) -> Result<(), HandlerError>
 
 on_every_broker! {
     // promise: OR-2
-    async fn interceptors_see_each_attempt_in_place_and_the_halt_at_its_end(broker: Broker) {
+    async fn interceptors_see_in_place_attempts_and_halt(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let watcher = Watcher::default();
         let mq = acemq::connect(&*broker.url).intercept_consume(watcher.clone()).await.unwrap();
@@ -134,7 +134,7 @@ on_every_broker! {
 
 // promise: OR-2
 #[tokio::test]
-async fn attempts_in_place_and_halts_are_counted_as_any_other() {
+async fn in_place_attempts_and_halts_are_counted() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -181,7 +181,7 @@ async fn attempts_in_place_and_halts_are_counted_as_any_other() {
 }
 
 #[tokio::test]
-async fn each_attempt_in_place_is_a_span_with_its_own_outcome() {
+async fn each_in_place_attempt_has_own_span() {
     let bench = Bench::new(&Broker::memory()).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let consumer = bench
@@ -206,7 +206,7 @@ async fn each_attempt_in_place_is_a_span_with_its_own_outcome() {
 
 // promise: OR-2
 #[tokio::test]
-async fn keys_that_have_halted_are_gauged_until_they_are_resumed_or_their_consumer_ends() {
+async fn halted_keys_gauge_tracks_resume_and_close() {
     let recorder = DebuggingRecorder::new();
     let gauge = Halted::of(&recorder);
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -240,7 +240,7 @@ async fn keys_that_have_halted_are_gauged_until_they_are_resumed_or_their_consum
 
 // promise: OR-2
 #[tokio::test]
-async fn partitions_that_have_halted_are_gauged_until_they_are_resumed_or_their_consumer_ends() {
+async fn halted_partitions_gauge_tracks_resume_and_close() {
     let recorder = DebuggingRecorder::new();
     let gauge = Halted::of(&recorder);
     let _recording = metrics::set_default_local_recorder(&recorder);

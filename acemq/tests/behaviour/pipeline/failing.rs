@@ -22,7 +22,7 @@ const MOMENT: Duration = Duration::from_millis(10);
 
 on_every_broker! {
     // promise: PL-7
-    async fn each_step_has_its_own_retries_and_counts_its_own_attempts(broker: Broker) {
+    async fn each_step_has_own_retries_and_attempts(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let fails_until = |attempt: u32, step: &'static str| {
@@ -62,7 +62,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_next_step_that_nobody_serves_is_a_failure_that_names_it_and_the_input_is_kept(broker: Broker) {
+    async fn unroutable_next_step_fails_and_keeps_input(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "later", "end"]).await;
         let seen = Seen::default();
         let line = bench
@@ -97,7 +97,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_step_that_panics_fails_its_own_message_and_nothing_else(broker: Broker) {
+    async fn step_panic_fails_only_its_message(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let fragile = |message: Message<String>| {
@@ -129,7 +129,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_cannot_be_written_or_is_too_large_is_tried_once(broker: Broker) {
+    async fn unencodable_or_oversized_output_is_not_retried(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let ran = Arc::new(AtomicU32::new(0));
         let count = {
@@ -165,7 +165,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_the_broker_takes_nothing_the_input_is_held_and_costs_no_attempt() {
+async fn blocked_broker_holds_input_without_using_attempts() {
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
     let mq = acemq::connect(&*broker.url)

@@ -70,13 +70,13 @@ async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
 }
 
 on_every_broker! {
-    async fn by_default_a_hop_keeps_the_id_and_names_it_as_its_cause(broker: Broker) {
+    async fn hop_keeps_message_id_by_default(broker: Broker) {
         for run in envelopes(&broker, "default").await {
             assert!(run.iter().all(|envelope| envelope.id() == "m-1"), "{run:?}");
         }
     }
 
-    async fn derived_ids_differ_at_every_hop_on_request_and_in_shared_pipelines(broker: Broker) {
+    async fn derived_hop_ids_differ_at_every_hop(broker: Broker) {
         for mode in ["derived", "shared"] {
             for run in envelopes(&broker, mode).await {
                 assert_eq!(run.iter().map(Envelope::id).collect::<HashSet<_>>().len(), 4, "{run:?}");
@@ -85,7 +85,7 @@ on_every_broker! {
     }
 
     // promise: PL-15
-    async fn steps_with_bare_keys_share_a_store_and_still_drop_a_repeated_hop(broker: Broker) {
+    async fn steps_sharing_bare_keys_drop_repeated_hop(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let store = SharedIdempotencyStore::new(MemoryIdempotencyStore::new());
@@ -116,7 +116,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_joined_step_derives_ids_on_request(broker: Broker) {
+    async fn joined_step_derives_hop_ids_on_request(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let next = broker.name("next");
         for queue in [&bench.queue("a"), &next] {

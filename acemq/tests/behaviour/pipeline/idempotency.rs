@@ -16,7 +16,7 @@ use crate::{
 };
 
 on_every_broker! {
-    async fn a_hop_that_a_crash_has_doubled_is_dropped_by_an_idempotent_next_step(broker: Broker) {
+    async fn idempotent_step_drops_hop_duplicated_by_crash(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         // What the first step hands on has arrived, and the note of that is never written.
@@ -63,7 +63,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_route_that_leads_to_a_step_twice_is_no_duplicate_there(broker: Broker) {
+    async fn revisited_step_is_not_a_duplicate(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
         let line = bench
@@ -101,7 +101,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn the_claim_is_confirmed_after_the_hop_and_given_up_when_it_fails(broker: Broker) {
+    async fn failed_hop_releases_claim(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "end"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
         let line = bench
@@ -124,7 +124,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_pipeline_that_is_dropped_in_the_middle_of_a_step_loses_nothing(broker: Broker) {
+    async fn pipeline_dropped_mid_step_loses_nothing(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let (begun, mut running) = unbounded_channel();
         let hangs = move |_: Message<String>| {

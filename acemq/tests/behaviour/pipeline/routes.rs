@@ -11,7 +11,7 @@ use crate::{
 
 on_every_broker! {
     // promise: PL-14
-    async fn two_messages_take_different_ways_through_one_pipeline(broker: Broker) {
+    async fn messages_take_different_routes_through_pipeline(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let line = bench
@@ -41,7 +41,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_step_runs_alone_where_others_run_the_rest(broker: Broker) {
+    async fn joined_step_runs_in_separate_client(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
         let line = bench
@@ -74,7 +74,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn joining_a_step_that_nobody_declared_is_an_error(broker: Broker) {
+    async fn joining_undeclared_step_is_not_found(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let start = bench.mq.pipeline(&*bench.name).join("a", Seen::default().step("a")).start();
         let error = start.await.unwrap_err();
@@ -83,7 +83,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_route_that_goes_on_after_the_last_step_is_followed(broker: Broker) {
+    async fn route_continues_after_last_step(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let line = bench
@@ -102,7 +102,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_way_that_cannot_be_gone_is_refused_when_it_is_sent(broker: Broker) {
+    async fn invalid_route_is_rejected_on_send(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let seen = Seen::default();
         let line =
@@ -148,7 +148,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_a_handler_sees_says_where_the_message_is(broker: Broker) {
+    async fn handler_sees_route_position_and_run_id(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let look = {

@@ -26,7 +26,7 @@ fn stats(stats: StepStats) -> (u64, u64, u64, u64, u64) {
 
 on_every_broker! {
     // promise: PL-1
-    async fn every_step_has_a_queue_and_consumers_of_its_own(broker: Broker) {
+    async fn each_step_has_own_queue_and_consumer(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
         let line = bench
@@ -61,7 +61,7 @@ on_every_broker! {
     }
 
     // promise: PL-3
-    async fn a_step_that_makes_nothing_ends_the_run_which_is_counted_apart(broker: Broker) {
+    async fn step_returning_none_ends_run_early(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let decide = |message: Message<String>| async move {
@@ -95,7 +95,7 @@ on_every_broker! {
     }
 
     // promise: PL-4
-    async fn nothing_made_at_the_end_of_a_route_completes_it(broker: Broker) {
+    async fn none_at_end_of_route_completes_run(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
         let line = bench
@@ -116,7 +116,7 @@ on_every_broker! {
     }
 
     // promise: PL-7
-    async fn a_step_runs_as_many_handlers_at_once_as_it_was_told_to(broker: Broker) {
+    async fn step_concurrency_is_respected(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let (here, most) = (Arc::new(Barrier::new(8)), Arc::new(Semaphore::new(1)));
         let together = {
@@ -155,7 +155,7 @@ on_every_broker! {
     }
 
     // promise: PL-7
-    async fn one_step_is_scaled_while_it_runs_and_the_others_are_not_touched(broker: Broker) {
+    async fn scaling_one_step_leaves_others_unchanged(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let here = Arc::new(Barrier::new(4));
         let together = {
@@ -203,7 +203,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn one_handler_at_a_time_keeps_the_order_while_many_hops_are_on_their_way(broker: Broker) {
+    async fn single_handler_keeps_order_with_hops_in_flight(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
         let line = bench
@@ -225,7 +225,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_lets_what_is_in_hand_go_on(broker: Broker) {
+    async fn close_forwards_in_flight_step_output(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let (begun, finish) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
@@ -264,7 +264,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_send_that_is_dropped_sends_one_message_or_none(broker: Broker) {
+    async fn cancelled_pipeline_send_publishes_at_most_once(broker: Broker) {
         use std::{pin::pin, task::{Context, Waker}};
         let bench = Bench::new(&broker, &["a"]).await;
         let seen = Seen::default();
@@ -291,7 +291,7 @@ on_every_broker! {
 
 // One thread, so that a recorder of the test's own sees all and nothing else.
 #[tokio::test]
-async fn the_end_of_each_run_is_counted_by_pipeline_step_and_outcome() {
+async fn run_metrics_have_pipeline_step_and_outcome() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -347,7 +347,7 @@ async fn the_end_of_each_run_is_counted_by_pipeline_step_and_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_duration_of_a_run_is_that_of_all_its_steps() {
+async fn run_duration_covers_all_steps() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);

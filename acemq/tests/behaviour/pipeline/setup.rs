@@ -14,7 +14,7 @@ async fn nothing(_: Message<String>) -> Result<(), HandlerError> {
 
 // promise: PL-5
 #[tokio::test]
-async fn a_name_that_is_no_steps_is_refused_before_anything_is_declared() {
+async fn invalid_step_name_is_rejected_before_declare() {
     let broker = Broker::memory();
     let mq = broker.client().await;
     let names = [
@@ -51,7 +51,7 @@ async fn a_name_that_is_no_steps_is_refused_before_anything_is_declared() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_when_the_pipeline_is_built() {
+async fn invalid_pipeline_fails_to_start() {
     let broker = Broker::memory();
     let mq = broker.client().await;
     let twice = mq.pipeline("line").step("a", Seen::default().step("")).last("a", nothing).start();
@@ -75,7 +75,7 @@ async fn what_cannot_work_is_refused_when_the_pipeline_is_built() {
 
 // promise: PL-6
 #[tokio::test]
-async fn descriptions_stand_in_the_log_and_change_nothing() {
+async fn step_descriptions_are_logged() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = Broker::memory();
     let mq = broker.client().await;
@@ -116,7 +116,7 @@ async fn descriptions_stand_in_the_log_and_change_nothing() {
 }
 
 on_every_broker! {
-    async fn queues_that_another_library_declared_are_used_as_they_are(broker: Broker) {
+    async fn foreign_step_queues_are_reused(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         for step in ["a", "b"] {
             bench.mq.declare_queue(&Queue::new(bench.queue(step))).await.unwrap();
@@ -136,7 +136,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn queues_shared_with_the_family_are_declared_as_the_family_does(broker: Broker) {
+    async fn shared_step_queues_match_other_libraries(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let line = || bench.mq.pipeline::<String>(&*bench.name).queues_shared_with_family();
         let running = line().last("a", nothing).start().await.unwrap();
@@ -147,7 +147,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_queue_of_another_kind_is_a_conflict_and_nothing_is_left_running(broker: Broker) {
+    async fn step_queue_conflict_leaves_no_consumer(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         bench.mq.declare_queue(&Queue::new(bench.queue("b")).classic()).await.unwrap();
         let start = bench
@@ -162,7 +162,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_step_that_does_not_start_stops_those_that_have(broker: Broker) {
+    async fn failed_step_start_stops_started_steps(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let start = bench
             .mq
@@ -179,7 +179,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_start_that_is_dropped_leaves_nobody_consuming(broker: Broker) {
+    async fn cancelled_pipeline_start_leaves_no_consumer(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let start = || {
             let line = bench.mq.pipeline(&*bench.name).step("a", Seen::default().step("a"));
@@ -204,7 +204,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn nothing_is_declared_where_that_is_not_allowed(broker: Broker) {
+    async fn pipeline_with_declare_false_declares_nothing(broker: Broker) {
         let bench = Bench::new(&broker, &["a"]).await;
         let line = || bench.mq.pipeline::<String>(&*bench.name).declare(false).last("a", nothing);
         let error = line().start().await.unwrap_err();

@@ -24,7 +24,7 @@ impl PublishInterceptor for LoseEveryThird {
 }
 
 on_every_broker! {
-    async fn a_batch_larger_than_the_bound_arrives_whole_and_in_order(broker: Broker) {
+    async fn batch_over_outstanding_limit_arrives_in_order(broker: Broker) {
         let mq = acemq::connect(&*broker.url).max_outstanding_publishes(10).await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
@@ -44,7 +44,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_batch_that_fails_in_part_says_which_messages_are_confirmed(broker: Broker) {
+    async fn partial_batch_failure_lists_confirmed_messages(broker: Broker) {
         let mq = acemq::connect(&*broker.url)
             .max_outstanding_publishes(20)
             .intercept_publish(LoseEveryThird::default())
@@ -78,14 +78,14 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn an_empty_batch_is_sent_at_once() {
+async fn empty_batch_succeeds() {
     let mq = crate::support::Broker::memory().client().await;
     let receipts = mq.publisher::<u32>("", "orders").send_all(&[]).await.unwrap();
     assert!(receipts.is_empty());
 }
 
 #[tokio::test]
-async fn a_batch_converts_with_the_question_mark() {
+async fn batch_error_converts_into_error() {
     async fn send(mq: &acemq::Client) -> acemq::Result<()> {
         mq.publisher::<u32>("", "nobody").send_all(&[1, 2]).await?;
         Ok(())
@@ -98,7 +98,7 @@ async fn a_batch_converts_with_the_question_mark() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_of_a_batch_do_not_wait_in_turn_for_a_broker_that_is_away() {
+async fn blocked_batch_shares_one_timeout() {
     let broker = acemq::testing::MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.send_to_queue("orders", "o-1").allow_unroutable().await.unwrap();

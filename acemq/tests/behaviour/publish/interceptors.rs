@@ -63,7 +63,7 @@ fn notes(log: &Log) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn interceptors_run_in_their_order_and_backwards_on_the_way_back() {
+async fn publish_interceptors_nest_in_order() {
     let broker = MemoryBroker::new();
     let (mq, log) = client(&broker, &[("second", 1), ("third", 1), ("first", -1)]).await;
 
@@ -88,7 +88,7 @@ async fn interceptors_run_in_their_order_and_backwards_on_the_way_back() {
 }
 
 #[tokio::test]
-async fn a_refusal_sends_nothing_and_is_told_to_those_that_had_their_turn() {
+async fn interceptor_refusal_aborts_send_and_unwinds() {
     let broker = MemoryBroker::new();
     for name in ["refuses", "panics"] {
         let (mq, log) = client(&broker, &[("first", 0), (name, 1), ("last", 2)]).await;
@@ -112,7 +112,7 @@ async fn a_refusal_sends_nothing_and_is_told_to_those_that_had_their_turn() {
 }
 
 #[tokio::test]
-async fn a_panic_on_the_way_back_changes_nothing_about_the_message() {
+async fn interceptor_panic_after_publish_is_ignored() {
     let broker = MemoryBroker::new();
     let (mq, log) = client(&broker, &[("first", 0), ("panics later", 1)]).await;
     assert!(mq.send_to_queue("orders", "o-1").id("m").await.unwrap().confirmed());
@@ -120,7 +120,7 @@ async fn a_panic_on_the_way_back_changes_nothing_about_the_message() {
 }
 
 #[tokio::test]
-async fn an_interceptor_may_change_where_a_message_goes_and_what_is_on_it() {
+async fn interceptor_can_reroute_and_add_headers() {
     struct Reroute;
     impl PublishInterceptor for Reroute {
         fn before_publish(&self, message: &mut PublishContext) -> Result<(), BoxError> {
@@ -142,7 +142,7 @@ async fn an_interceptor_may_change_where_a_message_goes_and_what_is_on_it() {
 }
 
 #[tokio::test]
-async fn in_a_batch_interceptors_run_once_per_message() {
+async fn interceptors_run_once_per_batch_message() {
     let broker = MemoryBroker::new();
     let (mq, log) = client(&broker, &[("one", 0)]).await;
     mq.publisher::<u32>("", "orders").send_all(&[1, 2, 3]).await.unwrap();

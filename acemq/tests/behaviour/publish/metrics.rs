@@ -36,7 +36,7 @@ fn publishes(series: &BTreeMap<String, u64>, tags: &str, outcome: &str) -> (u64,
 const TO_ORDERS: &str = "exchange= routing.key=orders message.type=orders transport=memory";
 
 #[tokio::test]
-async fn every_publish_is_counted_and_timed_under_its_outcome() {
+async fn publishes_are_counted_and_timed_by_outcome() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);
@@ -82,7 +82,7 @@ async fn every_publish_is_counted_and_timed_under_its_outcome() {
 }
 
 #[tokio::test]
-async fn what_an_interceptor_redirects_is_counted_where_it_went() {
+async fn rerouted_publish_is_counted_at_new_destination() {
     struct Reroute;
     impl PublishInterceptor for Reroute {
         fn before_publish(&self, message: &mut PublishContext) -> Result<(), BoxError> {
@@ -105,7 +105,7 @@ async fn what_an_interceptor_redirects_is_counted_where_it_went() {
 
 // promise: TE-8
 #[tokio::test]
-async fn routing_keys_that_never_end_do_not_make_series_that_never_end() {
+async fn routing_key_label_cardinality_is_bounded() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);

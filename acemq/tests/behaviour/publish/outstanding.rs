@@ -11,7 +11,7 @@ use crate::on_every_broker;
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn a_broker_that_falls_silent_is_met_by_waiting_and_then_an_error_that_says_so() {
+async fn silent_broker_times_out_confirms_and_permits() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let mq = acemq::connect(proxy.url_for(&url))
@@ -62,7 +62,7 @@ async fn a_broker_that_falls_silent_is_met_by_waiting_and_then_an_error_that_say
 }
 
 on_every_broker! {
-    async fn many_more_sends_than_the_bound_wait_for_their_turn(broker: Broker) {
+    async fn sends_over_outstanding_limit_wait_for_permits(broker: Broker) {
         let mq = acemq::connect(&*broker.url).max_outstanding_publishes(3).await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();

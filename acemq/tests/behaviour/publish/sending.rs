@@ -36,7 +36,7 @@ async fn tidy(mq: &Client, queue: &str, exchange: Option<&str>) {
 }
 
 on_every_broker! {
-    async fn a_send_is_over_when_the_message_is_in_a_queue(broker: Broker) {
+    async fn send_returns_after_message_is_queued(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         let exchange = exchange_with_queue(&mq, Queue::new(&*queue), &queue).await;
@@ -51,7 +51,7 @@ on_every_broker! {
         tidy(&mq, &queue, Some(&exchange)).await;
     }
 
-    async fn a_message_nobody_is_bound_for_is_an_error_that_names_it(broker: Broker) {
+    async fn unroutable_send_error_names_message(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         let exchange = exchange_with_queue(&mq, Queue::new(&*queue), &queue).await;
@@ -73,7 +73,7 @@ on_every_broker! {
         tidy(&mq, &queue, Some(&exchange)).await;
     }
 
-    async fn without_confirms_a_message_still_arrives_before_the_client_is_closed(broker: Broker) {
+    async fn unconfirmed_sends_are_flushed_on_close(broker: Broker) {
         let mq = acemq::connect(&*broker.url).without_confirms().await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
@@ -93,7 +93,7 @@ on_every_broker! {
         tidy(&other, &queue, None).await;
     }
 
-    async fn a_message_carries_what_it_was_given(broker: Broker) {
+    async fn send_options_appear_on_wire(broker: Broker) {
         let mq = acemq::connect(&*broker.url).client_name("shop").await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
@@ -149,7 +149,7 @@ on_every_broker! {
         tidy(&mq, &queue, None).await;
     }
 
-    async fn a_publisher_is_set_once_for_all_its_messages(broker: Broker) {
+    async fn publisher_defaults_apply_to_every_message(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
@@ -181,7 +181,7 @@ on_every_broker! {
     }
 
     // promise: RT-5
-    async fn a_return_is_matched_to_its_own_publish_with_thousands_in_flight(broker: Broker) {
+    async fn return_matches_publish_with_thousands_in_flight(broker: Broker) {
         let mq =
             acemq::connect(&*broker.url).max_outstanding_publishes(3_000).await.unwrap();
         for quorum in [false, true] {
@@ -222,7 +222,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn what_cannot_be_a_message_is_refused_by_name_before_anything_is_sent() {
+async fn invalid_message_is_rejected_before_publish() {
     let broker = crate::support::Broker::memory();
     let mq = broker.client().await;
     let send = || mq.send_to_queue("orders", "o-1");
@@ -244,7 +244,7 @@ async fn what_cannot_be_a_message_is_refused_by_name_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn a_payload_that_the_codec_cannot_write_is_an_error_that_names_the_message() {
+async fn encode_error_names_message() {
     #[derive(Debug)]
     struct Unwritable;
     impl serde::Serialize for Unwritable {

@@ -49,22 +49,22 @@ async fn both_ways(format: &str, codec: impl Encode<Order> + Decode<Order>, read
 }
 
 #[tokio::test]
-async fn json_goes_both_ways() {
+async fn json_round_trips_with_python() {
     both_ways("json", Json, as_json()).await;
 }
 
 #[tokio::test]
-async fn yaml_goes_both_ways() {
+async fn yaml_round_trips_with_python() {
     both_ways("yaml", Yaml, as_json()).await;
 }
 
 #[tokio::test]
-async fn toml_goes_both_ways() {
+async fn toml_round_trips_with_python() {
     both_ways("toml", Toml, as_json()).await;
 }
 
 #[tokio::test]
-async fn xml_goes_both_ways() {
+async fn xml_round_trips_with_python() {
     // All of its leaves are texts.
     let mut read = as_json();
     read["totalCents"] = json!(i64::MAX.to_string());
@@ -78,7 +78,7 @@ const SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop",
     {"name": "lines", "type": {"type": "array", "items": "string"}}]}"#;
 
 #[tokio::test]
-async fn avro_goes_both_ways() {
+async fn avro_round_trips_with_python() {
     let Some(mut python) = OtherSide::start() else { return };
     let codec = Avro::fixed(SCHEMA).unwrap();
     let how = json!({ "schema": SCHEMA });
@@ -90,7 +90,7 @@ async fn avro_goes_both_ways() {
 }
 
 #[tokio::test]
-async fn avro_with_a_registered_schema_goes_both_ways() {
+async fn registered_avro_round_trips_with_python() {
     let Some(mut python) = OtherSide::start() else { return };
     let registry = MemorySchemaRegistry::new();
     let codec = Avro::registered(SCHEMA, registry.clone()).unwrap();
@@ -128,7 +128,7 @@ enum Kind {
 }
 
 #[tokio::test]
-async fn protobuf_goes_both_ways() {
+async fn protobuf_round_trips_with_python() {
     let Some(mut python) = OtherSide::start() else { return };
     let field = |name: &str, kind| (name.to_owned(), Field { kind: Some(kind) });
     let message = Struct {
@@ -152,7 +152,7 @@ async fn protobuf_goes_both_ways() {
 
 // promise: EN-1
 #[tokio::test]
-async fn encrypted_bodies_go_both_ways() {
+async fn encryption_round_trips_with_python() {
     let Some(mut python) = OtherSide::start() else { return };
     let key = [9; 32];
     let keys = Keyring::new("2026-ä", key).unwrap();

@@ -10,7 +10,7 @@ use super::bench::{connected, pending, record};
 
 // promise: OB-18
 #[tokio::test]
-async fn try_add_with_a_known_id_for_another_message_is_a_conflict() {
+async fn try_add_with_reused_id_is_conflict() {
     let mq = connected(&MemoryBroker::new()).await;
     let record = async |exchange: &str, key: &str, message_type: &str, body: u32| {
         let publisher = mq.publisher::<u32>(exchange, key).message_type(message_type);
@@ -31,7 +31,7 @@ async fn try_add_with_a_known_id_for_another_message_is_a_conflict() {
 
 #[tokio::test]
 #[should_panic(expected = "already has that id for another message")]
-async fn add_with_a_known_id_for_another_message_panics() {
+async fn add_with_reused_id_panics() {
     let mq = connected(&MemoryBroker::new()).await;
     let outbox = MemoryOutboxStore::new();
     for queue in ["orders", "audit"] {
@@ -41,7 +41,7 @@ async fn add_with_a_known_id_for_another_message_panics() {
 
 // promise: OB-12
 #[tokio::test(start_paused = true)]
-async fn records_are_claimed_in_the_order_of_add_unless_their_time_is_explicit() {
+async fn claim_order_is_add_order_unless_time_is_explicit() {
     let mut records: Vec<_> = (0..20).map(|_| record("orders")).collect();
     records.reverse();
     let explicit = OutboxRecord::from_stored(StoredRecord {

@@ -17,7 +17,7 @@ use super::bench::{connected, in_queue, pending, record};
 
 // promise: OB-11
 #[tokio::test(start_paused = true)]
-async fn close_finishes_the_batch_in_hand_and_begins_no_other() {
+async fn close_finishes_current_batch_only() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -41,7 +41,7 @@ async fn close_finishes_the_batch_in_hand_and_begins_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_outlasts_the_drain_timeout_is_cut_off() {
+async fn drain_timeout_cuts_off_batch() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).drain_timeout(Duration::from_secs(2)).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -58,7 +58,7 @@ async fn a_batch_that_outlasts_the_drain_timeout_is_cut_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_never_hangs_whenever_it_comes() {
+async fn relay_close_never_hangs() {
     let mq = connected(&MemoryBroker::new()).await;
     let relay = || OutboxRelay::builder(&mq, MemoryOutboxStore::new());
     let started = Instant::now();
@@ -85,7 +85,7 @@ async fn closing_never_hangs_whenever_it_comes() {
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn closing_the_client_closes_relays_before_consumers_before_the_connections() {
+async fn client_closes_relays_then_consumers_then_links() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();

@@ -24,7 +24,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 // promise: BX-1
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn an_hour_without_a_broker_costs_no_attempt_and_then_everything_goes_out() {
+async fn hour_of_blocked_broker_costs_no_attempt() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -60,7 +60,7 @@ async fn an_hour_without_a_broker_costs_no_attempt_and_then_everything_goes_out(
 // promise: OB-22
 // promise: OB-29
 #[tokio::test(start_paused = true)]
-async fn an_hour_with_nobody_at_the_address_costs_no_attempt() {
+async fn hour_of_unreachable_broker_costs_no_attempt() {
     let outbox = MemoryOutboxStore::new();
     // Nothing listens there: every dial is refused.
     let nowhere = acemq::connect_lazy("amqp://guest:guest@127.0.0.1:1").unwrap();
@@ -88,7 +88,7 @@ async fn an_hour_with_nobody_at_the_address_costs_no_attempt() {
 // promise: OB-7
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_record_nobody_receives_is_tried_ten_times_at_growing_intervals() {
+async fn unroutable_record_retries_ten_times_with_backoff() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -109,7 +109,7 @@ async fn a_record_nobody_receives_is_tried_ten_times_at_growing_intervals() {
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn a_pass_that_fails_or_panics_is_not_the_end_of_the_relay() {
+async fn relay_survives_failed_or_panicking_pass() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -136,7 +136,7 @@ async fn a_pass_that_fails_or_panics_is_not_the_end_of_the_relay() {
 
 // promise: OB-23
 #[tokio::test(start_paused = true)]
-async fn a_drain_raises_what_the_store_or_the_broker_raised() {
+async fn drain_returns_store_and_broker_errors() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -180,7 +180,7 @@ impl OutboxStore for Unreadable {
 
 // promise: OB-15
 #[tokio::test(start_paused = true)]
-async fn a_row_that_cannot_be_read_keeps_its_reason_cut_on_a_character() {
+async fn unreadable_row_reason_is_cut_on_char_boundary() {
     let mq = connected(&MemoryBroker::new()).await;
     let outbox = MemoryOutboxStore::new().max_attempts(1);
     outbox.add(&record("orders"));
@@ -192,7 +192,7 @@ async fn a_row_that_cannot_be_read_keeps_its_reason_cut_on_a_character() {
 
 // promise: OB-27
 #[tokio::test(start_paused = true)]
-async fn an_armed_relay_looks_at_growing_intervals_until_the_commit() {
+async fn armed_relay_finds_commit_without_poll() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty { signal: Some(OutboxSignal::new()), ..Faulty::new() };
@@ -214,7 +214,7 @@ async fn an_armed_relay_looks_at_growing_intervals_until_the_commit() {
 
 // promise: OB-27
 #[tokio::test(start_paused = true)]
-async fn a_wake_after_the_commit_is_exact_and_without_it_the_poll_finds_the_row() {
+async fn wake_publishes_at_once_and_poll_is_fallback() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty { signal: Some(OutboxSignal::new()), ..Faulty::new() };
@@ -232,7 +232,7 @@ async fn a_wake_after_the_commit_is_exact_and_without_it_the_poll_finds_the_row(
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_that_were_rolled_back_do_not_make_the_relay_spin() {
+async fn rolled_back_records_do_not_spin_relay() {
     let mq = connected(&MemoryBroker::new()).await;
     let store = Faulty { signal: Some(OutboxSignal::new()), ..Faulty::new() };
     let relay = OutboxRelay::builder(&mq, store.clone()).start();
@@ -246,7 +246,7 @@ async fn records_that_were_rolled_back_do_not_make_the_relay_spin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_hands_a_failing_record_out_again_at_once_does_not_make_the_relay_spin() {
+async fn store_without_retry_delay_does_not_spin_relay() {
     let mq = connected(&MemoryBroker::new()).await;
     let store = Minimal::default();
     store.lists().waiting.push_back(record("nobody"));
@@ -258,7 +258,7 @@ async fn a_store_that_hands_a_failing_record_out_again_at_once_does_not_make_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_never_holds_more_than_two_batches() {
+async fn relay_holds_at_most_two_batches() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -275,7 +275,7 @@ async fn a_relay_never_holds_more_than_two_batches() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_takes_no_more_bytes_at_once_than_it_may() {
+async fn batch_bytes_limits_each_batch() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -293,7 +293,7 @@ async fn a_relay_takes_no_more_bytes_at_once_than_it_may() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_comes_back_is_noticed_at_once_not_after_the_pause() {
+async fn broker_recovery_cuts_relay_backoff_short() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -337,7 +337,7 @@ impl OutboxStore for Silent {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_never_answers_does_not_stop_the_relay_for_good() {
+async fn relay_recovers_from_hung_store_call() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Silent { inner: MemoryOutboxStore::new(), silent: Arc::new(AtomicU32::new(1)) };
@@ -388,7 +388,7 @@ impl OutboxStore for Endless {
 
 // promise: HE-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_is_always_busy_reports_stuck_records() {
+async fn busy_relay_reports_stuck_records() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let relay = OutboxRelay::builder(&mq, Endless(MemoryOutboxStore::new())).batch(1).start();
@@ -421,7 +421,7 @@ impl OutboxStore for FailingOver {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_resumes_within_five_seconds_of_a_long_store_outage() {
+async fn relay_resumes_within_5s_of_store_recovery() {
     for minutes in 1..=10 {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;

@@ -11,7 +11,7 @@ use crate::support::stores::Faulty;
 
 // promise: OB-24
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_renewed_while_a_batch_takes_longer() {
+async fn lease_is_renewed_during_slow_batch() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -30,7 +30,7 @@ async fn a_lease_is_renewed_while_a_batch_takes_longer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_lost_its_claim_changes_nothing_about_what_the_other_one_did() {
+async fn relay_with_lost_claim_does_not_undo_successor() {
     let slow_broker = MemoryBroker::new();
     let slow_mq = connected(&slow_broker).await;
     let slow_store = Faulty::new();
@@ -59,7 +59,7 @@ async fn a_relay_that_lost_its_claim_changes_nothing_about_what_the_other_one_di
 
 // promise: OB-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_dropped_in_the_middle_of_a_batch_costs_its_lease_and_no_record() {
+async fn relay_dropped_mid_batch_loses_no_record() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -82,7 +82,7 @@ async fn a_relay_dropped_in_the_middle_of_a_batch_costs_its_lease_and_no_record(
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn a_second_active_relay_is_said_in_the_log() {
+async fn second_active_relay_logs_warning() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -101,7 +101,7 @@ async fn a_second_active_relay_is_said_in_the_log() {
 
 // promise: OB-24
 #[tokio::test(start_paused = true)]
-async fn a_batch_whose_lease_ran_out_before_its_turn_is_not_published_twice() {
+async fn expired_prefetched_batch_is_not_published_twice() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -127,7 +127,7 @@ async fn a_batch_whose_lease_ran_out_before_its_turn_is_not_published_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_claim_waits_while_a_relay_looks_for_stuck_records() {
+async fn stuck_check_runs_without_held_claims() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -146,7 +146,7 @@ async fn no_claim_waits_while_a_relay_looks_for_stuck_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_with_an_unlimited_lease_publishes() {
+async fn relay_with_unlimited_lease_publishes() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();

@@ -10,7 +10,7 @@ use crate::support::stores::Faulty;
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn what_was_published_is_marked_after_an_outage_of_the_store_and_goes_out_once() {
+async fn marks_retry_after_store_outage_without_duplicates() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -35,7 +35,7 @@ async fn what_was_published_is_marked_after_an_outage_of_the_store_and_goes_out_
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn an_outage_of_the_store_that_outlasts_the_lease_makes_nothing_go_out_twice() {
+async fn store_outage_beyond_lease_causes_no_duplicate() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -55,7 +55,7 @@ async fn an_outage_of_the_store_that_outlasts_the_lease_makes_nothing_go_out_twi
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn a_failure_that_could_not_be_written_is_counted_once_when_the_store_is_back() {
+async fn unsaved_failure_counts_once_after_recovery() {
     let mq = connected(&MemoryBroker::new()).await;
     let store = Faulty::new();
     store.inner.add(&record("nobody"));
@@ -72,7 +72,7 @@ async fn a_failure_that_could_not_be_written_is_counted_once_when_the_store_is_b
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_never_takes_back_what_a_relay_holds_does_not_stop_it() {
+async fn failing_give_back_does_not_stop_relay() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -88,7 +88,7 @@ async fn a_store_that_never_takes_back_what_a_relay_holds_does_not_stop_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_that_was_dropped_while_it_marked_leaves_that_to_the_next() {
+async fn cancelled_drain_leaves_marks_to_next_drain() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -104,7 +104,7 @@ async fn a_drain_that_was_dropped_while_it_marked_leaves_that_to_the_next() {
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn nobody_else_gets_what_was_published_while_a_mark_hangs() {
+async fn hanging_mark_keeps_records_from_other_relays() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -126,7 +126,7 @@ async fn nobody_else_gets_what_was_published_while_a_mark_hangs() {
 
 // promise: OB-11
 #[tokio::test(start_paused = true)]
-async fn close_goes_on_marking_for_as_long_as_it_may_take() {
+async fn close_retries_marks_until_drain_timeout() {
     for (marks_that_fail, marked, may_take) in [(3, true, 10), (u32::MAX, false, 21)] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
@@ -155,7 +155,7 @@ async fn close_goes_on_marking_for_as_long_as_it_may_take() {
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn closing_the_client_ends_a_relay_whose_store_is_away() {
+async fn client_close_stops_relay_during_store_outage() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();
@@ -170,7 +170,7 @@ async fn closing_the_client_ends_a_relay_whose_store_is_away() {
 
 // promise: BX-4
 #[tokio::test(start_paused = true)]
-async fn a_batch_claimed_ahead_is_free_again_while_the_marks_wait() {
+async fn prefetched_batch_is_released_while_marks_fail() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Faulty::new();

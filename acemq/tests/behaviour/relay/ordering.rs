@@ -43,7 +43,7 @@ fn payloads(broker: &MemoryBroker, queue: &str) -> Vec<String> {
 on_every_broker! {
     // promise: BX-5
     // promise: OB-12
-    async fn records_of_a_key_go_out_in_order_and_those_of_others_beside_them(broker: Broker) {
+    async fn ordered_modes_keep_order_per_key(broker: Broker) {
         for order in [PerKey, Strict] {
             let mq = broker.client().await;
             let queues = [unique("one"), unique("two"), unique("three")];
@@ -73,7 +73,7 @@ on_every_broker! {
 
 // promise: OB-10
 #[tokio::test(start_paused = true)]
-async fn a_record_that_failed_is_overtaken_only_where_no_order_is_kept() {
+async fn failed_record_is_overtaken_only_when_unordered() {
     for (order, late_queue, other_queue) in [
         (Relaxed, ["2", "0"], vec!["1", "3"]),
         (PerKey, ["0", "2"], vec!["1", "3"]),
@@ -104,7 +104,7 @@ async fn a_record_that_failed_is_overtaken_only_where_no_order_is_kept() {
 
 // promise: OB-10
 #[tokio::test(start_paused = true)]
-async fn an_exhausted_record_holds_its_key_until_it_is_retried_or_discarded() {
+async fn exhausted_record_blocks_key_until_retry_or_discard() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new().max_attempts(1);
@@ -132,7 +132,7 @@ async fn an_exhausted_record_holds_its_key_until_it_is_retried_or_discarded() {
 
 // promise: BX-5
 #[tokio::test(start_paused = true)]
-async fn what_may_have_been_published_goes_out_again_before_what_is_behind_it() {
+async fn unconfirmed_record_is_resent_before_later_ones() {
     for order in [PerKey, Strict] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
@@ -158,7 +158,7 @@ async fn what_may_have_been_published_goes_out_again_before_what_is_behind_it() 
 
 // promise: BX-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_stands_by_until_the_active_one_ends() {
+async fn standby_relay_takes_over_when_leader_closes() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -196,7 +196,7 @@ async fn a_relay_stands_by_until_the_active_one_ends() {
 
 // promise: OB-27
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_stands_by_leaves_the_wake_ups_to_the_active_one() {
+async fn standby_relay_does_not_consume_wake_ups() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -216,7 +216,7 @@ async fn a_relay_that_stands_by_leaves_the_wake_ups_to_the_active_one() {
 /// its way.
 // promise: OB-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_dies_is_followed_by_another_once_its_lease_has_run_out() {
+async fn standby_publishes_after_dead_leader_lease_expires() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -287,7 +287,7 @@ impl OutboxStore for Losing {
 
 // promise: BX-5
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_lock_is_lost_publishes_nothing_more() {
+async fn relay_stops_publishing_when_leader_lock_is_lost() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Losing::new();
@@ -310,7 +310,7 @@ async fn a_relay_whose_lock_is_lost_publishes_nothing_more() {
 
 // promise: OB-22
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_has_to_stand_by_marks_what_it_has_published() {
+async fn demoted_relay_marks_published_records() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let store = Losing::new();
@@ -330,7 +330,7 @@ async fn a_relay_that_has_to_stand_by_marks_what_it_has_published() {
 
 // promise: BX-4
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_claims_are_not_renewed_stops_before_they_run_out() {
+async fn ordered_relay_stops_before_unrenewed_lease_expires() {
     let broker = MemoryBroker::new();
     let mq =
         acemq::connect(broker.url()).blocked_timeout(Duration::from_secs(3_600)).await.unwrap();
@@ -365,7 +365,7 @@ async fn a_relay_whose_claims_are_not_renewed_stops_before_they_run_out() {
 
 // promise: OB-23
 #[tokio::test(start_paused = true)]
-async fn a_drain_in_order_that_failed_lets_the_next_one_in() {
+async fn failed_ordered_drain_allows_next_drain() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -382,7 +382,7 @@ async fn a_drain_in_order_that_failed_lets_the_next_one_in() {
 
 // promise: OB-28
 #[tokio::test(start_paused = true)]
-async fn a_store_without_a_lock_refuses_the_ordered_modes_and_says_so() {
+async fn ordered_modes_require_leader_lock() {
     let mq = connected(&MemoryBroker::new()).await;
     let told = Arc::new(AtomicU32::new(0));
     for order in [PerKey, Strict] {
@@ -448,7 +448,7 @@ impl OutboxStore for Unreadable {
 
 // promise: OB-10
 #[tokio::test(start_paused = true)]
-async fn a_row_that_cannot_be_read_holds_up_its_key_like_any_other() {
+async fn unreadable_row_blocks_its_key() {
     for (order, went_out) in [(PerKey, vec!["\"0000\"", "\"0003\""]), (Strict, vec!["\"0000\""])] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;

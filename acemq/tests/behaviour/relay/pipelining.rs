@@ -8,7 +8,7 @@ use crate::{consumer::bench::SOON, on_every_rabbitmq};
 
 on_every_rabbitmq! {
     // promise: BX-5
-    async fn a_whole_batch_is_at_the_broker_before_its_first_confirm_arrives(broker: Broker) {
+    async fn whole_batch_is_sent_before_first_confirm(broker: Broker) {
         let observer = broker.client().await;
         let queue = unique("orders");
         observer.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();

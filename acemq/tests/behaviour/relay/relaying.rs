@@ -46,7 +46,7 @@ async fn tidy(mq: &Client, queue: &str) {
 on_every_broker! {
     // promise: OB-6
     // promise: OB-10
-    async fn only_what_reached_a_queue_is_marked_also_without_confirms(broker: Broker) {
+    async fn only_routed_records_are_marked_published(broker: Broker) {
         for confirms in [true, false] {
             let connect = acemq::connect(&*broker.url);
             let connect = if confirms { connect } else { connect.without_confirms() };
@@ -67,7 +67,7 @@ on_every_broker! {
         }
     }
 
-    async fn a_full_batch_that_failed_is_written_down_before_the_relay_waits(broker: Broker) {
+    async fn failed_full_batch_is_recorded_before_idle(broker: Broker) {
         let mq = broker.client().await;
         let (nobody, store) = (unique("nobody"), Faulty::new());
         for _ in 0..10 {
@@ -89,7 +89,7 @@ on_every_broker! {
 
     // promise: OB-7
     // promise: OB-21
-    async fn a_record_nobody_receives_stays_visible_with_its_reason(broker: Broker) {
+    async fn unroutable_record_is_stuck_with_reason(broker: Broker) {
         let mq = broker.client().await;
         let nobody = unique("nobody");
         let outbox = MemoryOutboxStore::new().max_attempts(1);
@@ -117,7 +117,7 @@ on_every_broker! {
     }
 
     // promise: OB-8
-    async fn a_relay_that_ends_before_its_marks_means_the_same_message_again(broker: Broker) {
+    async fn unmarked_record_is_republished_with_same_id(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let store = Faulty::new();
@@ -146,7 +146,7 @@ on_every_broker! {
 
     // promise: OB-9
     // promise: OB-29
-    async fn bytes_go_out_exactly_as_they_were_stored(broker: Broker) {
+    async fn record_body_is_published_unchanged(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let outbox = MemoryOutboxStore::new();
@@ -166,7 +166,7 @@ on_every_broker! {
     }
 
     // promise: OB-12
-    async fn records_go_out_in_the_order_in_which_they_were_made(broker: Broker) {
+    async fn records_are_published_in_creation_order(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let outbox = MemoryOutboxStore::new();
@@ -188,7 +188,7 @@ on_every_broker! {
     }
 
     // promise: OB-24
-    async fn two_relays_on_one_outbox_send_everything_once(broker: Broker) {
+    async fn two_relays_publish_each_record_once(broker: Broker) {
         let clients = [broker.client().await, broker.client().await];
         let queue = queue(&clients[0]).await;
         let outbox = MemoryOutboxStore::new();
@@ -209,7 +209,7 @@ on_every_broker! {
     }
 
     // promise: OB-27
-    async fn a_record_that_was_added_is_at_the_broker_within_milliseconds(broker: Broker) {
+    async fn added_record_is_published_without_polling(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let outbox = MemoryOutboxStore::new();
@@ -224,7 +224,7 @@ on_every_broker! {
     }
 
     // promise: OB-28
-    async fn a_store_with_the_three_methods_drives_the_relay_by_polling(broker: Broker) {
+    async fn minimal_store_drives_relay_by_polling(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let store = Minimal::default();
@@ -246,7 +246,7 @@ on_every_broker! {
     }
 
     // promise: OB-20
-    async fn publish_interceptors_do_not_see_a_record(broker: Broker) {
+    async fn publish_interceptors_skip_outbox_records(broker: Broker) {
         #[derive(Clone, Default)]
         struct Calls(Arc<AtomicU32>);
         impl PublishInterceptor for Calls {
@@ -280,7 +280,7 @@ on_every_broker! {
     }
 
     // promise: OB-11
-    async fn a_drain_is_bounded_and_the_numbers_tell(broker: Broker) {
+    async fn drain_respects_max_batches_and_counts(broker: Broker) {
         let mq = broker.client().await;
         let queue = queue(&mq).await;
         let outbox = MemoryOutboxStore::new();
@@ -310,7 +310,7 @@ on_every_broker! {
 
 // promise: OB-6
 #[tokio::test]
-async fn a_record_that_a_full_queue_rejects_is_not_marked() {
+async fn nacked_record_is_not_marked() {
     for (_, url) in testkit::brokers() {
         let mq = acemq::connect(url).await.unwrap();
         let full = unique("orders");
@@ -335,7 +335,7 @@ async fn a_record_that_a_full_queue_rejects_is_not_marked() {
 
 // promise: OB-6, OB-8
 #[tokio::test(start_paused = true)]
-async fn a_record_whose_connection_was_lost_before_its_confirm_is_not_marked() {
+async fn record_unconfirmed_at_loss_is_not_marked() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let queue = queue(&mq).await;
@@ -359,7 +359,7 @@ async fn a_record_whose_connection_was_lost_before_its_confirm_is_not_marked() {
 
 // promise: OB-11
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_was_started_twice_looks_as_often_as_one_started_once() {
+async fn relay_start_is_idempotent() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let mut looks = Vec::new();

@@ -22,7 +22,7 @@ fn headers() -> Headers {
 
 on_every_broker! {
     // promise: OB-19
-    async fn a_record_is_the_same_on_the_wire_as_a_message_sent_directly(broker: Broker) {
+    async fn record_matches_direct_send_on_wire(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
@@ -72,7 +72,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn record_allowing_unroutable_is_published_without_a_trace_of_the_option(broker: Broker) {
+    async fn allow_unroutable_record_omits_internal_header(broker: Broker) {
         let mq = broker.client().await;
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();

@@ -12,7 +12,7 @@ use crate::{
 };
 
 on_every_rabbitmq! {
-    async fn a_large_filtered_replay_leaves_the_rest_ready_and_in_order(broker: Broker) {
+    async fn large_filtered_replay_keeps_rest_in_order(broker: Broker) {
         let bench = with_dead_letters(&broker, 20_000).await;
         let newest = bench.mq.replay(&*bench.queue).filter(|it| number(it.body()) >= 15_000);
         assert_eq!(newest.await.unwrap().to_string(), "moved 5000, skipped 15000 (drained)");
@@ -23,7 +23,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_filtered_discard_works_with_few_channels(broker: Broker) {
+    async fn filtered_discard_works_with_few_channels(broker: Broker) {
         let bench = with_dead_letters(&broker, 5_000).await;
         let mq = acemq::connect(format!("{}?channel_max=4", broker.url)).await.unwrap();
         let last = mq.replay(&*bench.queue).filter(|it| it.position() == 5_000).discard();
@@ -32,7 +32,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_discard_whose_acks_do_not_arrive_fails_and_counts_them(broker: Broker) {
+    async fn discard_with_lost_acks_fails_with_count(broker: Broker) {
         let bench = with_dead_letters(&broker, 5).await;
         let proxy = Arc::new(Proxy::in_front_of(&broker.url).await);
         let mq = acemq::connect(proxy.url_for(&broker.url)).connect_timeout(Duration::from_secs(3));
@@ -50,7 +50,7 @@ on_every_rabbitmq! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_a_consumer_whose_acks_do_not_arrive_is_a_timeout(broker: Broker) {
+    async fn consumer_close_with_lost_acks_times_out(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).drain_timeout(Duration::from_secs(1));

@@ -46,7 +46,7 @@ async fn on_rabbitmq<F: Future<Output = ()>>(behaviour: impl Fn(Broker) -> F) {
 
 // promise: RT-4
 #[tokio::test]
-async fn what_the_broker_itself_has_set_aside_goes_back_as_what_it_was_published() {
+async fn broker_dead_letter_replays_with_original_type() {
     on_rabbitmq(|broker| async move {
         let bench = Bench::new(&broker).await;
         publish(&broker.url, "", &bench.queue, BasicProperties::default()).await;
@@ -77,7 +77,7 @@ async fn what_the_broker_itself_has_set_aside_goes_back_as_what_it_was_published
 
 // promise: RT-4
 #[tokio::test]
-async fn headers_that_make_no_sense_are_no_obstacle() {
+async fn malformed_headers_do_not_block_replay() {
     on_rabbitmq(|broker| async move {
         let bench = Bench::new(&broker).await;
         let odd = table([
@@ -127,7 +127,7 @@ async fn headers_that_make_no_sense_are_no_obstacle() {
 }
 
 #[tokio::test]
-async fn a_foreign_message_without_an_id_has_one_from_then_on() {
+async fn replayed_foreign_message_gets_stable_id() {
     on_rabbitmq(|broker| async move {
         let bench = Bench::new(&broker).await;
         publish(&broker.url, "", &bench.dead_letters(), BasicProperties::default()).await;
@@ -158,7 +158,7 @@ async fn a_foreign_message_without_an_id_has_one_from_then_on() {
 
 // promise: RT-4
 #[tokio::test]
-async fn a_quorum_queue_is_read_as_well() {
+async fn replay_reads_from_quorum_queue() {
     on_rabbitmq(|broker| async move {
         let bench = Bench::new(&broker).await;
         let source = broker.name("dead");

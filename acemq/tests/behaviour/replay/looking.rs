@@ -10,7 +10,7 @@ use crate::{
 };
 
 on_every_broker! {
-    async fn messages_are_listed_in_order_and_stay(broker: Broker) {
+    async fn peek_lists_in_order_and_keeps_messages(broker: Broker) {
         let bench = with_dead_letters(&broker, 150).await;
         for looks_before in [false, true] {
             let listed = bench.mq.peek(bench.dead_letters()).messages().await.unwrap();
@@ -31,7 +31,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn thousands_that_were_looked_at_are_all_there_for_the_next_look(broker: Broker) {
+    async fn repeated_peek_of_thousands_sees_all(broker: Broker) {
         let bench = with_dead_letters(&broker, 4_000).await;
         for _ in 0..2 {
             let all = bench.mq.peek(bench.dead_letters()).limit(u64::MAX).messages().await.unwrap();
@@ -41,7 +41,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_a_look_would_cost_is_told_without_touching_a_message(broker: Broker) {
+    async fn peek_hazard_touches_no_message(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let (mq, name) = (&bench.mq, bench.dead_letters());
         let queue = || Queue::new(&*name);
@@ -62,7 +62,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_message_is_shown_with_what_it_says_about_itself_and_its_body(broker: Broker) {
+    async fn peek_find_returns_envelope_and_body(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let failing = bench.mq.consumer::<String>(&*bench.queue);
         let fails = |_: Message<String>| async { Err::<(), _>(HandlerError::fatal("no such card")) };
@@ -93,7 +93,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn reasons_are_counted_over_the_whole_queue(broker: Broker) {
+    async fn reasons_are_counted_over_whole_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let fails = |message: Message<String>| async move {
             let number = number(message.body());
@@ -128,7 +128,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_empty_queue_and_a_missing_one_are_two_things(broker: Broker) {
+    async fn peek_distinguishes_empty_from_missing_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         assert!(bench.mq.peek(bench.dead_letters()).messages().await.unwrap().is_empty());
         let missing = bench.mq.peek(broker.name("missing")).messages().await.unwrap_err();
@@ -137,7 +137,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_look_that_is_dropped_on_the_way_leaves_everything(broker: Broker) {
+    async fn cancelled_peek_leaves_all_messages(broker: Broker) {
         let bench = with_dead_letters(&broker, 400).await;
         for polls in [1, 2, 3, 5, 8, 13, 40, 200] {
             let mut look = Box::pin(bench.mq.peek(bench.dead_letters()).reasons());

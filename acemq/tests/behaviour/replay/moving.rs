@@ -13,7 +13,7 @@ use crate::{
 };
 
 on_every_broker! {
-    async fn what_is_discarded_is_gone_and_the_rest_stays_in_order(broker: Broker) {
+    async fn discard_removes_matches_and_keeps_order(broker: Broker) {
         let bench = with_dead_letters(&broker, 900).await;
         let discard = || bench.mq.replay(&*bench.queue).discard();
         assert_eq!(discard().dry_run().await.unwrap().moved, 900);
@@ -27,7 +27,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn a_dead_letter_goes_back_as_it_was_with_its_attempts_counted_anew(broker: Broker) {
+    async fn replay_restores_message_and_resets_attempts(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let failing = bench
             .mq
@@ -74,7 +74,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn what_a_replay_changes_on_the_wire_is_the_attempt_the_reason_and_the_stamps(broker: Broker) {
+    async fn replay_changes_only_attempt_error_and_stamps(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let sent = bench.mq.send_to_queue(&bench.dead_letters(), "o-1").id("id-1");
         sent.header("acemq-replay-count", 2).header("x-odd", vec![1.into()]).await.unwrap();
@@ -103,7 +103,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn no_more_are_moved_than_were_there_while_they_fail_again(broker: Broker) {
+    async fn replay_stops_at_initial_queue_length(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let consumer = bench
             .mq
@@ -130,7 +130,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn a_limit_moves_so_many_in_order_and_touches_no_other(broker: Broker) {
+    async fn replay_limit_moves_in_order_and_touches_no_more(broker: Broker) {
         let bench = with_dead_letters(&broker, 700).await;
         for (limit, moved) in [(1, 0..1), (300, 1..301)] {
             let outcome = bench.mq.replay(&*bench.queue).limit(limit).await.unwrap();
@@ -149,7 +149,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn what_the_filter_declines_stays_where_it_is_however_much_that_is(broker: Broker) {
+    async fn filter_leaves_declined_messages_in_place(broker: Broker) {
         let bench = with_dead_letters(&broker, 1_000).await;
         let outcome = bench
             .mq
@@ -167,7 +167,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_limit_counts_what_is_moved_and_not_what_is_declined(broker: Broker) {
+    async fn limit_counts_moved_not_skipped(broker: Broker) {
         let bench = with_dead_letters(&broker, 40).await;
         let outcome = bench
             .mq
@@ -183,7 +183,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_dry_run_counts_and_moves_nothing(broker: Broker) {
+    async fn dry_run_counts_and_moves_nothing(broker: Broker) {
         let bench = with_dead_letters(&broker, 20).await;
         let untouched = bench.mq.replay(&*bench.queue).dry_run().await.unwrap();
         assert_eq!(untouched.to_string(), "moved 20, skipped 0 (drained)");
@@ -201,7 +201,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn parked_messages_and_any_others_go_to_the_queue_that_is_said(broker: Broker) {
+    async fn replay_supports_parked_and_custom_queues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         fill(&bench.mq, &bench.parked(), 0..3).await;
         bench.eventually_ready(&bench.parked(), 3).await;
@@ -222,7 +222,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn attempts_can_be_kept(broker: Broker) {
+    async fn keep_attempts_preserves_attempt_and_error(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let policy = RetryPolicy::fixed(3, Duration::from_millis(5));
         let failing = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
@@ -237,14 +237,14 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_empty_queue_is_drained_at_once(broker: Broker) {
+    async fn replay_of_empty_queue_is_drained(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let outcome = bench.mq.replay(&*bench.queue).await.unwrap();
         assert_eq!(outcome.to_string(), "moved 0, skipped 0 (drained)");
         bench.mq.close().await.unwrap();
     }
 
-    async fn messages_that_somebody_else_takes_meanwhile_are_not_waited_for(broker: Broker) {
+    async fn replay_does_not_wait_for_messages_taken_by_others(broker: Broker) {
         let bench = with_dead_letters(&broker, 400).await;
         let (record, mut taken) = recorder::<String>();
         let rival = bench.mq.clone();
@@ -279,7 +279,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn how_far_it_is_can_be_followed(broker: Broker) {
+    async fn replay_reports_monotonic_progress(broker: Broker) {
         let bench = with_dead_letters(&broker, 50).await;
         let replay = bench
             .mq

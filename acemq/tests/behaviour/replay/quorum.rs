@@ -40,7 +40,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn replicated_dead_letters_keep_the_brokers_reason_over_many_peeks(broker: Broker) {
+    async fn quorum_dead_letters_keep_reason_across_peeks(broker: Broker) {
         let bench = Bench { mq: broker.client().await, queue: broker.name("orders") };
         let exchange = broker.exchange("shop");
         let queue = Queue::new(&*bench.queue).classic().message_ttl(Duration::from_millis(1));
@@ -61,7 +61,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn peeks_do_not_reach_the_delivery_limit_of_a_work_queue(broker: Broker) {
+    async fn peeks_do_not_reach_delivery_limit(broker: Broker) {
         let mq = broker.client().await;
         for (limit, peeks) in [(None, 23), (Some(2), 5)] {
             let name = broker.name("work");
@@ -90,7 +90,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peek_that_cannot_republish_touches_nothing_unless_requeueing_is_allowed() {
+async fn blocked_peek_fails_unless_requeue_is_allowed() {
     let broker = Broker::memory();
     let bench = with_limit(&broker, 1, 3).await;
     bench.send("o-1").await;
@@ -107,7 +107,7 @@ async fn a_peek_that_cannot_republish_touches_nothing_unless_requeueing_is_allow
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_peek_neither_loses_nor_duplicates() {
+async fn dropped_peek_neither_loses_nor_duplicates() {
     let broker = Broker::memory();
     let bench = with_limit(&broker, 0, 600).await;
     for polls in 1..20 {
@@ -126,7 +126,7 @@ async fn a_dropped_peek_neither_loses_nor_duplicates() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_replay_neither_loses_nor_duplicates_what_it_skipped() {
+async fn dropped_replay_keeps_skipped_messages_once() {
     let broker = Broker::memory();
     let bench = with_limit(&broker, 0, 600).await;
     let replay = bench.mq.replay(&*bench.queue).filter(|_| false).start().unwrap();

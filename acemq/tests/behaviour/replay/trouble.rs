@@ -35,7 +35,7 @@ async fn nothing_is_lost(broker: &Broker, bench: &Bench, count: u32) -> usize {
 
 on_every_broker! {
     // promise: RT-4
-    async fn a_queue_to_go_to_that_does_not_exist_fails_the_replay_and_touches_nothing(broker: Broker) {
+    async fn missing_target_or_source_fails_replay(broker: Broker) {
         let bench = with_dead_letters(&broker, 3).await;
         let missing = broker.name("missing");
         let outcome = bench.mq.replay(&*bench.queue).into_queue(&*missing).await.unwrap();
@@ -53,7 +53,7 @@ on_every_broker! {
     }
 
     // promise: RT-4
-    async fn a_queue_to_go_to_that_is_deleted_on_the_way_loses_nothing(broker: Broker) {
+    async fn target_deleted_mid_replay_loses_nothing(broker: Broker) {
         let bench = with_dead_letters(&broker, 30).await;
         let target = broker.name("target");
         bench.mq.declare_queue(&acemq::Queue::new(&*target)).await.unwrap();
@@ -86,7 +86,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_could_have_no_end_or_no_effect_is_refused(broker: Broker) {
+    async fn invalid_replay_settings_are_rejected(broker: Broker) {
         let bench = with_dead_letters(&broker, 1).await;
         let replay = || bench.mq.replay(&*bench.queue);
         for (refused, said) in [
@@ -105,7 +105,7 @@ on_every_broker! {
         assert_eq!(closed.replay("q").await.unwrap_err().kind(), ErrorKind::Closed);
     }
 
-    async fn closing_a_replay_ends_it_between_messages(broker: Broker) {
+    async fn replay_close_stops_between_messages(broker: Broker) {
         let bench = with_dead_letters(&broker, 400).await;
         let (sender, mut seen) = unbounded_channel();
         let (going, goes) = std::sync::mpsc::channel::<()>();
@@ -132,7 +132,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_the_client_ends_a_replay_in_order(broker: Broker) {
+    async fn client_close_ends_replay_cleanly(broker: Broker) {
         let bench = with_dead_letters(&broker, 400).await;
         let replay = bench.mq.replay(&*bench.queue).start().unwrap();
         let mut progresses = replay.progresses();
@@ -146,7 +146,7 @@ on_every_broker! {
         after.mq.close().await.unwrap();
     }
 
-    async fn a_replay_that_is_dropped_anywhere_loses_nothing(broker: Broker) {
+    async fn replay_dropped_at_any_poll_loses_nothing(broker: Broker) {
         let bench = with_dead_letters(&broker, 60).await;
         for polls in 0..25 {
             let replay = bench.mq.replay(&*bench.queue).start().unwrap();
@@ -166,7 +166,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_deadline_ends_it_and_what_was_published_is_settled(broker: Broker) {
+    async fn deadline_ends_replay_and_settles_published(broker: Broker) {
         let bench = with_dead_letters(&broker, 50).await;
         let none = bench.mq.replay(&*bench.queue).deadline(Duration::ZERO).await.unwrap();
         assert_eq!(none.to_string(), "moved 0, skipped 0 (deadline)");
@@ -189,7 +189,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_filter_that_panics_fails_the_replay_and_loses_nothing(broker: Broker) {
+    async fn filter_panic_fails_replay_without_loss(broker: Broker) {
         let bench = with_dead_letters(&broker, 20).await;
         let outcome = bench
             .mq
@@ -212,7 +212,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_has_paused_publishing_fails_a_replay_after_the_bound() {
+async fn blocked_broker_fails_replay_after_timeout() {
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
     let bench = with_dead_letters(&broker, 5).await;
@@ -226,7 +226,7 @@ async fn a_broker_that_has_paused_publishing_fails_a_replay_after_the_bound() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_lost_fails_a_replay_and_loses_nothing() {
+async fn connection_loss_fails_replay_without_loss() {
     let broker = Broker::memory();
     let bench = with_dead_letters(&broker, 500).await;
     let memory = broker.memory.clone().unwrap();
@@ -249,7 +249,7 @@ async fn a_connection_that_is_lost_fails_a_replay_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_the_client_does_not_wait_for_a_replay_that_was_dropped_before_it_began() {
+async fn client_close_ignores_replay_dropped_before_start() {
     let bench = with_dead_letters(&Broker::memory(), 1).await;
     let begun = tokio::time::Instant::now();
     drop(bench.mq.replay(&*bench.queue).start().unwrap());

@@ -41,7 +41,7 @@ async fn reason(bench: &Bench) -> String {
 }
 
 on_every_broker! {
-    async fn a_responder_that_closes_finishes_and_answers_what_it_began(broker: Broker) {
+    async fn responder_close_answers_in_flight_requests(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let other_client = broker.client().await;
@@ -70,7 +70,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_request_without_a_reply_address_is_set_aside_and_not_handled(broker: Broker) {
+    async fn request_without_reply_to_is_dead_lettered(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let runs = Arc::default();
         let builder = bench.mq.consumer::<String>(&*bench.queue);
@@ -86,7 +86,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_request_whose_reply_queue_is_gone_is_kept_and_not_handled_twice(broker: Broker) {
+    async fn unroutable_reply_dead_letters_request_once(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let runs = Arc::default();
         let policy = RetryPolicy::fixed(5, Duration::from_millis(10));
@@ -103,7 +103,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reply_address_that_can_not_be_written_sets_its_request_aside(broker: Broker) {
+    async fn invalid_reply_to_dead_letters_request(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let responder = bench.shouter().await;
         let requester = bench.requester().await;
@@ -119,7 +119,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_handler_that_runs_too_long_and_a_reply_that_is_too_large_are_told(broker: Broker) {
+    async fn handler_timeout_and_oversized_reply_reach_caller(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         let handler = |message: Message<String>| async move {
@@ -143,7 +143,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn an_idempotent_responder_answers_a_request_once(broker: Broker) {
+    async fn idempotent_responder_answers_once(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let runs = Arc::default();
         let builder = bench.mq.consumer::<String>(&*bench.queue);
@@ -162,7 +162,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_responder_s_reason_is_cut_to_what_a_person_reads(broker: Broker) {
+    async fn responder_error_is_cut_to_1000_characters(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler =
             |_: Message<String>| async { Err::<(), _>(HandlerError::fatal("é".repeat(200_000))) };
@@ -176,7 +176,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_the_broker_is_away_a_reply_is_held_and_its_handler_not_run_again() {
+async fn outage_holds_reply_without_rerunning_handler() {
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
     let mq = acemq::connect(&*broker.url)

@@ -28,7 +28,7 @@ use crate::{
 
 on_every_broker! {
     // promise: RR-1
-    async fn every_request_is_answered_to_whoever_asked(broker: Broker) {
+    async fn replies_reach_their_own_requester(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let responder = bench.shouter().await;
         let other_client = broker.client().await;
@@ -56,7 +56,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn replies_find_their_requests_in_whatever_order_they_come(broker: Broker) {
+    async fn out_of_order_replies_match_their_requests(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let waiting = Arc::new(Mutex::new(Vec::new()));
         let handler = {
@@ -93,7 +93,7 @@ on_every_broker! {
     }
 
     // promise: RR-1
-    async fn a_timeout_says_that_the_work_may_have_happened_and_a_late_reply_is_counted(
+    async fn request_timeout_is_in_doubt_and_late_reply_counts(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -126,7 +126,7 @@ on_every_broker! {
     }
 
     // promise: RR-1
-    async fn a_responder_s_failure_reaches_the_caller_at_once_in_its_own_words(broker: Broker) {
+    async fn responder_error_reaches_caller(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let handler = |message: Message<String>| {
             assert!(message.payload() != "panics at once", "no future");
@@ -166,7 +166,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_request_that_nobody_can_receive_fails_at_once(broker: Broker) {
+    async fn unroutable_request_fails_immediately(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
         let nobody = requester.to::<String, String>("", "nobody-responds-here");
@@ -179,7 +179,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_client_without_confirms_confirms_its_requests_all_the_same(broker: Broker) {
+    async fn requests_are_confirmed_despite_without_confirms(broker: Broker) {
         let mq = acemq::connect(&*broker.url).without_confirms().await.unwrap();
         let requester = mq.requester().await.unwrap();
         let nobody = requester.to::<String, String>("", "nobody-responds-here");
@@ -188,7 +188,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn payloads_that_do_not_fit_are_told_to_the_caller(broker: Broker) {
+    async fn payload_type_mismatch_reaches_caller(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let _responder = bench.shouter().await;
         let requester = bench.requester().await;
@@ -212,7 +212,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn requests_and_replies_have_codecs_of_their_own(broker: Broker) {
+    async fn request_and_reply_have_separate_codecs(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let builder = bench.mq.consumer::<String>(&*bench.queue).codec(Text);
         let _responder = builder.respond_in(Text, shout).await.unwrap();
@@ -223,7 +223,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_requester_that_is_closed_fails_all_that_wait_at_once(broker: Broker) {
+    async fn requester_close_fails_pending_requests(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
         let requests = bench.requests(&requester);
@@ -252,7 +252,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn closing_the_client_lets_a_handler_have_the_reply_that_it_waits_for(broker: Broker) {
+    async fn client_close_lets_handler_receive_pending_reply(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let other_client = broker.client().await;
@@ -285,7 +285,7 @@ on_every_broker! {
         other_client.close().await.unwrap();
     }
 
-    async fn a_request_that_is_given_up_at_any_await_leaves_nothing_behind(broker: Broker) {
+    async fn cancelled_request_leaves_nothing_in_flight(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let _responder = bench.shouter().await;
         let requester = bench.requester().await;
@@ -314,7 +314,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn dropping_a_requester_gives_its_queue_up(broker: Broker) {
+    async fn dropping_requester_deletes_reply_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
         let (requests, queue) = (bench.requests(&requester), requester.reply_queue());
@@ -328,7 +328,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn two_requests_under_one_id_do_not_wait_at_once(broker: Broker) {
+    async fn concurrent_requests_with_same_id_conflict(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let builder = bench.mq.consumer::<String>(&*bench.queue);
@@ -349,7 +349,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn ten_thousand_requests_are_in_flight_at_once_and_all_are_answered(broker: Broker) {
+    async fn ten_thousand_requests_in_flight_are_answered(broker: Broker) {
         const REQUESTS: usize = 10_000;
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
@@ -383,7 +383,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_caller_waits_for_the_attempts_that_a_responder_s_policy_gives(broker: Broker) {
+    async fn caller_waits_through_responder_retries(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let runs = Arc::new(AtomicU64::new(0));
         let handler = {
@@ -425,7 +425,7 @@ impl PublishInterceptor for Spy {
 }
 
 #[tokio::test]
-async fn publish_interceptors_see_requests_and_no_replies() {
+async fn publish_interceptors_see_requests_not_replies() {
     let broker = Broker::memory();
     let seen = Arc::default();
     let connect = acemq::connect(&*broker.url).intercept_publish(Spy(Arc::clone(&seen)));
@@ -438,7 +438,7 @@ async fn publish_interceptors_see_requests_and_no_replies() {
 }
 
 #[tokio::test]
-async fn a_requester_without_any_time_and_one_of_a_closed_client_are_refused() {
+async fn zero_timeout_or_closed_client_fails_requester() {
     let bench = Bench::new(&Broker::memory()).await;
     let error = bench.mq.requester().timeout(Duration::ZERO).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
@@ -447,7 +447,7 @@ async fn a_requester_without_any_time_and_one_of_a_closed_client_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_timeout_is_thirty_seconds_unless_said_otherwise() {
+async fn request_timeout_defaults_to_30s() {
     let bench = Bench::new(&Broker::memory()).await;
     let requester = bench.mq.requester().await.unwrap();
     let begun = tokio::time::Instant::now();
@@ -457,7 +457,7 @@ async fn the_timeout_is_thirty_seconds_unless_said_otherwise() {
 }
 
 #[tokio::test]
-async fn the_longest_timeout_there_is_waits_for_the_reply() {
+async fn request_accepts_duration_max_timeout() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let _responder = bench.shouter().await;

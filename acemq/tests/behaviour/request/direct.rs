@@ -28,7 +28,7 @@ async fn on_rabbitmq<F: Future<Output = ()>>(body: impl Fn(Broker) -> F) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replies_come_without_a_queue_and_the_header_is_not_written() {
+async fn direct_reply_to_uses_no_queue_or_header() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -83,7 +83,7 @@ async fn replies_come_without_a_queue_and_the_header_is_not_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_has_one_requester_without_a_queue_at_a_time() {
+async fn one_direct_reply_to_requester_per_client() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;
         let _responder = bench.shouter().await;
@@ -104,7 +104,7 @@ async fn a_client_has_one_requester_without_a_queue_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_connection_fails_what_is_in_flight_at_once_and_the_next_request_is_answered() {
+async fn connection_loss_fails_direct_requests_and_recovers() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
@@ -141,7 +141,7 @@ async fn a_lost_connection_fails_what_is_in_flight_at_once_and_the_next_request_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_waits_for_the_next_channel_before_the_requester_notices_a_loss() {
+async fn direct_request_waits_for_channel_after_unseen_loss() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;
         let _responder = bench.shouter().await;
@@ -180,7 +180,7 @@ async fn a_request_waits_for_the_next_channel_before_the_requester_notices_a_los
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reply_to_nobody_without_a_queue_is_not_noticed_and_its_request_is_done_with() {
+async fn direct_reply_to_closed_requester_is_dropped() {
     on_rabbitmq(async |broker| {
         let bench = Bench::new(&broker).await;
         let (gate, runs) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)));
@@ -217,7 +217,7 @@ async fn a_reply_to_nobody_without_a_queue_is_not_noticed_and_its_request_is_don
 }
 
 #[tokio::test]
-async fn the_memory_broker_has_no_direct_reply_to_and_says_so() {
+async fn direct_reply_to_is_unsupported_in_memory() {
     let bench = Bench::new(&Broker::memory()).await;
     let error = bench.mq.requester().direct_reply_to().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported);

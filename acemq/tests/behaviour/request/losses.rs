@@ -13,7 +13,7 @@ use crate::{
 };
 
 on_every_broker! {
-    async fn a_reply_queue_that_somebody_deleted_is_made_again(broker: Broker) {
+    async fn deleted_reply_queue_is_redeclared(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
@@ -39,7 +39,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reply_that_went_with_its_queue_is_missed_and_the_timeout_says_why(broker: Broker) {
+    async fn request_timeout_mentions_lost_reply_queue(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
         let (requests, queue) = (bench.requests(&requester), requester.reply_queue());
@@ -57,7 +57,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_requester_survives_a_lost_connection(broker: Broker) {
+    async fn requester_survives_connection_loss(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
@@ -105,7 +105,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn requests_wait_for_a_connection_that_is_away_and_say_that_nothing_was_sent(
+    async fn request_during_outage_times_out_as_not_sent(
         broker: Broker
     ) {
         // The memory broker is never away.
@@ -140,7 +140,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_the_client_does_not_wait_for_a_requester_that_was_dropped_before_it_began() {
+async fn client_close_ignores_requester_dropped_early() {
     let mq = crate::support::Broker::memory().client().await;
     let begun = tokio::time::Instant::now();
     drop(mq.requester().await.unwrap());

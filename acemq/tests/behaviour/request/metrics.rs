@@ -8,7 +8,7 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use crate::{request::bench::Bench, support::Broker};
 
 #[tokio::test]
-async fn every_request_is_counted_and_timed_under_its_outcome() {
+async fn requests_are_counted_and_timed_by_outcome() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);

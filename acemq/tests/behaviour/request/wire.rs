@@ -7,7 +7,7 @@ use testkit::eventually;
 use crate::{consumer::bench::SOON, on_every_broker, request::bench::Bench, support::wire};
 
 on_every_broker! {
-    async fn a_request_names_its_reply_queue_as_header_and_as_property(broker: Broker) {
+    async fn request_sets_reply_to_header_and_property(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let requester = bench.requester().await;
         let requests = bench.requests(&requester);
@@ -34,7 +34,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn a_reply_goes_through_the_default_exchange_with_the_request_s_correlation(
+    async fn reply_uses_default_exchange_and_correlation_id(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;

@@ -18,7 +18,7 @@ use crate::{
 
 on_every_broker! {
     // promise: SC-1
-    async fn a_message_arrives_after_its_delay_or_at_its_time_and_what_is_past_at_once(
+    async fn after_and_at_deliver_on_time_or_at_once_if_past(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -43,7 +43,7 @@ on_every_broker! {
     }
 
     // promise: SC-2
-    async fn a_short_delay_does_not_wait_behind_a_long_one(broker: Broker) {
+    async fn short_delay_overtakes_long_delay(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut arrivals = bench.receive().await;
         let begun = Instant::now();
@@ -60,7 +60,7 @@ on_every_broker! {
     }
 
     // promise: SC-5
-    async fn what_is_delivered_is_on_the_wire_what_a_send_would_have_made_it(broker: Broker) {
+    async fn scheduled_delivery_matches_direct_send_on_wire(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let exchange = broker.exchange("billing");
         let topology = Topology::new()
@@ -106,7 +106,7 @@ on_every_broker! {
     }
 
     // promise: SC-5
-    async fn the_envelope_given_at_the_scheduling_arrives_and_its_age_counts_from_the_delivery(
+    async fn scheduled_envelope_is_kept_and_age_restarts(
         broker: Broker
     ) {
         let bench = Bench::new(&broker).await;
@@ -143,7 +143,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn a_time_with_a_zone_is_the_moment_that_it_names() {
+async fn zoned_time_converts_to_same_due_instant() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let utc = time::OffsetDateTime::from_unix_timestamp(4_102_444_800).unwrap();
@@ -161,7 +161,7 @@ async fn a_time_with_a_zone_is_the_moment_that_it_names() {
 
 // What other languages read while it waits.
 #[tokio::test]
-async fn a_message_that_waits_is_on_the_wire_as_the_family_has_it() {
+async fn delayed_message_has_shared_wire_format() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let due = UNIX_EPOCH + Duration::from_millis(4_102_444_800_123); // 2100

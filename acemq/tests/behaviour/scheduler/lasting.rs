@@ -51,7 +51,7 @@ async fn at_rest(scheduler: &Scheduler) {
 
 on_every_broker! {
     // promise: SC-6
-    async fn of_several_schedulers_one_may_close_in_the_middle_and_nothing_is_lost(broker: Broker) {
+    async fn closing_one_of_several_schedulers_loses_nothing(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let other = broker.client().await;
         let second = other.scheduler().prefetch(10).await.unwrap();
@@ -72,7 +72,7 @@ on_every_broker! {
     }
 
     // promise: SC-6
-    async fn a_scheduler_that_is_dropped_in_the_middle_loses_nothing(broker: Broker) {
+    async fn dropping_scheduler_midway_loses_nothing(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut arrivals = bench.receive().await;
         let other = broker.client().await;
@@ -86,7 +86,7 @@ on_every_broker! {
     }
 
     // promise: SC-6
-    async fn a_lost_connection_in_the_middle_loses_nothing(broker: Broker) {
+    async fn scheduler_connection_loss_loses_nothing(broker: Broker) {
         let bench = Bench::new(&broker).await;
         // What is moved is moved by way of the line that is cut.
         bench.scheduler.close().await.unwrap();
@@ -165,19 +165,19 @@ async fn again(mq: &Client) -> Scheduler {
 
 // promise: SC-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_rabbitmq_3_what_waits_survives_a_restart_and_is_not_delivered_early() {
+async fn on_rabbitmq_3_delayed_messages_survive_restart() {
     survives_a_restart(BrokerVersion::V3).await;
 }
 
 // promise: SC-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_rabbitmq_4_what_waits_survives_a_restart_and_is_not_delivered_early() {
+async fn on_rabbitmq_4_delayed_messages_survive_restart() {
     survives_a_restart(BrokerVersion::V4).await;
 }
 
 // promise: SC-6
 #[tokio::test(start_paused = true)]
-async fn in_memory_what_waits_survives_a_restart_of_the_broker_and_of_its_scheduler() {
+async fn in_memory_delayed_messages_survive_restart() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let day = Duration::from_secs(86_400);
@@ -199,7 +199,7 @@ async fn in_memory_what_waits_survives_a_restart_of_the_broker_and_of_its_schedu
 }
 
 #[tokio::test]
-async fn queues_that_somebody_has_deleted_are_made_again() {
+async fn deleted_scheduler_queues_are_redeclared() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let mut arrivals = bench.receive().await;
@@ -233,7 +233,7 @@ fn millis(ahead: Duration) -> i64 {
 }
 
 #[tokio::test]
-async fn a_scheduler_that_is_closed_schedules_nothing_more_and_leaves_what_waits() {
+async fn closed_scheduler_rejects_new_and_keeps_waiting() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let clone = bench.scheduler.clone();

@@ -7,7 +7,7 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use crate::{scheduler::bench::Bench, support::Broker};
 
 #[tokio::test(start_paused = true)]
-async fn what_schedulers_do_is_counted_and_how_late_they_are_is_timed() {
+async fn scheduler_metrics_count_messages_and_time_lag() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);

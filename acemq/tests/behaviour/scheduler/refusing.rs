@@ -19,7 +19,7 @@ fn last_second() -> SystemTime {
 }
 
 on_every_broker! {
-    async fn what_could_not_be_delivered_later_is_refused_now(broker: Broker) {
+    async fn undeliverable_schedule_is_rejected_up_front(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let scheduler = &bench.scheduler;
         let refuse = |kind: ErrorKind, text: &'static str| {
@@ -75,7 +75,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_is_due_at_once_and_reaches_no_queue_is_an_error_as_of_a_send(broker: Broker) {
+    async fn unroutable_message_due_now_fails_like_send(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let error = bench.scheduler.after(Duration::ZERO, "", "nobody", &1).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable);
@@ -87,7 +87,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn times_up_to_the_year_9999_are_taken_and_later_ones_refused() {
+async fn due_time_after_year_9999_is_rejected() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let scheduler = &bench.scheduler;
@@ -111,7 +111,7 @@ async fn times_up_to_the_year_9999_are_taken_and_later_ones_refused() {
 }
 
 #[tokio::test]
-async fn a_future_that_is_dropped_before_it_began_schedules_nothing() {
+async fn unpolled_schedule_future_publishes_nothing() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     drop(bench.scheduler.after(MOMENT, "", &*bench.queue, "o-1").into_future());

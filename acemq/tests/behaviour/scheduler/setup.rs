@@ -16,7 +16,7 @@ use crate::{
 };
 
 on_every_broker! {
-    async fn one_that_moves_nothing_schedules_and_leaves_the_rest_to_others(broker: Broker) {
+    async fn moves_false_scheduler_only_schedules(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut arrivals = bench.receive().await;
         let other = broker.client().await;
@@ -31,7 +31,7 @@ on_every_broker! {
         bench.mq.close().await.unwrap();
     }
 
-    async fn what_others_have_declared_is_used_where_it_may_not_declare(broker: Broker) {
+    async fn declare_false_scheduler_uses_existing_queues(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut arrivals = bench.receive().await;
         let other = broker.client().await;
@@ -46,7 +46,7 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn a_scheduler_declares_its_queues_unless_it_is_not_to() {
+async fn scheduler_declares_queues_unless_disabled() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let names = || broker.queues().into_iter().map(|queue| queue.name).collect::<Vec<_>>();
@@ -72,7 +72,7 @@ async fn a_scheduler_declares_its_queues_unless_it_is_not_to() {
 }
 
 #[tokio::test]
-async fn a_waiting_queue_in_another_form_and_a_prefetch_of_nothing_are_refused() {
+async fn conflicting_delay_queue_or_zero_prefetch_fails() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let other =
@@ -107,7 +107,7 @@ impl PublishInterceptor for Stamp {
 }
 
 #[tokio::test]
-async fn a_publish_interceptor_sees_a_message_once_when_it_is_scheduled() {
+async fn publish_interceptor_runs_once_at_scheduling() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
@@ -132,7 +132,7 @@ async fn a_publish_interceptor_sees_a_message_once_when_it_is_scheduled() {
 }
 
 #[tokio::test]
-async fn only_a_scheduler_on_classic_queues_warns_and_only_once() {
+async fn only_classic_queue_scheduler_warns_once() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let mq = Broker::memory().client().await;
     for (builder, warnings) in [(mq.scheduler(), 0), (mq.scheduler().wait_in_classic_queues(), 1)] {
@@ -143,7 +143,7 @@ async fn only_a_scheduler_on_classic_queues_warns_and_only_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scheduler_that_may_not_declare_uses_the_classic_queues_with_a_warning() {
+async fn declare_false_falls_back_to_classic_with_warning() {
     let mq = Broker::memory().client().await;
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
     mq.scheduler().wait_in_classic_queues().await.unwrap().close().await.unwrap();

@@ -25,7 +25,7 @@ fn ways(broker: &Broker) -> BTreeMap<String, usize> {
 // promise: SC-3
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_four_hour_delay_is_four_hops_of_an_hour_under_one_id() {
+async fn four_hour_delay_is_four_hops_with_one_id() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
@@ -54,7 +54,7 @@ async fn a_four_hour_delay_is_four_hops_of_an_hour_under_one_id() {
 // promise: SC-2
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn whatever_the_delays_each_message_comes_within_a_second_of_its_time() {
+async fn any_delay_is_delivered_within_a_second() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let mut arrivals = bench.receive().await;
@@ -79,7 +79,7 @@ async fn whatever_the_delays_each_message_comes_within_a_second_of_its_time() {
 // promise: SC-3
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_year_passes_in_no_time_and_costs_nothing_meanwhile() {
+async fn year_long_delay_waits_in_broker_and_is_on_time() {
     let real = Instant::now();
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
@@ -101,7 +101,7 @@ async fn a_year_passes_in_no_time_and_costs_nothing_meanwhile() {
 
 // promise: SC-6
 #[tokio::test(start_paused = true)]
-async fn quorum_waiting_queues_keep_a_message_until_the_next_queue_takes_it() {
+async fn quorum_delay_queue_keeps_message_until_forwarded() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let mut arrivals = bench.receive().await;

@@ -15,7 +15,7 @@ use crate::{
 
 on_every_broker! {
     // promise: SC-4
-    async fn what_reaches_no_queue_is_kept_until_it_does_and_holds_nobody_up(broker: Broker) {
+    async fn unroutable_due_message_is_kept_without_blocking(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let mut arrivals = bench.receive().await;
         let (missing, unbound) = (broker.exchange("missing"), broker.exchange("unbound"));
@@ -58,7 +58,7 @@ on_every_broker! {
 
 // promise: SC-4
 #[tokio::test(start_paused = true)]
-async fn it_is_tried_every_ten_seconds_with_a_warning_each_time_and_is_never_dead_lettered() {
+async fn undelivered_message_retries_every_10s_forever() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
@@ -101,7 +101,7 @@ async fn it_is_tried_every_ten_seconds_with_a_warning_each_time_and_is_never_dea
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_the_broker_takes_nothing_it_is_not_the_messages_fault() {
+async fn blocked_broker_does_not_count_as_undelivered() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();

@@ -91,7 +91,7 @@ impl StreamCheckpointStore for Slow {
 }
 
 on_every_rabbitmq! {
-    async fn a_reader_that_was_closed_goes_on_with_the_next_message(broker: Broker) {
+    async fn closed_reader_resumes_from_checkpoint(broker: Broker) {
         let log = Log::new(&broker).await;
         let checkpoints = MemoryStreamCheckpoints::new();
         let reader = || {
@@ -123,7 +123,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_reader_that_died_sees_again_only_what_was_not_saved(broker: Broker) {
+    async fn crashed_reader_repeats_only_unsaved_messages(broker: Broker) {
         const EVERY: u64 = 10;
         let log = Log::new(&broker).await;
         log.write(0..55).await;
@@ -152,7 +152,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_reader_of_what_is_yet_to_come_has_its_place_from_its_start_on(broker: Broker) {
+    async fn next_or_last_reader_saves_checkpoint_at_start(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         for (n, from) in [StreamOffset::Next, StreamOffset::Last].into_iter().enumerate() {
@@ -179,7 +179,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_place_that_is_being_saved_at_the_close_is_saved(broker: Broker) {
+    async fn close_completes_checkpoint_in_progress(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..1).await;
         let store = Slow {
@@ -204,7 +204,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn close_reports_a_final_checkpoint_that_fails(broker: Broker) {
+    async fn close_reports_failed_final_checkpoint(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let store = Faulty::default();
@@ -221,7 +221,7 @@ on_every_rabbitmq! {
         assert_eq!(consumer.state(), ConsumerState::Closed);
     }
 
-    async fn close_reports_a_final_checkpoint_that_times_out(broker: Broker) {
+    async fn close_reports_timed_out_final_checkpoint(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let store = Slow {
@@ -240,7 +240,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn what_is_saved_is_never_beyond_what_is_unfinished(broker: Broker) {
+    async fn checkpoint_never_passes_unfinished_message(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..50).await;
         let checkpoints = MemoryStreamCheckpoints::new();
@@ -278,7 +278,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_failure_that_stops_is_what_the_next_start_begins_with(broker: Broker) {
+    async fn restart_resumes_at_message_that_halted_reader(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..5).await;
         let checkpoints = MemoryStreamCheckpoints::new();
@@ -303,7 +303,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn while_the_store_is_away_the_stream_is_read_on_and_the_place_is_saved_later(
+    async fn store_outage_defers_checkpoint_not_reading(
         broker: Broker
     ) {
         let log = Log::new(&broker).await;

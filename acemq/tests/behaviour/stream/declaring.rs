@@ -10,7 +10,7 @@ use crate::{consumer::bench::recorder, on_every_rabbitmq};
 const DAY: Duration = Duration::from_secs(86_400);
 
 on_every_rabbitmq! {
-    async fn a_stream_is_declared_again_as_it_is_and_in_no_other_form(broker: Broker) {
+    async fn stream_redeclare_must_match_arguments(broker: Broker) {
         let (mq, stream) = (broker.client().await, broker.name("log"));
         let declared = Stream::new(&*stream).max_age(7 * DAY).max_length_bytes(1_000_000);
         // Without a segment size, which the broker would compare.
@@ -31,7 +31,7 @@ on_every_rabbitmq! {
         mq.close().await.unwrap();
     }
 
-    async fn a_stream_is_bound_and_published_to_with_confirms_like_a_queue(broker: Broker) {
+    async fn stream_binds_and_confirms_like_queue(broker: Broker) {
         let (mq, stream) = (broker.client().await, broker.name("log"));
         let exchange = broker.exchange("events");
         let topology = Topology::new()
@@ -57,7 +57,7 @@ on_every_rabbitmq! {
         mq.close().await.unwrap();
     }
 
-    async fn a_queue_is_not_read_as_a_stream_nor_a_stream_consumed_as_a_queue(broker: Broker) {
+    async fn queue_and_stream_consumers_reject_wrong_type(broker: Broker) {
         let log = Log::new(&broker).await;
         let mq = &log.mq;
         let consumer = mq.consumer::<u64>(&*log.stream).declare(false);
@@ -81,7 +81,7 @@ on_every_rabbitmq! {
         mq.close().await.unwrap();
     }
 
-    async fn a_stream_that_does_not_exist_is_not_found(broker: Broker) {
+    async fn missing_stream_is_not_found(broker: Broker) {
         let (mq, stream) = (broker.client().await, broker.name("log"));
         for from in [StreamOffset::First, StreamOffset::Next] {
             let reader = mq.stream_consumer::<u64>(&*stream).from(from);

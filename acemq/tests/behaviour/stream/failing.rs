@@ -69,7 +69,7 @@ impl ConsumeInterceptor for Watcher {
 }
 
 on_every_rabbitmq! {
-    async fn interceptors_see_what_is_read_and_what_becomes_of_it(broker: Broker) {
+    async fn stream_interceptors_see_messages_and_outcomes(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let watcher = Watcher::default();
@@ -84,7 +84,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_failure_stops_the_consumer_which_says_why_and_leaves_the_message_as_it_is(
+    async fn failure_stops_stream_consumer_with_reason(
         broker: Broker
     ) {
         let log = Log::new(&broker).await;
@@ -123,7 +123,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_failure_that_is_skipped_is_counted_and_the_offset_goes_on(broker: Broker) {
+    async fn skipped_failure_is_counted_and_offset_advances(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..10).await;
         let (handler, _) = failing_at(3, not_now);
@@ -141,7 +141,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_failure_is_tried_again_in_its_place_and_never_published(broker: Broker) {
+    async fn stream_retries_in_place_without_publishing(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let (handler, seen) = failing_at(1, not_now);
@@ -165,7 +165,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn what_is_beyond_help_is_not_tried_again(broker: Broker) {
+    async fn fatal_stream_handler_error_is_not_retried(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..2).await;
         let (handler, seen) = failing_at(0, || HandlerError::fatal("never"));
@@ -178,7 +178,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_message_that_cannot_be_read_stops_or_is_skipped_as_any_other(broker: Broker) {
+    async fn undecodable_stream_message_stops_or_is_skipped(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..1).await;
         log.mq.publisher::<String>("", &*log.stream).send(&"no number".to_owned()).await.unwrap();
@@ -202,7 +202,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_handler_that_panics_or_runs_too_long_has_failed(broker: Broker) {
+    async fn stream_handler_panic_or_timeout_is_failure(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let first = Arc::new(AtomicBool::new(true));
@@ -223,7 +223,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn other_handlers_finish_when_one_stops_the_consumer(broker: Broker) {
+    async fn running_handlers_finish_when_consumer_stops(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..4).await;
         let gate = Arc::new(tokio::sync::Semaphore::new(0));

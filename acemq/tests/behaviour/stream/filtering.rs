@@ -12,7 +12,7 @@ use crate::{
 const REGIONS: [Option<&str>; 4] = [Some("eu"), Some("us"), None, Some("uk")];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_what_a_filter_is_for_reaches_the_handler() {
+async fn stream_filter_delivers_only_matching_messages() {
     let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
     broker.run(filters).await;
 }
@@ -61,7 +61,7 @@ async fn filters(broker: Broker) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_filtered_reader_finds_out_that_its_stream_was_made_anew() {
+async fn filtered_reader_detects_recreated_stream() {
     let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
     broker.run(made_anew).await;
 }
@@ -93,7 +93,7 @@ async fn made_anew(broker: Broker) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_does_not_filter_is_not_asked_to() {
+async fn filter_is_rejected_on_broker_without_support() {
     let Some(broker) = Broker::rabbitmq(testkit::amqp_url()) else { return };
     broker.run(refuses_filters).await;
 }

@@ -28,7 +28,7 @@ async fn reads_again(consumer: &StreamConsumer, losses: u64) {
 
 on_every_rabbitmq! {
     // promise: BX-9
-    async fn a_reader_whose_broker_falls_silent_goes_on_where_it_was(broker: Broker) {
+    async fn reader_resumes_at_offset_after_silent_broker(broker: Broker) {
         let log = Log::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(format!("{}?heartbeat=1", proxy.url_for(&broker.url)));
@@ -52,7 +52,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_reader_of_a_lost_node_goes_on_where_it_was_at_another_one(broker: Broker) {
+    async fn reader_fails_over_to_another_node_at_offset(broker: Broker) {
         let log = Log::new(&broker).await;
         let mut nodes =
             [Proxy::in_front_of(&broker.url).await, Proxy::in_front_of(&broker.url).await];
@@ -109,12 +109,12 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test]
-async fn a_reader_whose_handler_outlives_the_ack_timeout_of_rabbitmq_3_keeps_its_place() {
+async fn ack_timeout_of_rabbitmq_3_keeps_reader_offset() {
     outlives_the_ack_timeout(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test]
-async fn a_reader_whose_handler_outlives_the_ack_timeout_of_rabbitmq_4_keeps_its_place() {
+async fn ack_timeout_of_rabbitmq_4_keeps_reader_offset() {
     outlives_the_ack_timeout(BrokerVersion::V4).await;
 }

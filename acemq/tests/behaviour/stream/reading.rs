@@ -19,7 +19,7 @@ use crate::{
 };
 
 on_every_rabbitmq! {
-    async fn a_reader_begins_at_the_first_the_next_or_an_offset(broker: Broker) {
+    async fn reader_starts_at_first_next_or_offset(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..100).await;
         for (from, first) in [
@@ -55,7 +55,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_reader_begins_at_a_time(broker: Broker) {
+    async fn reader_starts_at_timestamp(broker: Broker) {
         let log = Log::new(&broker).await;
         let minute = Duration::from_secs(60);
         log.write(0..3).await;
@@ -75,7 +75,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn an_offset_past_the_end_is_waited_for(broker: Broker) {
+    async fn reader_waits_for_offset_past_end(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..3).await;
         let (record, mut seen) = recorder();
@@ -88,7 +88,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn the_first_reader_of_an_empty_stream_waits_whatever_it_begins_with(broker: Broker) {
+    async fn reader_of_empty_stream_waits_for_first_message(broker: Broker) {
         let log = Log::new(&broker).await;
         let mut readers = Vec::new();
         for from in [StreamOffset::First, StreamOffset::Last, StreamOffset::Next] {
@@ -103,7 +103,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn an_empty_body_arrives_as_no_bytes(broker: Broker) {
+    async fn empty_stream_body_is_delivered(broker: Broker) {
         let log = Log::new(&broker).await;
         let bytes = log.mq.publisher::<Vec<u8>>("", &*log.stream).codec(RawBytes::default());
         bytes.send(&Vec::new()).await.unwrap();
@@ -115,7 +115,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn more_than_the_prefetch_flows_and_handlers_run_as_many_as_they_may(broker: Broker) {
+    async fn reader_passes_prefetch_and_honours_concurrency(broker: Broker) {
         const AT_ONCE: usize = 4;
         let log = Log::new(&broker).await;
         log.write(0..300).await;
@@ -147,7 +147,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn closing_waits_for_the_handler_that_runs_and_begins_no_other(broker: Broker) {
+    async fn close_waits_for_running_stream_handler_only(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..5).await;
         let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -174,7 +174,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_handler_that_outlives_the_bound_is_stopped_and_its_message_comes_again(
+    async fn drain_timeout_cancels_stream_handler(
         broker: Broker
     ) {
         let log = Log::new(&broker).await;
@@ -199,7 +199,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_consumer_that_is_dropped_reads_no_more(broker: Broker) {
+    async fn dropped_stream_consumer_stops_reading(broker: Broker) {
         let log = Log::new(&broker).await;
         let (record, mut seen) = recorder();
         let consumer = log.reader().start(record).await.unwrap();

@@ -27,7 +27,7 @@ async fn receiving(consumer: &StreamConsumer) {
 
 on_every_rabbitmq! {
     // promise: BX-9
-    async fn after_a_lost_connection_the_reader_goes_on_where_it_was(broker: Broker) {
+    async fn reader_resumes_at_offset_after_reconnect(broker: Broker) {
         let mut far = Far::new(&broker).await;
         far.log.write(0..1_000).await;
         let gate = Arc::new(Semaphore::new(500));
@@ -61,7 +61,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_reader_of_the_next_that_saw_nothing_misses_nothing_that_came_meanwhile(
+    async fn idle_next_reader_misses_nothing_on_reconnect(
         broker: Broker
     ) {
         let mut far = Far::new(&broker).await;
@@ -86,7 +86,7 @@ on_every_rabbitmq! {
         far.log.mq.close().await.unwrap();
     }
 
-    async fn handlers_that_run_on_while_the_line_is_cut_are_neither_run_again_nor_lost(
+    async fn running_handlers_survive_reconnect_without_rerun(
         broker: Broker
     ) {
         let mut far = Far::new(&broker).await;
@@ -127,7 +127,7 @@ on_every_rabbitmq! {
     }
 
     // promise: BX-9
-    async fn a_stream_that_was_deleted_is_read_from_its_beginning_when_it_is_there_again(
+    async fn recreated_stream_is_read_from_start(
         broker: Broker
     ) {
         let log = Log::new(&broker).await;
@@ -152,7 +152,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_reader_with_a_checkpoint_stops_where_its_stream_was_deleted(broker: Broker) {
+    async fn checkpointed_reader_stops_on_deleted_stream(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..5).await;
         let checkpoints = MemoryStreamCheckpoints::new();
@@ -184,7 +184,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn a_stream_that_was_made_anew_behind_a_readers_back_is_found_out(broker: Broker) {
+    async fn stream_recreated_during_outage_is_detected(broker: Broker) {
         let mut far = Far::new(&broker).await;
         far.log.write(0..5).await;
         // One that has grown beyond the reader's place, and one that has not.
@@ -214,7 +214,7 @@ on_every_rabbitmq! {
         far.log.mq.close().await.unwrap();
     }
 
-    async fn a_reader_with_a_checkpoint_stops_also_with_its_first_message_in_hand(broker: Broker) {
+    async fn recreation_stops_reader_during_first_message(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..2).await;
         let checkpoints = MemoryStreamCheckpoints::new();
@@ -240,7 +240,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn what_the_stream_has_removed_before_it_was_read_is_reported(broker: Broker) {
+    async fn retention_gap_is_reported(broker: Broker) {
         let (mq, stream) = (broker.client().await, broker.name("log"));
         let small = Stream::new(&*stream).max_length_bytes(20_000).segment_bytes(10_000);
         mq.declare_stream(&small).await.unwrap();
@@ -330,19 +330,19 @@ async fn survives_a_restart(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_of_rabbitmq_3_loses_no_reader_its_place() {
+async fn rabbitmq_3_restart_keeps_reader_offsets() {
     survives_a_restart(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_of_rabbitmq_4_loses_no_reader_its_place() {
+async fn rabbitmq_4_restart_keeps_reader_offsets() {
     survives_a_restart(BrokerVersion::V4).await;
 }
 
 /// On one thread, whose log it reads.
 #[tokio::test]
-async fn what_handlers_of_the_old_stream_come_to_is_nothing_to_the_new_one() {
+async fn old_stream_handlers_do_not_affect_recreated_stream() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
         if let Some(broker) = Broker::rabbitmq(url) {
             broker.run(make_the_stream_anew_under_a_handler).await;

@@ -13,7 +13,7 @@ use crate::support::Broker;
 type Reader = StreamConsumerBuilder<u64>;
 
 #[tokio::test]
-async fn the_memory_transport_refuses_streams_by_name() {
+async fn streams_are_unsupported_in_memory() {
     let mq = Broker::memory().client().await;
     let error =
         mq.declare_stream(&Stream::new("orders.log").max_length_bytes(1)).await.unwrap_err();
@@ -33,7 +33,7 @@ async fn the_memory_transport_refuses_streams_by_name() {
 }
 
 #[tokio::test]
-async fn settings_that_cannot_work_are_refused() {
+async fn invalid_settings_are_config_errors() {
     let mq: Client = acemq::connect(format!("memory://{}", unique("settings"))).await.unwrap();
     let wrong: [(fn(Reader) -> Reader, &str); 8] = [
         (|it| it.prefetch(0), "at least 1"),

@@ -112,7 +112,7 @@ impl TransactionalCheckpointStore for Database {
 }
 
 #[tokio::test]
-async fn a_database_outage_raises_the_store_gauge() {
+async fn database_outage_raises_store_gauge() {
     const GAUGE: &str = "acemq.consume.waiting.for.store";
     let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
     let test = async |broker: Broker| {

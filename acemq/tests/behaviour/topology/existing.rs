@@ -40,7 +40,7 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quorum_default_type_changes_no_classic_queue_and_loses_no_dead_letter() {
+async fn quorum_default_type_keeps_classic_queues_and_dlq() {
     let Some(server) = VirtualHost::create(BrokerVersion::V4).await else { return };
     let mq = acemq::connect(server.url()).await.unwrap();
     let before = Queue::new("before").classic().dead_letters();
@@ -76,7 +76,7 @@ async fn a_quorum_default_type_changes_no_classic_queue_and_loses_no_dead_letter
 }
 
 #[tokio::test]
-async fn a_ttl_below_a_millisecond_does_not_become_zero() {
+async fn sub_millisecond_ttl_rounds_up() {
     let mq = Broker::memory().client().await;
     let with_ttl = |micros| Queue::new("q").message_ttl(Duration::from_micros(micros));
     mq.declare_queue(&with_ttl(400)).await.unwrap();

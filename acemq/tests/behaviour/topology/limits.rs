@@ -9,7 +9,7 @@ use crate::on_every_broker;
 const DEADLINE: Duration = Duration::from_secs(20);
 
 on_every_broker! {
-    async fn a_queue_that_is_full_refuses_a_send(broker: Broker) {
+    async fn reject_publish_queue_fails_send_when_full(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("short"));
         let short = Queue::new(&*queue).classic().max_length(1).overflow(Overflow::RejectPublish);
         mq.apply(&short.into()).await.unwrap();
@@ -21,7 +21,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_queue_that_is_full_gives_its_oldest_message_to_its_dead_letters(broker: Broker) {
+    async fn full_queue_dead_letters_oldest_message(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("short"));
         mq.apply(&Queue::new(&*queue).max_length(1).dead_letters().into()).await.unwrap();
         for body in ["first", "second"] {
@@ -35,7 +35,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_limit_that_differs_keeps_a_topology_from_being_applied(broker: Broker) {
+    async fn differing_queue_limit_fails_apply(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("limited"));
         let minute = Duration::from_secs(60);
         let limited = || Queue::new(&*queue).max_length(10).max_length_bytes(1_000);
@@ -62,7 +62,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_queue_that_nobody_uses_goes(broker: Broker) {
+    async fn unused_queue_expires(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("passing"));
         let passing = Queue::new(&*queue).classic().expires(Duration::from_millis(300));
         mq.declare_queue(&passing).await.unwrap();

@@ -16,7 +16,7 @@ fn status<'a>(plan: &'a TopologyPlan, queue: &str) -> &'a PlannedStatus {
 }
 
 on_every_broker! {
-    async fn a_plan_says_what_would_be_made_and_makes_nothing(broker: Broker) {
+    async fn plan_lists_changes_and_creates_nothing(broker: Broker) {
         let mq = broker.client().await;
         let (exchange, queue) = (broker.exchange("orders"), broker.name("new"));
         let topology = Topology::new()
@@ -49,7 +49,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_binding_to_another_connection_s_exclusive_queue_is_unknown(broker: Broker) {
+    async fn binding_to_foreign_exclusive_queue_is_unknown(broker: Broker) {
         let (mq, other) = (broker.client().await, broker.client().await);
         let (exchange, queue) = (broker.exchange("orders"), broker.name("theirs"));
         other.declare_queue(&Queue::new(&*queue).exclusive()).await.unwrap();
@@ -69,7 +69,7 @@ on_every_broker! {
         other.close().await.unwrap();
     }
 
-    async fn what_is_there_in_another_form_keeps_everything_from_being_applied(broker: Broker) {
+    async fn drift_prevents_whole_apply(broker: Broker) {
         let mq = broker.client().await;
         let (first, second, other) = (broker.name("a"), broker.name("b"), broker.exchange("x"));
         mq.declare_queue(&Queue::new(&*second).classic().message_ttl(SECOND)).await.unwrap();
@@ -99,7 +99,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn what_is_missing_is_validated_by_name(broker: Broker) {
+    async fn validate_names_missing_objects(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("missing"));
         let error = mq.validate(&Queue::new(&*queue).into()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
@@ -108,7 +108,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn a_binding_to_what_is_nowhere_is_refused_and_one_to_what_others_declared_is_not(broker: Broker) {
+    async fn binding_needs_declared_or_existing_exchange(broker: Broker) {
         let mq = broker.client().await;
         let (exchange, queue) = (broker.exchange("theirs"), broker.name("ours"));
         let topology = Topology::new().queue(Queue::new(&*queue)).bind(&*queue, &*exchange, "k");
@@ -123,7 +123,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn what_contradicts_itself_is_refused_before_the_broker_is_asked(broker: Broker) {
+    async fn contradictory_topology_is_rejected_locally(broker: Broker) {
         let mq = broker.client().await;
         let queue = broker.name("twice");
         let twice = Topology::new().queue(Queue::new(&*queue)).queue(Queue::new(&*queue).classic());
@@ -142,7 +142,7 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
-    async fn an_exclusive_queue_of_somebody_else_is_unknown_and_no_error_of_a_plan(broker: Broker) {
+    async fn foreign_exclusive_queue_is_unknown_in_plan(broker: Broker) {
         let (theirs, ours) = (broker.client().await, broker.client().await);
         let queue = broker.name("exclusive");
         theirs.declare_queue(&Queue::new(&*queue).exclusive()).await.unwrap();
@@ -156,7 +156,7 @@ on_every_rabbitmq! {
 }
 
 #[tokio::test]
-async fn a_service_that_may_not_declare_validates_that_all_is_there() {
+async fn validate_works_without_configure_permission() {
     let Some(broker) = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await else {
         return;
     };

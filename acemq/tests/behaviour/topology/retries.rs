@@ -7,7 +7,7 @@ use acemq::{Message, Queue, RetryPolicy, Topology};
 use crate::on_every_broker;
 
 on_every_broker! {
-    async fn a_queue_with_retries_has_all_that_its_consumer_would_declare(broker: Broker) {
+    async fn queue_retries_declares_consumer_delay_queues(broker: Broker) {
         let (mq, queue) = (broker.client().await, broker.name("work"));
         let policy = RetryPolicy::exponential(4, Duration::from_secs(60), Duration::from_secs(600));
         let declared = Queue::new(&*queue).dead_letters().retries(policy.clone());

@@ -17,7 +17,7 @@ async fn until_ready(mq: &Client, queue: &str, messages: u64) {
 }
 
 on_every_broker! {
-    async fn a_message_goes_where_its_headers_are_asked_for(broker: Broker) {
+    async fn headers_binding_routes_matching_messages(broker: Broker) {
         let mq = broker.client().await;
         let (documents, acme, anybody) =
             (broker.exchange("documents"), broker.name("acme"), broker.name("anybody"));
@@ -97,7 +97,7 @@ on_every_broker! {
         mq.close().await.unwrap();
     }
 
-    async fn what_nobody_is_bound_for_goes_to_the_alternate_exchange(broker: Broker) {
+    async fn alternate_exchange_receives_unroutable_messages(broker: Broker) {
         let mq = broker.client().await;
         let (orders, rest, queue) =
             (broker.exchange("orders"), broker.exchange("rest"), broker.name("rest"));
@@ -122,7 +122,7 @@ on_every_broker! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reconnect_restores_the_exchange_bindings_that_feed_an_exclusive_queue() {
+async fn reconnect_restores_exchange_to_exchange_bindings() {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     let topology = Topology::new()

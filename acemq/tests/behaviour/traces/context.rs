@@ -43,7 +43,7 @@ async fn handle(parent: impl Into<HeaderValue>, state: &str) -> (Vec<SpanData>, 
 
 // promise: TE-6
 #[tokio::test(start_paused = true)]
-async fn another_clients_context_is_continued_with_its_state() {
+async fn foreign_traceparent_and_tracestate_are_continued() {
     for parent in [
         sampled().into(),
         HeaderValue::Bytes(sampled().into_bytes().into()),
@@ -60,7 +60,7 @@ async fn another_clients_context_is_continued_with_its_state() {
 
 // promise: TE-6
 #[tokio::test(start_paused = true)]
-async fn a_trace_that_is_not_sampled_is_passed_on_and_not_exported() {
+async fn unsampled_trace_is_propagated_not_exported() {
     let (spans, sent) = handle(format!("00-{TRACE}-{PARENT}-00"), "").await;
     assert_eq!(spans, []);
     let sent = sent["traceparent"].as_str().unwrap();
@@ -69,7 +69,7 @@ async fn a_trace_that_is_not_sampled_is_passed_on_and_not_exported() {
 
 // promise: TE-6
 #[tokio::test(start_paused = true)]
-async fn a_malformed_parent_begins_a_new_trace() {
+async fn malformed_traceparent_starts_new_trace() {
     let texts = [
         String::new(),
         "-".repeat(50_000),
@@ -94,7 +94,7 @@ async fn a_malformed_parent_begins_a_new_trace() {
 
 // promise: TE-6
 #[tokio::test(start_paused = true)]
-async fn a_malformed_state_is_dropped_and_a_long_one_is_cut_between_entries() {
+async fn tracestate_is_dropped_if_malformed_and_cut_if_long() {
     let value = "v".repeat(200);
     let fitting = format!("a={value},b={value}");
     for (state, kept) in [
@@ -110,7 +110,7 @@ async fn a_malformed_state_is_dropped_and_a_long_one_is_cut_between_entries() {
 }
 
 #[tokio::test]
-async fn a_context_given_as_a_header_is_the_parent_unless_the_caller_has_a_span() {
+async fn traceparent_header_is_parent_unless_span_is_active() {
     on(memory(), async |broker, Bench { mq, queue }, traces| {
         let send = || mq.send_to_queue(queue, &1).header("traceparent", sampled());
         send().await.unwrap();
@@ -128,7 +128,7 @@ async fn a_context_given_as_a_header_is_the_parent_unless_the_caller_has_a_span(
 }
 
 #[tokio::test]
-async fn the_callers_context_is_written_where_the_librarys_spans_are_filtered_out() {
+async fn context_propagates_when_acemq_spans_are_filtered() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let traces = Traces::filtered("info,acemq=warn");
@@ -139,7 +139,7 @@ async fn the_callers_context_is_written_where_the_librarys_spans_are_filtered_ou
 
 // promise: TE-7
 #[tokio::test]
-async fn without_the_layer_neither_messages_nor_the_log_show_anything_of_it() {
+async fn without_otel_layer_no_context_is_written() {
     let broker = Broker::memory();
     let bench = Bench::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();

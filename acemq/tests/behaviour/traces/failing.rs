@@ -23,7 +23,7 @@ async fn fail(message: Message<String>) -> Result<Ack, HandlerError> {
 
 // promises: TE-3, TE-4
 #[tokio::test]
-async fn every_attempt_and_the_replay_are_children_of_the_one_publish() {
+async fn attempts_and_replay_are_children_of_publish() {
     on(every_broker(), async |_, bench @ Bench { mq, queue }, traces| {
         let consumer = mq.consumer(queue).retry(RetryPolicy::fixed(2, DELAY));
         let consumer = consumer.start(fail).await.unwrap();
@@ -54,7 +54,7 @@ async fn every_attempt_and_the_replay_are_children_of_the_one_publish() {
 
 // promise: TE-4
 #[tokio::test]
-async fn attempts_in_place_are_children_of_the_one_publish() {
+async fn in_place_attempts_are_children_of_publish() {
     on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
         let ordered = mq.consumer(queue).ordered_by_routing_key();
         let _consumer =
@@ -73,7 +73,7 @@ async fn attempts_in_place_are_children_of_the_one_publish() {
 
 // promise: TE-3
 #[tokio::test]
-async fn rejecting_and_parking_are_errors_with_a_reason_of_bounded_length() {
+async fn reject_and_park_spans_fail_with_bounded_reason() {
     on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
         let _consumer = mq.consumer(queue).start(fail).await.unwrap();
         bench.send("reject").await;
@@ -91,7 +91,7 @@ async fn rejecting_and_parking_are_errors_with_a_reason_of_bounded_length() {
 
 // promise: TE-3
 #[tokio::test(start_paused = true)]
-async fn a_copy_that_does_not_land_is_an_event_that_names_its_queue() {
+async fn failed_copy_is_span_event_naming_queue() {
     for (payload, name, key, suffix) in [
         ("reject", "message.set_aside_failed", "messaging.acemq.target", "dlq"),
         ("fail", "retry.rung_missing", "messaging.acemq.rung", "retry."),

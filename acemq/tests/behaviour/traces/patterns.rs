@@ -18,7 +18,7 @@ async fn invert(number: Message<u32>) -> Result<u32, HandlerError> {
 
 // promise: TE-5
 #[tokio::test]
-async fn a_request_spans_its_publish_its_responder_and_the_reply() {
+async fn request_span_covers_publish_responder_and_reply() {
     on(every_broker(), async |_, Bench { mq, queue }, traces| {
         let _responder = mq.consumer(queue).respond(invert).await.unwrap();
         let requester = mq.requester().await.unwrap();
@@ -44,7 +44,7 @@ async fn a_request_spans_its_publish_its_responder_and_the_reply() {
 
 // promise: TE-3
 #[tokio::test(start_paused = true)]
-async fn a_request_that_nobody_answers_has_timed_out() {
+async fn unanswered_request_span_is_timed_out() {
     on(memory(), async |_, Bench { mq, queue }, traces| {
         let requester = mq.requester().await.unwrap();
         requester.to::<u32, u32>("", queue).request(&4).await.unwrap_err();
@@ -56,7 +56,7 @@ async fn a_request_that_nobody_answers_has_timed_out() {
 
 // promise: TE-5
 #[tokio::test]
-async fn each_step_of_a_pipeline_follows_from_the_one_before() {
+async fn pipeline_step_spans_form_chain() {
     on(every_broker(), async |broker, Bench { mq, .. }, traces| {
         let name = broker.pipeline(&["a", "b"]);
         let line = mq.pipeline(&*name).filter("a", async |_: Message<u32>| Ok(true));
@@ -76,7 +76,7 @@ async fn each_step_of_a_pipeline_follows_from_the_one_before() {
 // On a shared broker any test's scheduler may move the message.
 // promise: TE-5
 #[tokio::test(start_paused = true)]
-async fn a_scheduled_message_arrives_in_the_trace_that_scheduled_it() {
+async fn scheduled_message_continues_scheduling_trace() {
     on(memory(), async |_, Bench { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
         let scheduler = mq.scheduler().await.unwrap();
@@ -95,7 +95,7 @@ async fn a_scheduled_message_arrives_in_the_trace_that_scheduled_it() {
 
 // promise: TE-5
 #[tokio::test]
-async fn a_reader_of_a_stream_continues_the_trace_of_each_message() {
+async fn stream_consumer_continues_each_message_trace() {
     on(rabbitmqs(), async |broker, Bench { mq, .. }, traces| {
         let log = broker.name("log");
         mq.declare_stream(&Stream::new(&*log).max_length_bytes(100_000_000)).await.unwrap();

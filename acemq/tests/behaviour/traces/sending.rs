@@ -15,7 +15,7 @@ use crate::consumer::bench::{Bench, recorder};
 
 // promises: TE-1, TE-3
 #[tokio::test]
-async fn one_trace_crosses_the_publish_the_handler_and_what_it_publishes() {
+async fn trace_spans_publish_handler_and_follow_up() {
     on(every_broker(), async |broker, Bench { mq, queue }, traces| {
         let (exchange, onward) = (broker.exchange("shop"), format!("{queue}.parked"));
         let topology = Topology::new().exchange(Exchange::topic(&*exchange));
@@ -69,7 +69,7 @@ async fn one_trace_crosses_the_publish_the_handler_and_what_it_publishes() {
 
 // promise: TE-1
 #[tokio::test]
-async fn each_message_of_a_batch_has_a_span_of_its_own() {
+async fn each_batch_message_has_own_publish_span() {
     on(every_broker(), async |_, Bench { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
         let publisher = mq.publisher::<u32>("", queue);
@@ -92,7 +92,7 @@ async fn each_message_of_a_batch_has_a_span_of_its_own() {
 
 // promise: TE-3
 #[tokio::test]
-async fn a_publish_that_fails_or_is_given_up_lasts_until_then_and_says_why() {
+async fn failed_or_cancelled_publish_span_has_reason() {
     on(memory(), async |broker, Bench { mq, queue }, traces| {
         mq.send_to_queue("nobody", "o-1").await.unwrap_err();
         let [unroutable] = traces.named("nobody publish").await;
@@ -116,7 +116,7 @@ async fn a_publish_that_fails_or_is_given_up_lasts_until_then_and_says_why() {
 
 // promise: TE-2
 #[tokio::test]
-async fn a_relay_continues_the_trace_of_each_record_and_not_its_callers() {
+async fn relay_continues_record_trace_not_callers() {
     on(every_broker(), async |_, Bench { mq, queue }, traces| {
         let outbox = MemoryOutboxStore::new();
         let nowhere = format!("{queue}.nowhere");

@@ -72,13 +72,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_that_hangs_is_given_up() {
+    async fn hung_process_times_out() {
         let failure = failure_of("read go; read more", Duration::from_millis(10)).await;
         assert_eq!(failure, "it was not done within 10ms");
     }
 
     #[tokio::test]
-    async fn a_process_that_ends_early_is_reported_with_its_status() {
+    async fn early_exit_is_reported_with_status() {
         let failure = failure_of("read go; exit 3", Duration::from_secs(60)).await;
         assert_eq!(failure, "it ended before it was done: exit status: 3");
     }

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ratios_are_taken_within_a_round_and_the_first_round_does_not_count() {
+    fn ratios_are_per_round_and_skip_warm_up() {
         let turns = |all: [f64; 3]| {
             all.map(|seconds| Turn { seconds, cpu_seconds: 0.5, peak_megabytes: 1.0 })
         };

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_shows_no_address() {
+    fn recorded_command_hides_urls() {
         let arguments = [
             "--broker",
             "amqp://u:p@h",

@@ -38,7 +38,7 @@ const WIDENED: (&str, &str) = (
 );
 
 #[test]
-fn every_standard_error_still_converts_into_a_handler_error() {
+fn any_std_error_converts_into_handler_error() {
     fn convert<E: std::error::Error + Send + Sync + 'static>(error: E) -> acemq::HandlerError {
         error.into()
     }
@@ -69,7 +69,7 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_released_api_is_intact() {
+fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
     for release in [FIRST, SECOND] {
         for file in ["acemq.txt", "acemq-sql.txt"] {

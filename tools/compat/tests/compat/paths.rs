@@ -74,7 +74,7 @@ mod sql {
 }
 
 #[test]
-fn glob_imports_do_not_make_the_modules_of_futures_ambiguous() {
+fn glob_import_does_not_clash_with_futures_modules() {
     use acemq::*;
     use futures_util::*;
 

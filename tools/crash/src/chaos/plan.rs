@@ -146,13 +146,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_the_plan() {
+    fn seed_determines_plan() {
         assert_eq!(steps("chaos", 1), steps("chaos", 1));
         assert_ne!(steps("chaos", 1), steps("chaos", 2));
     }
 
     #[test]
-    fn every_fault_that_is_not_left_out_has_its_turn_however_short_the_run() {
+    fn short_plan_includes_every_enabled_fault() {
         let steps = steps("chaos --nodes 3 --without node-cut", 1);
         for fault in Fault::value_variants() {
             let is_dealt = steps.iter().any(|step| step.fault == *fault);

@@ -91,12 +91,12 @@ impl History {
 }
 
 #[test]
-fn books_that_add_up_break_no_rule() {
+fn consistent_books_break_no_rule() {
     assert_eq!(check(&history(), LEASE), []);
 }
 
 #[test]
-fn whatever_is_spoilt_the_rule_and_the_order_are_named() {
+fn corrupted_books_name_rule_and_order() {
     type Spoil = fn(&mut History);
     let cases: [(&str, &str, Spoil); 22] = [
         ("committed is in the database", "b", |history| {
@@ -186,7 +186,7 @@ fn whatever_is_spoilt_the_rule_and_the_order_are_named() {
 }
 
 #[test]
-fn a_lease_that_ran_out_in_living_hands_is_counted_and_excuses_a_copy() {
+fn lapsed_lease_is_counted_and_excuses_duplicate() {
     let mut history = history();
     history.end("relay-1.1", Exit::Closed);
     history.rewrite("relay-1.1", "300200 300300 renewed a b", "1300500 1300550 done a b");
@@ -196,7 +196,7 @@ fn a_lease_that_ran_out_in_living_hands_is_counted_and_excuses_a_copy() {
 }
 
 #[test]
-fn a_consumer_that_takes_over_its_own_expired_claim_has_to_end_both_runs() {
+fn own_claim_takeover_must_finish_both_runs() {
     for (done, broken) in [("done a a", 0), ("done a", 1)] {
         let mut history = history();
         let (_, first) = history.processes.remove(3);
@@ -216,7 +216,7 @@ fn a_consumer_that_takes_over_its_own_expired_claim_has_to_end_both_runs() {
 }
 
 #[test]
-fn a_claim_that_a_paused_relay_notes_late_may_have_been_the_first() {
+fn late_logged_claim_of_paused_relay_is_no_fault() {
     for (from, faults) in [(100, 0), (400_000, 2)] {
         let mut history = history();
         history.rewrite("relay-1.1", "100 200 claimed a b", &format!("{from} 1400000 claimed a b"));
@@ -226,7 +226,7 @@ fn a_claim_that_a_paused_relay_notes_late_may_have_been_the_first() {
 }
 
 #[test]
-fn a_renewal_after_the_end_of_the_lease_proves_no_hold() {
+fn renewal_after_lease_expiry_proves_no_hold() {
     for (at, faults) in [(1_100_000, 0), (900_000, 2)] {
         let mut history = history();
         history.rewrite(

@@ -50,7 +50,7 @@ fn full(name: &str) -> Queue {
 }
 
 #[test]
-fn mistakes_are_answered_and_a_case_may_end_twice() {
+fn driver_reports_bad_ops_and_allows_double_end() {
     let mut driver = Driver::start(MEMORY);
     let ops = driver.ok("hello", json!({}))["ops"].take();
     assert_eq!(ops.as_array().unwrap().len(), 16);
@@ -65,7 +65,7 @@ fn mistakes_are_answered_and_a_case_may_end_twice() {
 }
 
 #[tokio::test]
-async fn a_consumer_retries_deduplicates_and_is_measured() {
+async fn consume_op_retries_deduplicates_and_has_metrics() {
     let mut driver = Driver::begin(MEMORY);
     let mut arguments = with(consume("q"), "retry", json!({ "maxAttempts": 3, "delayMs": 1 }));
     arguments["behaviour"] = json!({ "failFirst": { "m1": 2 }, "sleepMs": 1 });
@@ -92,7 +92,7 @@ async fn a_consumer_retries_deduplicates_and_is_measured() {
 }
 
 #[tokio::test]
-async fn scheduled_relayed_and_claim_checked_messages_reach_a_group() {
+async fn schedule_outbox_and_claim_check_ops_reach_group() {
     let (mut driver, folder) = (Driver::begin(MEMORY), tempfile::tempdir().unwrap());
     let directory = folder.path().join("claims");
     driver.ok("claimCheck", json!({ "directory": directory, "thresholdBytes": 1 }));
@@ -107,7 +107,7 @@ async fn scheduled_relayed_and_claim_checked_messages_reach_a_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_has_its_defaults_or_the_given_values() {
+async fn published_envelope_has_defaults_or_given_values() {
     on_broker(async |driver, mq, name| {
         let topology = Topology::from(Exchange::fanout(name)).queue(Queue::new(name).classic());
         mq.declare(&topology.bind(name, name, "")).await.unwrap();
@@ -149,7 +149,7 @@ async fn an_envelope_has_its_defaults_or_the_given_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nack_and_a_return_are_different_errors() {
+async fn nack_and_return_are_different_errors() {
     on_broker(async |driver, mq, name| {
         assert_eq!(driver.kind("publish", message(name, "m")), "unroutable");
         mq.declare_queue(&full(name)).await.unwrap();
@@ -159,7 +159,7 @@ async fn a_nack_and_a_return_are_different_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_retry_repeats_only_its_message_even_without_confirms() {
+async fn refused_retry_repeats_only_its_message() {
     on_broker(async |driver, mq, name| {
         driver.ok("begin", json!({ "confirms": false }));
         let arguments =
@@ -178,7 +178,7 @@ async fn a_refused_retry_repeats_only_its_message_even_without_confirms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_park_is_requeued() {
+async fn refused_park_is_requeued() {
     on_broker(async |driver, mq, name| {
         driver.ok("consume", consume(name));
         let parked = format!("{name}.parked");
@@ -199,7 +199,7 @@ async fn a_refused_park_is_requeued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_answered_fails_or_times_out_and_has_no_dead_letter_queues() {
+async fn request_op_answers_fails_or_times_out_without_dlq() {
     on_broker(async |driver, mq, name| {
         mq.declare_queue(&Queue::new(name).classic()).await.unwrap();
         let request = |id, timeout: Duration| {
@@ -227,7 +227,7 @@ async fn a_request_is_answered_fails_or_times_out_and_has_no_dead_letter_queues(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filtered_replay_has_requeued_the_rest_when_it_answers() {
+async fn filtered_replay_requeues_rest_before_answering() {
     on_broker(async |driver, mq, name| {
         driver.ok("consume", consume(name));
         let from = format!("{name}.dlq");
@@ -243,7 +243,7 @@ async fn a_filtered_replay_has_requeued_the_rest_when_it_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_is_declared_and_read() {
+async fn stream_ops_declare_and_read() {
     on_broker(async |driver, _, name| {
         driver.ok("declareStream", json!({ "queue": name, "maxAgeMs": 3_600_000 }));
         driver.ok("publish", message(name, "m1"));
@@ -254,7 +254,7 @@ async fn a_stream_is_declared_and_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hop_is_a_new_message_and_a_failing_step_dead_letters_once() {
+async fn hop_is_new_message_and_failure_dead_letters_once() {
     on_broker(async |driver, mq, name| {
         let behaviour = json!({ "b": { "failFirst": { "m2": 9 } } });
         let steps = ["a", "b", "c"];

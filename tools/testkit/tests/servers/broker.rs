@@ -14,7 +14,7 @@ use url::Url;
 const HEADER: &[u8] = b"AMQP\0\0\x09\x01";
 
 #[tokio::test]
-async fn a_broker_keeps_its_data_through_stop_kill_and_restart() {
+async fn broker_keeps_data_through_stop_kill_and_restart() {
     let Some(mut broker) = OwnBroker::start().await else {
         return;
     };
@@ -35,7 +35,7 @@ async fn a_broker_keeps_its_data_through_stop_kill_and_restart() {
 }
 
 #[tokio::test]
-async fn a_paused_broker_answers_once_it_is_resumed() {
+async fn paused_broker_answers_after_resume() {
     let config = "heartbeat = 7".to_owned();
     let Some(broker) =
         OwnBroker::start_with(BrokerOptions { config, ..BrokerOptions::default() }).await
@@ -57,7 +57,7 @@ async fn a_paused_broker_answers_once_it_is_resumed() {
 }
 
 #[tokio::test]
-async fn a_broker_is_gone_when_it_is_dropped() {
+async fn dropped_broker_is_removed() {
     let Some(broker) = OwnBroker::start().await else {
         return;
     };
@@ -70,7 +70,7 @@ async fn a_broker_is_gone_when_it_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_broker_of_the_next_version_starts_beside_it_with_tls() {
+async fn v4_broker_starts_with_tls_and_keeps_data() {
     let options =
         BrokerOptions { version: BrokerVersion::V4, tls: true, ..BrokerOptions::default() };
     let Some(mut broker) = OwnBroker::start_with(options).await else {
@@ -84,7 +84,7 @@ async fn a_broker_of_the_next_version_starts_beside_it_with_tls() {
 }
 
 #[tokio::test]
-async fn a_broker_with_tls_shows_a_certificate_of_its_authority() {
+async fn tls_broker_certificate_is_signed_by_its_ca() {
     let Some(broker) =
         OwnBroker::start_with(BrokerOptions { tls: true, ..BrokerOptions::default() }).await
     else {

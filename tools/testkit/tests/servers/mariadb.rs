@@ -4,7 +4,7 @@ use sqlx::{Connection as _, MySqlConnection};
 use testkit::{MariaDbDatabase, mariadb_url};
 
 #[tokio::test]
-async fn a_database_is_empty_of_its_own_and_goes_with_its_value() {
+async fn test_database_is_isolated_and_removed_on_drop() {
     let Some(database) = MariaDbDatabase::create().await else {
         return;
     };

@@ -7,7 +7,7 @@ use testkit::{OwnPostgres, PostgresDatabase, eventually, postgres_url};
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn a_database_is_empty_of_its_own_and_goes_with_its_value() {
+async fn test_database_is_isolated_and_removed_on_drop() {
     let Some(database) = PostgresDatabase::create().await else {
         return;
     };
@@ -27,7 +27,7 @@ async fn a_database_is_empty_of_its_own_and_goes_with_its_value() {
 }
 
 #[tokio::test]
-async fn a_cluster_keeps_its_data_through_stop_kill_and_restart() {
+async fn cluster_keeps_data_through_stop_kill_and_restart() {
     let Some(mut server) = OwnPostgres::start().await else {
         return;
     };

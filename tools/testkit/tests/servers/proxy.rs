@@ -11,7 +11,7 @@ const LONG: Duration = Duration::from_secs(20);
 const MOMENT: Duration = Duration::from_millis(200);
 
 #[tokio::test]
-async fn bytes_pass_both_ways_and_so_does_the_end() {
+async fn proxy_forwards_bytes_and_eof_both_ways() {
     let proxy = in_front_of_an_echo().await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     let sent = vec![7; 3_000_000];
@@ -27,7 +27,7 @@ async fn bytes_pass_both_ways_and_so_does_the_end() {
 }
 
 #[tokio::test]
-async fn a_cut_closes_connections_and_refuses_new_ones_until_it_is_restored() {
+async fn cut_closes_and_refuses_until_restore() {
     let mut proxy = in_front_of_an_echo().await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     echo(&mut stream).await;
@@ -42,7 +42,7 @@ async fn a_cut_closes_connections_and_refuses_new_ones_until_it_is_restored() {
 }
 
 #[tokio::test]
-async fn a_stall_holds_back_what_arrives_when_it_is_restored() {
+async fn stall_holds_bytes_until_restore() {
     let mut proxy = in_front_of_an_echo().await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     echo(&mut stream).await;
@@ -61,7 +61,7 @@ async fn a_stall_holds_back_what_arrives_when_it_is_restored() {
 }
 
 #[tokio::test]
-async fn a_delay_is_paid_each_way_and_not_for_each_chunk() {
+async fn delay_applies_per_direction_not_per_chunk() {
     let proxy = in_front_of_an_echo().await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     proxy.delay(MOMENT);
@@ -81,7 +81,7 @@ async fn a_delay_is_paid_each_way_and_not_for_each_chunk() {
 }
 
 #[tokio::test]
-async fn a_slow_network_lets_so_many_bytes_through_in_a_second() {
+async fn slow_limits_bytes_per_second() {
     let proxy = in_front_of_an_echo().await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     proxy.slow(10_000);
@@ -99,7 +99,7 @@ async fn a_slow_network_lets_so_many_bytes_through_in_a_second() {
 }
 
 #[tokio::test]
-async fn what_is_lost_in_one_direction_never_arrives_and_the_other_one_goes_on() {
+async fn lose_drops_one_direction_only() {
     for direction in [Direction::ToServer, Direction::ToClient] {
         let (mut proxy, mut client, mut server) = a_pair().await;
         proxy.lose(direction);
@@ -125,7 +125,7 @@ async fn what_is_lost_in_one_direction_never_arrives_and_the_other_one_goes_on()
 }
 
 #[tokio::test]
-async fn a_truncated_connection_delivers_so_many_bytes_and_then_it_is_over() {
+async fn truncate_delivers_prefix_then_closes() {
     for direction in [Direction::ToServer, Direction::ToClient] {
         let (proxy, mut client, mut server) = a_pair().await;
         proxy.truncate(direction, 5);
@@ -148,7 +148,7 @@ async fn a_truncated_connection_delivers_so_many_bytes_and_then_it_is_over() {
 }
 
 #[tokio::test]
-async fn of_a_half_closed_connection_the_other_direction_goes_on() {
+async fn half_close_keeps_other_direction_open() {
     let (proxy, mut client, mut server) = a_pair().await;
     proxy.half_close(Direction::ToServer);
     assert_eq!(timeout(LONG, server.read(&mut [0])).await.expect("it ends").unwrap(), 0);
@@ -161,7 +161,7 @@ async fn of_a_half_closed_connection_the_other_direction_goes_on() {
 }
 
 #[tokio::test]
-async fn a_reset_ends_both_sides_with_an_error_and_new_connections_are_accepted() {
+async fn reset_fails_both_sides_and_accepts_new() {
     let (proxy, mut client, mut server) = a_pair().await;
     proxy.reset();
     for stream in [&mut client, &mut server] {
@@ -172,7 +172,7 @@ async fn a_reset_ends_both_sides_with_an_error_and_new_connections_are_accepted(
 }
 
 #[tokio::test]
-async fn a_server_that_is_down_closes_the_connection() {
+async fn unreachable_upstream_closes_connection() {
     let proxy = Proxy::start("127.0.0.1:1").await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     let read = timeout(LONG, stream.read(&mut [0])).await.expect("the connection ends");
@@ -180,7 +180,7 @@ async fn a_server_that_is_down_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn a_dropped_proxy_closes_everything() {
+async fn dropped_proxy_closes_connections_and_port() {
     let proxy = in_front_of_an_echo().await;
     let address = proxy.address();
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -192,7 +192,7 @@ async fn a_dropped_proxy_closes_everything() {
 }
 
 #[tokio::test]
-async fn a_url_is_rewritten_to_the_proxy_and_keeps_the_rest() {
+async fn url_for_rewrites_only_host_and_port() {
     let proxy = Proxy::in_front_of("amqp://guest:guest@127.0.0.1:5672/%2f").await;
     let address = proxy.address();
     assert_eq!(
@@ -203,7 +203,7 @@ async fn a_url_is_rewritten_to_the_proxy_and_keeps_the_rest() {
 
 #[tokio::test]
 #[should_panic(expected = "in vain: the impossible")]
-async fn waiting_in_vain_names_what_was_waited_for() {
+async fn eventually_timeout_names_condition() {
     eventually("the impossible", MOMENT, async || false).await;
 }
 

@@ -9,7 +9,7 @@ fn yaml(text: &str) -> std::result::Result<Topology, String> {
 }
 
 #[test]
-fn a_file_says_all_that_code_can_say() {
+fn topology_file_matches_builder_api() {
     let expected = Topology::new()
         .exchange(Exchange::topic("orders").alternate("lost"))
         .exchange(Exchange::headers("documents").internal())
@@ -91,7 +91,7 @@ fn a_file_says_all_that_code_can_say() {
 }
 
 #[test]
-fn a_binding_may_lead_to_an_exchange() {
+fn topology_file_supports_exchange_bindings() {
     let read = yaml(
         "bindings:\n\
          - {destination-exchange: audit, exchange: orders, routing-key: '#'}\n\
@@ -106,7 +106,7 @@ fn a_binding_may_lead_to_an_exchange() {
 }
 
 #[test]
-fn what_a_file_may_not_say_is_named_with_its_place() {
+fn topology_file_errors_name_key_and_line() {
     for (text, parts) in [
         ("[[queues]]\nname = 'q'\nmax-lenght = 3", &["line 3", "max-lenght"][..]),
         ("\n[[queue]]\nname = 'q'", &["line 2", "queue"]),
@@ -133,7 +133,7 @@ fn what_a_file_may_not_say_is_named_with_its_place() {
 }
 
 #[test]
-fn the_examples_of_the_documents_can_be_read() {
+fn documented_topology_examples_parse() {
     let text = include_str!("../../../../../docs/reference/cli.md");
     let example = |begin: &str| {
         let (_, rest) = text.split_once(begin).expect(begin);

@@ -7,7 +7,7 @@ use super::{Database, database::PAST};
 const STREAM: &str = "orders.log";
 
 #[tokio::test]
-async fn a_place_goes_forward_and_never_back() {
+async fn checkpoint_only_moves_forward() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     assert_eq!(store.load(STREAM, "a").await.unwrap(), None);
@@ -23,7 +23,7 @@ async fn a_place_goes_forward_and_never_back() {
 
 // promise: BX-8
 #[tokio::test]
-async fn of_many_who_give_a_reader_its_place_the_first_is_right() {
+async fn concurrent_load_or_insert_agrees_on_first() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let mut tasks = tokio::task::JoinSet::new();
@@ -46,7 +46,7 @@ async fn of_many_who_give_a_reader_its_place_the_first_is_right() {
 }
 
 #[tokio::test]
-async fn a_place_that_is_not_moved_keeps_its_time() {
+async fn unchanged_checkpoint_keeps_saved_at() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let time = async || database.text("saved_at", "FROM acemq_stream_checkpoint").await.unwrap();
@@ -60,7 +60,7 @@ async fn a_place_that_is_not_moved_keeps_its_time() {
 }
 
 #[tokio::test]
-async fn a_reader_that_is_forgotten_begins_anew() {
+async fn forget_removes_only_that_reader() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     store.save(STREAM, "a", 41).await.unwrap();
@@ -74,7 +74,7 @@ async fn a_reader_that_is_forgotten_begins_anew() {
 }
 
 #[tokio::test]
-async fn many_who_save_at_once_leave_the_furthest_place() {
+async fn concurrent_saves_keep_highest_offset() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let mut tasks = tokio::task::JoinSet::new();
@@ -90,7 +90,7 @@ async fn many_who_save_at_once_leave_the_furthest_place() {
 
 // promise: BX-11
 #[tokio::test]
-async fn names_that_differ_in_case_accents_or_spaces_are_different_readers() {
+async fn reader_names_are_case_accent_and_space_sensitive() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let long = "n".repeat(255);
@@ -106,7 +106,7 @@ async fn names_that_differ_in_case_accents_or_spaces_are_different_readers() {
 }
 
 #[tokio::test]
-async fn names_that_no_column_holds_are_refused() {
+async fn invalid_stream_or_reader_name_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let long = "n".repeat(256);
@@ -122,7 +122,7 @@ async fn names_that_no_column_holds_are_refused() {
 }
 
 #[tokio::test]
-async fn a_pool_without_prepared_statements_does_as_well() {
+async fn checkpoints_work_without_prepared_statements() {
     let Some(database) = Database::create().await else { return };
     database.checkpoints().await;
     let pool = database.pool_without_prepared_statements().await;

@@ -99,7 +99,7 @@ async fn handled_up_to(consumer: &StreamConsumer, offset: u64) {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_handler_writes_and_its_place_commit_together() {
+async fn handler_writes_and_checkpoint_commit_together() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
         let Some(url) = url else { continue };
         let Some(books) = Books::open_at(url).await else { return };
@@ -125,7 +125,7 @@ async fn what_a_handler_writes_and_its_place_commit_together() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_processes_that_are_one_reader_double_nothing() {
+async fn two_processes_sharing_reader_apply_once() {
     let Some(books) = Books::open().await else { return };
     books.write(0..60).await;
     let other = Checkpoints::new(books.database.another_pool().await);
@@ -142,7 +142,7 @@ async fn two_processes_that_are_one_reader_double_nothing() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_process_that_begins_later_takes_nothing_from_a_first_that_waits() {
+async fn late_second_reader_skips_no_pending_message() {
     let Some(books) = Books::open().await else { return };
     books.write(0..10).await;
     let next = || books.reader().from(StreamOffset::Next);
@@ -176,7 +176,7 @@ async fn a_second_process_that_begins_later_takes_nothing_from_a_first_that_wait
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_projection_that_is_killed_and_cut_off_again_and_again_is_exactly_once() {
+async fn projection_is_exactly_once_across_kills_and_cuts() {
     let Some(books) = Books::open().await else { return };
     books.write(0..300).await;
     let mut proxy = Proxy::in_front_of(&books.url).await;
@@ -211,7 +211,7 @@ async fn a_projection_that_is_killed_and_cut_off_again_and_again_is_exactly_once
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_fails_has_done_nothing_and_stops_the_consumer_at_its_message() {
+async fn failed_projection_rolls_back_and_stops_at_message() {
     let Some(books) = Books::open().await else { return };
     books.write(0..5).await;
     let failing = async |message: Message<u64>, mut transaction: Transaction| {
@@ -248,7 +248,7 @@ async fn a_handler_that_fails_has_done_nothing_and_stops_the_consumer_at_its_mes
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_the_database_cannot_be_used_the_stream_waits_and_the_consumer_says_so() {
+async fn stream_waits_while_checkpoint_table_is_missing() {
     let Some(books) = Books::open().await else { return };
     let consumer = books.reader().start_in_transaction(books.store.clone(), project).await.unwrap();
     books.write(0..1).await;
@@ -267,7 +267,7 @@ async fn while_the_database_cannot_be_used_the_stream_waits_and_the_consumer_say
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_on_an_offset_that_is_not_beyond_the_place_is_a_duplicate() {
+async fn offset_before_checkpoint_is_duplicate() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let begin = async |offset| store.begin("s", READER, offset, MOMENT).await.unwrap();
@@ -299,7 +299,7 @@ async fn a_claim_on_an_offset_that_is_not_beyond_the_place_is_a_duplicate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_place_that_another_transaction_has_is_waited_for_and_no_longer_than_asked() {
+async fn locked_checkpoint_wait_is_bounded() {
     let Some(database) = Database::create().await else { return };
     if !database.takes_two_writers() {
         return;
@@ -319,7 +319,7 @@ async fn a_place_that_another_transaction_has_is_waited_for_and_no_longer_than_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_database_undoes_runs_again_and_costs_no_attempt() {
+async fn aborted_transaction_reruns_without_using_attempt() {
     let Some(books) = Books::open().await else { return };
     let Some(kill) = super::database::KILL else { return books.end().await };
     books.write(0..2).await;
@@ -343,7 +343,7 @@ async fn what_the_database_undoes_runs_again_and_costs_no_attempt() {
 }
 
 #[tokio::test]
-async fn settings_that_cannot_work_in_a_transaction_are_refused() {
+async fn invalid_transactional_reader_settings_are_rejected() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
     let mq = acemq::connect(format!("memory://{}", unique("books"))).await.unwrap();

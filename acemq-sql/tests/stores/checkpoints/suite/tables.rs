@@ -7,7 +7,7 @@ use crate::support::changed;
 
 // promise: SU-1
 #[tokio::test]
-async fn a_missing_table_says_how_to_make_it_and_the_printed_statement_does() {
+async fn missing_checkpoint_table_error_has_working_ddl() {
     let Some(database) = Database::create().await else { return };
     let store = Checkpoints::new(database.pool.clone()).table("shop_places").unwrap();
     let error = store.load("s", "r").await.unwrap_err();
@@ -23,7 +23,7 @@ async fn a_missing_table_says_how_to_make_it_and_the_printed_statement_does() {
 
 // promise: SU-1
 #[tokio::test]
-async fn the_program_makes_the_very_table_that_the_printed_statement_makes() {
+async fn created_checkpoint_table_matches_printed_ddl() {
     let Some(database) = Database::create().await else { return };
     let [made, printed] = ["made_places", "printed_places"]
         .map(|table| Checkpoints::new(database.pool.clone()).table(table).unwrap());
@@ -36,7 +36,7 @@ async fn the_program_makes_the_very_table_that_the_printed_statement_makes() {
 }
 
 #[tokio::test]
-async fn a_table_of_another_shape_is_refused_and_says_what_is_wrong() {
+async fn mismatched_checkpoint_table_is_rejected() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", "last_offset BIGINT NOT NULL, ", "", "missing: last_offset"),
@@ -66,7 +66,7 @@ async fn a_table_of_another_shape_is_refused_and_says_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_each_other() {
+async fn stores_are_isolated_by_table_and_schema() {
     let Some(database) = Database::create().await else { return };
     let first = database.checkpoints().await;
     let second = Checkpoints::new(database.pool.clone()).table(&"n".repeat(50)).unwrap();

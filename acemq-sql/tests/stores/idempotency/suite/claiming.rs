@@ -15,7 +15,7 @@ use super::{
 
 // promise: ID-4, ID-9
 #[tokio::test]
-async fn a_claim_is_owned_then_in_progress_then_confirmed() {
+async fn claim_goes_owned_in_progress_confirmed() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
@@ -34,7 +34,7 @@ async fn a_claim_is_owned_then_in_progress_then_confirmed() {
 
 // promise: ID-11
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_replicas_that_race_for_a_key_exactly_one_owns_it() {
+async fn racing_replicas_have_one_owner_per_key() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
@@ -63,7 +63,7 @@ async fn of_replicas_that_race_for_a_key_exactly_one_owns_it() {
 
 // promise: ID-11, ID-15
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_replicas_that_race_for_an_expired_claim_exactly_one_takes_it_over() {
+async fn racing_replicas_have_one_takeover_of_expired_claim() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
@@ -82,7 +82,7 @@ async fn of_replicas_that_race_for_an_expired_claim_exactly_one_takes_it_over() 
 
 // promise: ID-15, ID-18
 #[tokio::test]
-async fn an_expired_claim_is_taken_over_with_a_warning_and_an_expired_confirmation_without() {
+async fn takeover_warns_for_claim_but_not_confirmation() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -100,7 +100,7 @@ async fn an_expired_claim_is_taken_over_with_a_warning_and_an_expired_confirmati
 
 // promise: ID-16, BX-3
 #[tokio::test]
-async fn a_lost_lease_releases_and_renews_nothing_and_still_confirms() {
+async fn lost_lease_can_confirm_but_not_release_or_renew() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let lost = own(&store, "k").await;
@@ -118,7 +118,7 @@ async fn a_lost_lease_releases_and_renews_nothing_and_still_confirms() {
 }
 
 #[tokio::test]
-async fn a_release_frees_the_key_and_a_confirmation_holds_though_the_row_was_purged() {
+async fn release_frees_key_and_confirm_survives_purge() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let lease = own(&store, "k").await;
@@ -133,7 +133,7 @@ async fn a_release_frees_the_key_and_a_confirmation_holds_though_the_row_was_pur
 
 // promise: BX-2
 #[tokio::test]
-async fn leases_and_retention_are_written_by_the_databases_clock() {
+async fn lease_and_retention_use_database_clock() {
     let Some(database) = Database::create().await else { return };
     let hours = |n: u64| Duration::from_secs(n * 3_600);
     let store = database.idempotency().await.lease(hours(2)).retention(hours(3));
@@ -151,7 +151,7 @@ async fn leases_and_retention_are_written_by_the_databases_clock() {
 
 // promise: ID-17
 #[tokio::test]
-async fn a_duplicate_after_the_retention_is_handled_again() {
+async fn duplicate_after_retention_is_handled_again() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let lease = own(&store, "k").await;
@@ -162,7 +162,7 @@ async fn a_duplicate_after_the_retention_is_handled_again() {
 }
 
 #[tokio::test]
-async fn keys_are_confirmed_together_also_those_whose_rows_were_purged_or_taken_over() {
+async fn confirm_batch_includes_purged_and_taken_over_keys() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let keys = ["it's", "\\", "b", "taken over", "purged"];

@@ -11,7 +11,7 @@ const TWO_HOURS: i64 = 7_200;
 
 // promise: BX-2
 #[tokio::test]
-async fn leases_and_retention_follow_the_databases_clock_whatever_the_hosts_clock_says() {
+async fn lease_and_retention_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
         let Some(database) = Database::create().await else { return };
         let Some(pool) = database.pool_with_a_clock_ahead_by(ahead).await else { return };

@@ -4,7 +4,7 @@ use super::{database::Database, own};
 
 // promise: BX-11
 #[tokio::test]
-async fn keys_that_differ_in_case_accents_or_spaces_are_different_keys() {
+async fn keys_are_case_accent_and_space_sensitive() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     for key in ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"] {
@@ -14,7 +14,7 @@ async fn keys_that_differ_in_case_accents_or_spaces_are_different_keys() {
 }
 
 #[tokio::test]
-async fn a_key_that_the_column_cannot_hold_is_refused_and_never_cut() {
+async fn invalid_key_is_rejected_not_truncated() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     own(&store, &"k".repeat(255)).await;
@@ -32,7 +32,7 @@ async fn a_key_that_the_column_cannot_hold_is_refused_and_never_cut() {
 }
 
 #[tokio::test]
-async fn a_key_may_be_any_text() {
+async fn keys_accept_any_text() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let keys = ["it's", "\\", "\"quoted\" `too`", "$1 ? :name %s", "a\r\nb\t", "\u{1F4E6} посылка"];

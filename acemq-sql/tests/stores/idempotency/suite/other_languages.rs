@@ -7,7 +7,7 @@ use acemq::{ErrorKind, IdempotencyStore};
 use super::database::{Database, Idempotency, KEY, RAILS_FUTURE, RAILS_PAST};
 
 #[tokio::test]
-async fn their_keys_are_counted_but_a_consumer_is_refused() {
+async fn foreign_table_is_counted_but_refuses_consumer() {
     let Some(database) = Database::create().await else { return };
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let (past, future) = (now - 3_600_000, now + 3_600_000);

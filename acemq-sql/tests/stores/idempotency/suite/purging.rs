@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(20);
 
 // promise: ID-12, ID-13
 #[tokio::test]
-async fn a_purge_removes_what_has_expired_and_size_counts_it_until_then() {
+async fn size_counts_expired_keys_until_purge() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let done = own(&store, "done").await;
@@ -34,7 +34,7 @@ async fn a_purge_removes_what_has_expired_and_size_counts_it_until_then() {
 }
 
 #[tokio::test]
-async fn a_long_purge_leaves_the_only_connection_to_others_in_between() {
+async fn long_purge_shares_single_connection() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     for thousand in 0..30 {
@@ -57,7 +57,7 @@ async fn a_long_purge_leaves_the_only_connection_to_others_in_between() {
 }
 
 #[tokio::test]
-async fn a_purge_of_more_keys_than_one_statement_removes_takes_them_all() {
+async fn purge_spans_multiple_statements() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let keys: Vec<_> =

@@ -8,7 +8,7 @@ use crate::support::changed;
 
 // promise: SU-1
 #[tokio::test]
-async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
+async fn missing_table_error_has_working_ddl() {
     let Some(database) = Database::create().await else { return };
     let store = Idempotency::new(database.pool.clone()).table("shop_handled").unwrap();
     let error = store.try_claim("k").await.unwrap_err();
@@ -23,7 +23,7 @@ async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
 }
 
 #[tokio::test]
-async fn another_librarys_table_is_refused_and_names_the_columns() {
+async fn foreign_table_is_rejected_naming_columns() {
     let Some(database) = Database::create().await else { return };
     database
         .execute(
@@ -47,7 +47,7 @@ async fn another_librarys_table_is_refused_and_names_the_columns() {
 }
 
 #[tokio::test]
-async fn a_table_that_could_not_hold_every_key_is_refused_and_says_why() {
+async fn unsuitable_key_table_is_rejected_with_reason() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", " PRIMARY KEY", "", "message_id is not its primary key"),
@@ -68,7 +68,7 @@ async fn a_table_that_could_not_hold_every_key_is_refused_and_says_why() {
 }
 
 #[tokio::test]
-async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_each_other() {
+async fn stores_are_isolated_by_table_and_schema() {
     let Some(database) = Database::create().await else { return };
     let first = database.idempotency().await;
     let longest = "n".repeat(50);
@@ -90,7 +90,7 @@ async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_ea
 
 // promise: SU-1
 #[tokio::test]
-async fn the_program_makes_the_very_table_that_the_printed_statements_make() {
+async fn created_table_matches_printed_ddl() {
     let Some(database) = Database::create().await else { return };
     let [made, printed] = ["made_handled", "printed_handled"]
         .map(|table| Idempotency::new(database.pool.clone()).table(table).unwrap());
@@ -105,7 +105,7 @@ async fn the_program_makes_the_very_table_that_the_printed_statements_make() {
 
 // promise: ID-14
 #[tokio::test]
-async fn a_store_refuses_a_table_or_schema_name_that_is_no_plain_identifier() {
+async fn store_rejects_non_identifier_table_or_schema() {
     let Some(database) = Database::create().await else { return };
     let store = || Idempotency::new(database.pool.clone());
     let name = "handled\"; DROP TABLE orders; --";

@@ -12,7 +12,7 @@ use super::{
 
 // promise: ID-10
 #[tokio::test]
-async fn a_failure_is_raised_and_is_never_an_answer() {
+async fn database_failure_is_error_not_claim_result() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     own(&store, "k").await;
@@ -30,7 +30,7 @@ async fn a_failure_is_raised_and_is_never_an_answer() {
 
 // promise: ID-10
 #[tokio::test]
-async fn a_lock_that_does_not_come_free_is_an_error_and_never_an_answer() {
+async fn lock_timeout_is_error_not_claim_result() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let held = own(&store, "held").await;
@@ -65,7 +65,7 @@ async fn a_lock_that_does_not_come_free_is_an_error_and_never_an_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn claims_releases_confirmations_and_purges_at_once_never_fail() {
+async fn concurrent_claims_and_purges_never_fail() {
     let Some(database) = Database::create().await else { return };
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
@@ -99,7 +99,7 @@ async fn claims_releases_confirmations_and_purges_at_once_never_fail() {
 }
 
 #[tokio::test]
-async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
+async fn works_with_one_connection_and_no_prepared_cache() {
     let Some(database) = Database::create().await else { return };
     database.idempotency().await;
     let unprepared = database.pool_without_prepared_statements().await;
@@ -123,7 +123,7 @@ async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
 
 /// Over a network slow enough that each drop meets another step of the way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_future_dropped_at_any_step_leaves_the_pools_one_connection_usable() {
+async fn cancelled_call_leaves_single_connection_usable() {
     let Some(database) = Database::create().await else { return };
     database.idempotency().await;
     let (proxy, pool) = database.distant_pool().await;

@@ -23,7 +23,7 @@ const RESUMED: Duration = Duration::from_secs(10);
 const MESSAGES: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_resumes_on_a_promoted_postgres_standby() {
+async fn stores_resume_on_promoted_postgres_standby() {
     let Some(primary) = OwnPostgres::start().await else { return };
     let old = PgPool::connect(&primary.url()).await.unwrap();
     create_tables(&old).await;
@@ -39,7 +39,7 @@ async fn everything_resumes_on_a_promoted_postgres_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_leaves_a_read_only_mysql() {
+async fn stores_fail_over_from_read_only_mysql() {
     let (Some(first), Some(second)) = (OwnMySql::start(), OwnMySql::start()) else { return };
     let old = MySqlPool::connect(&first.root_url()).await.unwrap();
     let new = MySqlPool::connect(&second.url()).await.unwrap();

@@ -13,7 +13,7 @@ use crate::support::{record, record_to};
 const GUIDE: &str = include_str!("../../../../../docs/guide/databases.md");
 
 #[tokio::test]
-async fn the_documented_grants_are_enough_on_postgres() {
+async fn documented_grants_suffice_on_postgres() {
     let Some(server) = OwnPostgres::start().await else { return };
     let owner = PgPool::connect(&server.url()).await.unwrap();
     let url = |user: &str| server.url().replace("acemq_test@", &format!("{user}@"));
@@ -28,7 +28,7 @@ async fn the_documented_grants_are_enough_on_postgres() {
 }
 
 #[tokio::test]
-async fn the_documented_grants_are_enough_on_mysql_and_a_refused_login_says_why() {
+async fn documented_grants_suffice_on_mysql() {
     let Some(server) = OwnMySql::start() else { return };
     let root = MySqlPool::connect(&server.root_url()).await.unwrap();
     let url = |user: &str| server.root_url().replace("root@", &format!("{user}@"));

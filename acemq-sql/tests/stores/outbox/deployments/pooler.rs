@@ -32,7 +32,7 @@ async fn assert_sessions_are_clean(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_store_works_in_transaction_mode_and_leaves_nothing_behind() {
+async fn stores_work_in_transaction_pooling_mode() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let Some(pooler) = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await else {
         return;
@@ -55,7 +55,7 @@ async fn every_store_works_in_transaction_mode_and_leaves_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_one_ordered_relay_is_active_and_its_lock_ends_with_it() {
+async fn leader_lock_works_behind_pooler() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let Some(pooler) = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await else {
         return;
@@ -96,7 +96,7 @@ async fn only_one_ordered_relay_is_active_and_its_lock_ends_with_it() {
 }
 
 #[tokio::test]
-async fn listening_is_refused_only_where_sessions_are_shared() {
+async fn listen_is_refused_only_with_shared_sessions() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let round_robin = [&TRANSACTION_MODE[..], &["server_round_robin = 1"]].concat();
     for (settings, works) in
@@ -119,7 +119,7 @@ async fn listening_is_refused_only_where_sessions_are_shared() {
 }
 
 #[tokio::test]
-async fn a_pooler_that_cannot_work_is_refused_with_the_setting_to_change() {
+async fn unsupported_pooler_error_names_setting() {
     let Some(database) = PostgresDatabase::create().await else { return };
     create_tables(&PgPool::connect(database.url()).await.unwrap()).await;
     for (settings, fix) in
@@ -134,7 +134,7 @@ async fn a_pooler_that_cannot_work_is_refused_with_the_setting_to_change() {
 }
 
 #[tokio::test]
-async fn a_direct_connection_is_not_taken_for_a_pooler() {
+async fn direct_connection_is_not_detected_as_pooler() {
     let Some(database) = postgres::Database::create().await else { return };
     add(&database.pool, &database.outbox().await, 1).await;
     assert_eq!(postgres::prepared_statements(&database.pool).await, 1);

@@ -25,7 +25,7 @@ async fn set_for_database(pool: &PgPool, setting: &str) {
 }
 
 #[tokio::test]
-async fn dotnet_outbox_outside_utc_shares_leases_and_reports_its_age() {
+async fn dotnet_outbox_outside_utc_keeps_leases_and_age() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let pool = PgPool::connect(database.url()).await.unwrap();
     execute(&pool, DOTNET).await;
@@ -63,7 +63,7 @@ async fn dotnet_outbox_outside_utc_shares_leases_and_reports_its_age() {
 }
 
 #[tokio::test]
-async fn dotnet_outbox_without_a_stated_zone_warns_of_the_assumed_one() {
+async fn dotnet_outbox_warns_of_assumed_time_zone() {
     let Some(server) = OwnPostgres::start().await else { return };
     let owner = PgPool::connect(&server.url()).await.unwrap();
     execute(&owner, &format!("{DOTNET}; CREATE USER relay")).await;
@@ -83,7 +83,7 @@ async fn dotnet_outbox_without_a_stated_zone_warns_of_the_assumed_one() {
 }
 
 #[tokio::test]
-async fn mark_above_read_committed_on_a_row_that_changed_meanwhile_succeeds() {
+async fn mark_survives_concurrent_update_at_high_isolation() {
     for level in ["repeatable read", "serializable"] {
         let Some(database) = PostgresDatabase::create().await else { return };
         let owner = PgPool::connect(database.url()).await.unwrap();
@@ -110,7 +110,7 @@ async fn mark_above_read_committed_on_a_row_that_changed_meanwhile_succeeds() {
 }
 
 #[tokio::test]
-async fn mysql_without_autocommit_is_refused_except_in_transactions() {
+async fn mysql_without_autocommit_allows_only_transactions() {
     let (mysql, mariadb) = (MySqlDatabase::create().await, MariaDbDatabase::create().await);
     for url in mysql.iter().map(MySqlDatabase::url).chain(mariadb.iter().map(MariaDbDatabase::url))
     {
@@ -131,7 +131,7 @@ async fn mysql_without_autocommit_is_refused_except_in_transactions() {
 }
 
 #[tokio::test]
-async fn mysql_with_statement_logging_is_refused_except_in_transactions() {
+async fn mysql_statement_binlog_allows_only_transactions() {
     let Some(server) = OwnMySql::start() else { return };
     let root = MySqlPool::connect(&server.root_url()).await.unwrap();
     execute(&root, "SET GLOBAL binlog_format = STATEMENT").await;

@@ -22,7 +22,7 @@ fn create(table: &str, columns: &str, time: &str) -> String {
 }
 
 #[tokio::test]
-async fn postgres_takes_uuids_jsonb_identities_triggers_and_partitions() {
+async fn postgres_supports_uuid_jsonb_and_partitions() {
     let Some(database) = PostgresDatabase::create().await else { return };
     let pool = PgPool::connect(database.url()).await.unwrap();
     let plain = "id uuid NOT NULL UNIQUE, headers jsonb NOT NULL, tenant text NOT NULL, \
@@ -43,7 +43,7 @@ async fn postgres_takes_uuids_jsonb_identities_triggers_and_partitions() {
 }
 
 #[tokio::test]
-async fn mysql_and_mariadb_take_uuids_json_auto_increments_and_partitions() {
+async fn mysql_and_mariadb_support_uuid_json_and_partitions() {
     let (mysql, mariadb) = (MySqlDatabase::create().await, MariaDbDatabase::create().await);
     for url in mysql.iter().map(MySqlDatabase::url).chain(mariadb.iter().map(MariaDbDatabase::url))
     {

@@ -7,7 +7,7 @@ use crate::support::{claim, ids, record, record_with_body};
 
 // promise: OB-1
 #[tokio::test]
-async fn a_record_commits_or_rolls_back_with_the_callers_transaction() {
+async fn record_commits_or_rolls_back_with_transaction() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     database.execute("CREATE TABLE orders (id VARCHAR(20) PRIMARY KEY)").await;
@@ -28,7 +28,7 @@ async fn a_record_commits_or_rolls_back_with_the_callers_transaction() {
 
 // promise: OB-2, OB-3
 #[tokio::test]
-async fn adding_neither_commits_nor_closes_and_the_relays_side_is_on_other_connections() {
+async fn add_leaves_transaction_open_and_uncommitted() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mut transaction = database.pool.begin().await.unwrap();
@@ -42,7 +42,7 @@ async fn adding_neither_commits_nor_closes_and_the_relays_side_is_on_other_conne
 
 // promises: OB-2, OB-30
 #[tokio::test]
-async fn a_connection_without_an_open_transaction_is_refused() {
+async fn add_on_connection_requires_open_transaction() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mut connection = database.pool.acquire().await.unwrap();
@@ -62,7 +62,7 @@ async fn a_connection_without_an_open_transaction_is_refused() {
 
 // promise: OB-18
 #[tokio::test]
-async fn a_record_added_twice_is_one_and_leaves_the_transaction_usable() {
+async fn duplicate_add_is_ignored_and_keeps_transaction() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
@@ -77,7 +77,7 @@ async fn a_record_added_twice_is_one_and_leaves_the_transaction_usable() {
 
 // promise: BX-11
 #[tokio::test]
-async fn ids_that_differ_in_case_accents_or_spaces_are_different_records() {
+async fn record_ids_are_case_accent_and_space_sensitive() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let names = ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"];
@@ -89,7 +89,7 @@ async fn ids_that_differ_in_case_accents_or_spaces_are_different_records() {
 }
 
 #[tokio::test]
-async fn more_records_than_one_statement_holds_are_added_in_one_transaction() {
+async fn add_all_spans_multiple_statements() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..2_345).map(|n| record(&format!("r{n}"))).collect();
@@ -98,7 +98,7 @@ async fn more_records_than_one_statement_holds_are_added_in_one_transaction() {
 }
 
 #[tokio::test]
-async fn a_statement_for_another_client_inserts_the_same_row() {
+async fn exported_statement_inserts_same_row() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let record = record_with_body("a", b"\xff");
@@ -117,7 +117,7 @@ async fn a_statement_for_another_client_inserts_the_same_row() {
 
 // promise: OB-1, OB-27
 #[tokio::test]
-async fn adding_arms_the_relay_which_publishes_after_the_commit_without_a_poll() {
+async fn add_arms_relay_to_publish_without_poll() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();

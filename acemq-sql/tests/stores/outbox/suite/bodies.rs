@@ -7,7 +7,7 @@ use crate::support::{claim, ids, record, record_with_body};
 
 // promise: OB-9, OB-17
 #[tokio::test]
-async fn text_and_binary_bodies_come_back_byte_for_byte_and_text_is_readable_in_the_table() {
+async fn text_and_binary_bodies_round_trip() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let bodies: [&[u8]; 5] =
@@ -42,7 +42,7 @@ async fn text_and_binary_bodies_come_back_byte_for_byte_and_text_is_readable_in_
 
 // promise: OB-9
 #[tokio::test]
-async fn bodies_of_several_megabytes_go_in_and_come_out_unchanged() {
+async fn multi_megabyte_bodies_round_trip() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let megabytes = |text: &str, n: usize| text.repeat((n << 20) / text.len() + 1).into_bytes();
@@ -74,7 +74,7 @@ async fn bodies_of_several_megabytes_go_in_and_come_out_unchanged() {
 }
 
 #[tokio::test]
-async fn many_large_bodies_are_added_at_once_though_no_statement_could_hold_them_all() {
+async fn add_all_splits_large_bodies_across_statements() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let body = vec![b'x'; 1 << 20];
@@ -88,7 +88,7 @@ async fn many_large_bodies_are_added_at_once_though_no_statement_could_hold_them
 
 // promise: OB-17
 #[tokio::test]
-async fn every_text_column_takes_any_text_as_it_is() {
+async fn text_columns_accept_any_text() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let texts = [

@@ -10,7 +10,7 @@ use crate::support::{claim, ids, record};
 
 // promise: OB-12
 #[tokio::test]
-async fn records_are_claimed_oldest_first_and_those_of_a_transaction_in_order() {
+async fn records_are_claimed_oldest_first() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let names = ["z", "m", "a", "q", "b", "y"];
@@ -23,7 +23,7 @@ async fn records_are_claimed_oldest_first_and_those_of_a_transaction_in_order() 
 
 // promise: OB-4
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn relays_that_race_never_hold_one_record_at_once() {
+async fn racing_relays_never_share_record() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..400).map(|n| record(&format!("r{n}"))).collect();
@@ -58,7 +58,7 @@ async fn relays_that_race_never_hold_one_record_at_once() {
 }
 
 #[tokio::test]
-async fn a_record_whose_transaction_commits_late_is_not_skipped() {
+async fn late_commit_is_not_skipped() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let (early, late) = (record("early"), record("late"));
@@ -79,7 +79,7 @@ async fn a_record_whose_transaction_commits_late_is_not_skipped() {
 
 // promise: OB-4
 #[tokio::test]
-async fn a_lease_that_ran_out_is_anothers_to_take() {
+async fn expired_lease_can_be_reclaimed() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
@@ -92,7 +92,7 @@ async fn a_lease_that_ran_out_is_anothers_to_take() {
 
 // promise: BX-2
 #[tokio::test]
-async fn a_lease_is_written_by_the_databases_clock() {
+async fn outbox_lease_uses_database_clock() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
@@ -102,7 +102,7 @@ async fn a_lease_is_written_by_the_databases_clock() {
 }
 
 #[tokio::test]
-async fn another_relay_is_named_while_it_holds_a_claim() {
+async fn other_relays_lists_current_claim_holders() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let other = outbox.clone();

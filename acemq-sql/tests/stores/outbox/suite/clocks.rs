@@ -13,7 +13,7 @@ const TWO_HOURS: i64 = 7_200;
 
 // promise: BX-2
 #[tokio::test]
-async fn leases_follow_the_databases_clock_whatever_the_hosts_clock_says() {
+async fn outbox_leases_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
         let Some(database) = Database::create().await else { return };
         let Some(pool) = database.pool_with_a_clock_ahead_by(ahead).await else { return };
@@ -47,7 +47,7 @@ async fn leases_follow_the_databases_clock_whatever_the_hosts_clock_says() {
 
 // promise: OB-27
 #[tokio::test]
-async fn a_row_of_another_process_is_found_within_the_poll_interval_with_nobody_calling() {
+async fn poll_finds_row_from_other_process() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();

@@ -12,7 +12,7 @@ const NOW: Duration = Duration::ZERO;
 
 // promise: BX-5
 #[tokio::test]
-async fn one_relay_leads_and_another_takes_over_when_it_ends() {
+async fn leader_lock_is_exclusive_until_released() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     // Another process would have a pool of its own.
@@ -40,7 +40,7 @@ async fn one_relay_leads_and_another_takes_over_when_it_ends() {
 
 // promise: BX-5
 #[tokio::test]
-async fn the_lock_of_a_holder_that_is_cut_off_is_lost_to_it_first_and_free_then() {
+async fn cut_off_leader_loses_lock_before_it_is_free() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let (Some(proxy), pool) = database.distant_pool().await else { return };
@@ -52,7 +52,7 @@ async fn the_lock_of_a_holder_that_is_cut_off_is_lost_to_it_first_and_free_then(
 }
 
 #[tokio::test]
-async fn a_lock_needs_no_connection_of_the_pool() {
+async fn leader_lock_needs_no_pool_connection() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await);
@@ -62,7 +62,7 @@ async fn a_lock_needs_no_connection_of_the_pool() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_missing_is_said_before_anybody_leads() {
+async fn lead_on_missing_table_is_not_found() {
     let Some(database) = Database::create().await else { return };
     let outbox = Outbox::new(database.pool.clone()).table("nowhere").unwrap();
     assert_eq!(outbox.lead(NOW).await.unwrap_err().kind(), ErrorKind::NotFound);
@@ -70,7 +70,7 @@ async fn a_table_that_is_missing_is_said_before_anybody_leads() {
 
 // promise: BX-5
 #[tokio::test]
-async fn a_lock_whose_session_ends_is_lost_and_free() {
+async fn ended_session_loses_and_frees_leader_lock() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let lock = outbox.lead(NOW).await.unwrap().unwrap();
@@ -83,14 +83,14 @@ async fn a_lock_whose_session_ends_is_lost_and_free() {
 }
 
 #[tokio::test]
-async fn an_unlimited_wait_acquires_a_free_lock() {
+async fn unlimited_wait_acquires_free_leader_lock() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     assert!(outbox.lead(Duration::MAX).await.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn release_over_a_slow_network_returns_after_the_lock_is_free() {
+async fn release_returns_only_after_lock_is_free() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let (Some(mut proxy), pool) = database.distant_pool().await else { return };

@@ -13,7 +13,7 @@ use crate::support::{claim, ids, record};
 
 // promise: OB-13
 #[tokio::test]
-async fn records_are_counted_by_what_they_wait_for() {
+async fn counts_group_records_by_state() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     assert_eq!(outbox.counts().await.unwrap(), OutboxCounts::default());
@@ -44,7 +44,7 @@ async fn records_are_counted_by_what_they_wait_for() {
 
 // promise: OB-7
 #[tokio::test]
-async fn an_exhausted_record_is_given_new_attempts_and_no_other_is() {
+async fn retry_resets_only_exhausted_record() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await.max_attempts(2);
     add(&database, &outbox, &[record("stuck"), record("waiting"), record("claimed")]).await;
@@ -70,7 +70,7 @@ async fn an_exhausted_record_is_given_new_attempts_and_no_other_is() {
 }
 
 #[tokio::test]
-async fn all_exhausted_records_are_given_new_attempts() {
+async fn retry_all_resets_all_exhausted_records() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..2_500).map(|n| record(&format!("r{n:04}"))).collect();
@@ -82,7 +82,7 @@ async fn all_exhausted_records_are_given_new_attempts() {
 }
 
 #[tokio::test]
-async fn a_record_is_discarded_unless_a_relay_holds_it() {
+async fn discard_removes_record_unless_claimed() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let names = ["published", "claimed", "waiting", "stuck", "late"];
@@ -109,7 +109,7 @@ async fn a_record_is_discarded_unless_a_relay_holds_it() {
 }
 
 #[tokio::test]
-async fn discarding_what_is_stuck_spares_a_record_that_is_being_retried() {
+async fn discard_stuck_spares_record_being_retried() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &["stuck", "retried"].map(record)).await;

@@ -11,7 +11,7 @@ use crate::support::{claim, ids, record};
 
 // promise: OB-7, OB-13, OB-26
 #[tokio::test]
-async fn a_failing_record_waits_is_tried_again_and_is_left_visible_at_the_maximum() {
+async fn failed_record_retries_then_is_stuck_at_maximum() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await.max_attempts(2);
     add(&database, &outbox, &[record("bad"), record("good")]).await;
@@ -38,7 +38,7 @@ async fn a_failing_record_waits_is_tried_again_and_is_left_visible_at_the_maximu
 
 // promise: OB-15
 #[tokio::test]
-async fn the_last_error_is_cut_at_a_thousand_characters_not_bytes() {
+async fn last_error_is_cut_at_1000_characters() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await.max_attempts(1);
     add(&database, &outbox, &[record("a")]).await;
@@ -52,7 +52,7 @@ async fn the_last_error_is_cut_at_a_thousand_characters_not_bytes() {
 
 // promise: BX-3
 #[tokio::test]
-async fn a_lost_claim_changes_nothing_but_what_was_published_is_recorded_for_good() {
+async fn lost_claim_only_marks_published_permanently() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
@@ -78,7 +78,7 @@ async fn a_lost_claim_changes_nothing_but_what_was_published_is_recorded_for_goo
 }
 
 #[tokio::test]
-async fn a_record_given_back_is_free_at_once_without_an_attempt_and_a_renewed_one_stays() {
+async fn give_back_uses_no_attempt_and_renew_holds() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a"), record("b")]).await;

@@ -52,7 +52,7 @@ fn blockers() -> [String; 3] {
 
 // promise: OB-10
 #[tokio::test]
-async fn what_is_not_free_holds_up_its_key_and_in_the_strict_order_everything() {
+async fn held_record_blocks_its_key_or_all_when_strict() {
     let Some(database) = Database::create().await else { return };
     let outbox = outbox_with(&database, &in_turn("ab", 3)).await;
     for blocker in blockers() {
@@ -82,7 +82,7 @@ async fn what_is_not_free_holds_up_its_key_and_in_the_strict_order_everything() 
 
 // promise: OB-10
 #[tokio::test]
-async fn a_failed_record_holds_up_what_is_behind_it_until_it_is_retried_or_discarded() {
+async fn failed_record_blocks_until_retry_or_discard() {
     let Some(database) = Database::create().await else { return };
     let outbox = outbox_with(&database, &in_turn("a", 3)).await.max_attempts(1);
     let first = claim_in(&outbox, PerKey, 1).await;
@@ -100,7 +100,7 @@ async fn a_failed_record_holds_up_what_is_behind_it_until_it_is_retried_or_disca
 
 // promise: BX-5
 #[tokio::test]
-async fn a_key_with_many_records_leaves_room_for_the_others() {
+async fn hot_key_leaves_room_for_other_keys() {
     let Some(database) = Database::create().await else { return };
     let mut records: Vec<_> = (0..400).map(|n| record_to(&format!("m{n:03}"), "m")).collect();
     records.extend("bcnz".chars().map(|key| record_to(&key.to_string(), &key.to_string())));
@@ -115,7 +115,7 @@ async fn a_key_with_many_records_leaves_room_for_the_others() {
 }
 
 #[tokio::test]
-async fn keys_with_many_records_take_turns() {
+async fn hot_keys_are_claimed_round_robin() {
     let Some(database) = Database::create().await else { return };
     let record = |n: usize| record_to(&format!("r{n:03}"), &format!("k{:02}", n % 30));
     let outbox = outbox_with(&database, &(0..600).map(record).collect::<Vec<_>>()).await;
@@ -131,7 +131,7 @@ async fn keys_with_many_records_take_turns() {
 
 // promise: BX-5
 #[tokio::test]
-async fn every_key_has_its_turn_however_many_there_are_and_nothing_overtakes() {
+async fn many_keys_are_all_claimed_in_order() {
     let Some(database) = Database::create().await else { return };
     let key = |n: usize| format!("k{:03}", n % 300);
     let records: Vec<_> = (0..900).map(|n| record_to(&format!("r{n:03}"), &key(n))).collect();
@@ -162,7 +162,7 @@ async fn every_key_has_its_turn_however_many_there_are_and_nothing_overtakes() {
 
 // promise: BX-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn ordered_claims_that_race_never_take_one_record_past_another() {
+async fn racing_ordered_claims_never_overtake() {
     let Some(database) = Database::create().await else { return };
     let outbox = outbox_with(&database, &in_turn("abc", 60)).await;
     // What is about to be marked, and so what a claim may find out of its way.
@@ -192,7 +192,7 @@ async fn ordered_claims_that_race_never_take_one_record_past_another() {
 }
 
 #[tokio::test]
-async fn a_claim_takes_no_more_bytes_than_it_may_and_at_least_one_record() {
+async fn claim_respects_byte_limit_with_at_least_one() {
     let Some(database) = Database::create().await else { return };
     let sizes = [10, 2_000_000, 400, 500, 600];
     let records: Vec<_> = sizes
@@ -219,7 +219,7 @@ async fn a_claim_takes_no_more_bytes_than_it_may_and_at_least_one_record() {
 }
 
 #[tokio::test]
-async fn a_table_without_the_index_by_key_keeps_the_order_all_the_same() {
+async fn per_key_order_holds_without_key_index() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a"), record_to("b", "other"), record("c")]).await;

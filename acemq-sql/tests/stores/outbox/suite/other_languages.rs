@@ -71,7 +71,7 @@ async fn table(database: &Database, language: &str, ids: &[&str]) -> Outbox {
 
 // promise: OB-16
 #[tokio::test]
-async fn a_row_becomes_the_message_that_its_own_library_would_publish() {
+async fn foreign_row_maps_to_message_of_its_library() {
     for language in LANGUAGES {
         let Some(database) = Database::create().await else { return };
         let outbox = table(&database, language, &["a"]).await;
@@ -110,7 +110,7 @@ async fn a_row_becomes_the_message_that_its_own_library_would_publish() {
 }
 
 #[tokio::test]
-async fn a_java_table_without_headers_is_relayed() {
+async fn java_table_without_headers_is_relayed() {
     let Some(database) = Database::create().await else { return };
     let outbox = table(&database, "Java", &["a"]).await;
     database.execute("ALTER TABLE acemq_outbox DROP COLUMN headers").await;
@@ -119,7 +119,7 @@ async fn a_java_table_without_headers_is_relayed() {
 }
 
 #[tokio::test]
-async fn records_are_held_failed_retried_discarded_and_purged_without_changing_the_table() {
+async fn foreign_table_supports_full_record_lifecycle() {
     for language in LANGUAGES {
         let Some(database) = Database::create().await else { return };
         let outbox = table(&database, language, &["d", "c", "b", "a"]).await.max_attempts(2);
@@ -195,7 +195,7 @@ async fn two_relays_publish_each_record_once_in_every_order() {
 }
 
 #[tokio::test]
-async fn a_relay_is_warned_of_a_table_without_leases_or_with_coarse_times() {
+async fn table_without_leases_or_with_coarse_times_warns() {
     let Some(database) = Database::create().await else { return };
     let outbox = table(&database, "Python", &[]).await;
     let warnings = async |relay| outbox.inspect(relay).await.unwrap().warnings;
@@ -213,7 +213,7 @@ async fn a_relay_is_warned_of_a_table_without_leases_or_with_coarse_times() {
 }
 
 #[tokio::test]
-async fn a_table_like_gos_that_keeps_published_rows_is_refused() {
+async fn go_table_keeping_published_rows_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let outbox = table(&database, "Go", &["a"]).await;
     database.execute(&format!("ALTER TABLE acemq_outbox ADD published_at {ZONED}")).await;

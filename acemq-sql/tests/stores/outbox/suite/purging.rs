@@ -13,7 +13,7 @@ use crate::support::{claim, record};
 
 // promise: OB-14
 #[tokio::test]
-async fn a_purge_removes_old_published_records_and_nothing_else() {
+async fn purge_removes_only_old_published_records() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..1_100).map(|n| record(&format!("r{n}"))).collect();
@@ -34,7 +34,7 @@ async fn a_purge_removes_old_published_records_and_nothing_else() {
 
 // promise: OB-14
 #[tokio::test]
-async fn a_purge_holds_up_no_writer_and_no_relay() {
+async fn purge_does_not_block_writers_or_relays() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     for part in 0..10 {

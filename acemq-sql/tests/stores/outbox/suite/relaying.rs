@@ -50,7 +50,7 @@ fn sent(broker: &MemoryBroker) -> usize {
 
 // promise: BX-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn relays_that_lose_their_sessions_lose_no_record_and_keep_the_order() {
+async fn relays_losing_sessions_keep_records_and_order() {
     let Some(database) = Database::create().await else { return };
     let outbox = Outbox::new(database.pool.clone()).indexed_by_key();
     outbox.create_table_if_absent().await.unwrap();
@@ -89,7 +89,7 @@ async fn relays_that_lose_their_sessions_lose_no_record_and_keep_the_order() {
 
 // promise: OB-22
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_mark_that_waits_in_vain_for_a_lock_is_tried_again_and_nothing_goes_out_twice() {
+async fn mark_lock_timeout_is_retried_without_duplicate() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let broker = MemoryBroker::new();
@@ -126,7 +126,7 @@ async fn a_mark_that_waits_in_vain_for_a_lock_is_tried_again_and_nothing_goes_ou
 
 // promise: OB-10
 #[tokio::test]
-async fn one_batch_of_good_and_bad_records_sends_the_good_and_says_what_is_wrong() {
+async fn mixed_batch_publishes_good_and_explains_bad() {
     let Some(database) = Database::create().await else { return };
     for order in [Relaxed, PerKey] {
         let outbox = database.outbox().await.max_attempts(1);
@@ -171,7 +171,7 @@ async fn one_batch_of_good_and_bad_records_sends_the_good_and_says_what_is_wrong
 }
 
 #[tokio::test]
-async fn two_tables_in_one_database_have_relays_of_their_own() {
+async fn two_tables_have_independent_relays() {
     let Some(database) = Database::create().await else { return };
     let outboxes = ["first_outbox", "second_outbox"]
         .map(|name| Outbox::new(database.pool.clone()).table(name).unwrap());
@@ -195,7 +195,7 @@ async fn two_tables_in_one_database_have_relays_of_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pool_of_one_connection_serves_a_relay_in_every_order() {
+async fn single_connection_pool_serves_every_relay_order() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await);
@@ -219,7 +219,7 @@ fn start(mq: &Client, outbox: &Outbox, order: RelayOrder) -> OutboxRelay {
 }
 
 #[tokio::test]
-async fn record_allowing_unroutable_is_marked_published_and_blocks_nothing() {
+async fn allow_unroutable_record_is_marked_published() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();

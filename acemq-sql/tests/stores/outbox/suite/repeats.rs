@@ -7,7 +7,7 @@ use crate::support::{claim, ids};
 
 // promise: OB-18
 #[tokio::test]
-async fn add_with_a_known_id_for_another_message_is_a_conflict_naming_both() {
+async fn add_with_reused_id_is_conflict_naming_both() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[placed("committed").await]).await;
@@ -35,7 +35,7 @@ async fn add_with_a_known_id_for_another_message_is_a_conflict_naming_both() {
 
 // promise: OB-18
 #[tokio::test]
-async fn add_all_with_a_conflict_in_the_table_or_the_batch_fails() {
+async fn add_all_fails_on_conflict_in_table_or_batch() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[placed("stored").await]).await;
@@ -51,7 +51,7 @@ async fn add_all_with_a_conflict_in_the_table_or_the_batch_fails() {
 
 // promise: OB-18
 #[tokio::test]
-async fn repeat_with_another_body_is_ignored_and_new_records_keep_their_order() {
+async fn repeated_id_with_other_body_is_ignored() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let first = placed("z").await;
@@ -65,7 +65,7 @@ async fn repeat_with_another_body_is_ignored_and_new_records_keep_their_order() 
 
 // promise: OB-18
 #[tokio::test]
-async fn concurrent_adds_of_one_id_fail_exactly_for_the_other_destination() {
+async fn concurrent_adds_conflict_only_on_other_destination() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     for id in (0..10).map(|n| n.to_string()) {

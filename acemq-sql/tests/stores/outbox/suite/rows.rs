@@ -40,7 +40,7 @@ async fn broken_table(database: &Database) -> Outbox {
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_read_is_claimed_with_what_is_wrong_with_it() {
+async fn unreadable_row_is_claimed_with_decode_error() {
     let Some(database) = Database::create().await else { return };
     let outbox = broken_table(&database).await;
     let claimed = claim(&outbox, 100).await;
@@ -59,7 +59,7 @@ async fn a_row_that_cannot_be_read_is_claimed_with_what_is_wrong_with_it() {
 
 // promise: OB-10
 #[tokio::test]
-async fn rows_that_cannot_be_read_fail_alone_and_the_rest_goes_out() {
+async fn unreadable_rows_fail_without_blocking_others() {
     let Some(database) = Database::create().await else { return };
     let outbox = broken_table(&database).await;
     // So that one failure is the last.

@@ -14,7 +14,7 @@ use crate::support::{self, claim, ids, record};
 
 // promise: OB-16
 #[tokio::test]
-async fn rows_that_rails_wrote_are_claimed_and_a_rails_table_is_written_as_rails_would() {
+async fn rails_table_is_read_and_written_compatibly() {
     let Some(database) = Database::create().await else { return };
     for statement in RAILS {
         database.execute(statement).await;
@@ -83,7 +83,7 @@ async fn rows_that_rails_wrote_are_claimed_and_a_rails_table_is_written_as_rails
 
 // promise: OB-16
 #[tokio::test]
-async fn another_librarys_table_is_refused_and_names_the_columns() {
+async fn foreign_table_is_rejected_naming_columns() {
     let Some(database) = Database::create().await else { return };
     let create = "CREATE TABLE debezium (id VARCHAR(64) PRIMARY KEY, \
                   aggregatetype VARCHAR(255) NOT NULL, payload TEXT NOT NULL)";
@@ -94,7 +94,7 @@ async fn another_librarys_table_is_refused_and_names_the_columns() {
 
 // promise: OB-16
 #[tokio::test]
-async fn a_table_that_could_not_hold_every_record_is_refused_and_says_why() {
+async fn unsuitable_outbox_table_is_rejected_with_reason() {
     let Some(database) = Database::create().await else { return };
     for (table, ours, other, fault) in [
         ("a", "attempts INTEGER NOT NULL", "attempts VARCHAR(9) NOT NULL", "attempts is of type"),
@@ -108,7 +108,7 @@ async fn a_table_that_could_not_hold_every_record_is_refused_and_says_why() {
 
 // promise: OB-16
 #[tokio::test]
-async fn a_table_that_only_its_own_writer_can_fill_is_relayed_but_not_added_to() {
+async fn table_with_required_extra_column_is_relay_only() {
     let Some(database) = Database::create().await else { return };
     let mut tables = vec![(
         "tenants",
@@ -147,7 +147,7 @@ async fn a_table_that_only_its_own_writer_can_fill_is_relayed_but_not_added_to()
 }
 
 #[tokio::test]
-async fn a_key_that_lets_two_messages_share_an_id_is_refused() {
+async fn table_without_unique_id_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let create = changed("shared", " PRIMARY KEY", "");
     let create = format!("{create}; CREATE UNIQUE INDEX by_key ON shared (routing_key, id)");
@@ -156,7 +156,7 @@ async fn a_key_that_lets_two_messages_share_an_id_is_refused() {
 }
 
 #[tokio::test]
-async fn more_columns_than_ours_do_no_harm_where_nobody_has_to_fill_them() {
+async fn optional_extra_columns_are_accepted() {
     let Some(database) = Database::create().await else { return };
     let more = "note VARCHAR(9), colour VARCHAR(9) NOT NULL DEFAULT 'red', created_at ";
     database.execute(&changed("more", "created_at ", more)).await;
@@ -186,7 +186,7 @@ fn changed(table: &str, ours: &str, other: &str) -> String {
 }
 
 #[tokio::test]
-async fn two_tables_in_one_database_have_nothing_to_do_with_each_other() {
+async fn two_outbox_tables_are_isolated() {
     let Some(database) = Database::create().await else { return };
     let orders = database.outbox().await;
     // The longest name, whose indexes have longer ones.
@@ -206,7 +206,7 @@ async fn two_tables_in_one_database_have_nothing_to_do_with_each_other() {
 }
 
 #[tokio::test]
-async fn a_table_in_another_schema_is_used_there() {
+async fn schema_option_selects_table() {
     let Some(database) = Database::create().await else { return };
     let (schema, pool) = database.another_schema().await;
     let outbox = Outbox::new(pool.clone()).schema(&schema).unwrap();
@@ -230,7 +230,7 @@ async fn a_table_in_another_schema_is_used_there() {
 
 // promise: SU-1
 #[tokio::test]
-async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
+async fn missing_table_error_has_working_ddl() {
     let Some(database) = Database::create().await else { return };
     database.execute("CREATE TABLE orders (id INTEGER)").await;
     let outbox = Outbox::new(database.pool.clone()).table("shop_outbox").unwrap();
@@ -254,7 +254,7 @@ async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
 }
 
 #[tokio::test]
-async fn an_index_that_is_asked_for_later_is_made_in_the_table_that_is_there() {
+async fn indexed_by_key_adds_index_to_existing_table() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let by_key = Outbox::new(database.pool.clone()).indexed_by_key();
@@ -265,7 +265,7 @@ async fn an_index_that_is_asked_for_later_is_made_in_the_table_that_is_there() {
 
 // promise: SU-1
 #[tokio::test]
-async fn the_program_makes_the_very_table_that_the_printed_statements_make() {
+async fn created_table_matches_printed_ddl() {
     let Some(database) = Database::create().await else { return };
     let [made, printed] = ["made_outbox", "printed_outbox"]
         .map(|table| Outbox::new(database.pool.clone()).table(table).unwrap().max_attempts(7));
@@ -279,7 +279,7 @@ async fn the_program_makes_the_very_table_that_the_printed_statements_make() {
 }
 
 #[tokio::test]
-async fn create_table_if_absent_called_concurrently_succeeds_for_every_store() {
+async fn concurrent_create_table_succeeds_for_every_store() {
     let Some(database) = Database::create().await else { return };
     for round in 0..5 {
         let create = async || {

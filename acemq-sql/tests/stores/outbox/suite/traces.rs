@@ -8,7 +8,7 @@ use super::{add, database::Database};
 
 // promise: TE-2
 #[tokio::test]
-async fn one_trace_crosses_the_row_the_relay_the_queue_the_handler_and_what_it_publishes() {
+async fn trace_spans_row_relay_handler_and_follow_up() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let memory = MemoryBroker::new();

@@ -16,7 +16,7 @@ use crate::support::{claim, ids, record};
 
 // promise: OB-4
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn eight_writers_and_eight_relays_at_once_lose_nothing_and_hold_nobody_up() {
+async fn eight_writers_and_eight_relays_lose_nothing() {
     const RECORDS: usize = 8 * 20 * 2;
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
@@ -82,7 +82,7 @@ async fn eight_writers_and_eight_relays_at_once_lose_nothing_and_hold_nobody_up(
 }
 
 #[tokio::test]
-async fn a_transaction_that_stays_open_holds_up_neither_relays_nor_other_writers() {
+async fn open_transaction_blocks_no_relay_or_writer() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &["a", "b", "c", "d"].map(record)).await;
@@ -120,7 +120,7 @@ async fn a_transaction_that_stays_open_holds_up_neither_relays_nor_other_writers
 }
 
 #[tokio::test]
-async fn a_lock_that_does_not_come_free_is_an_error_that_loses_nothing() {
+async fn lock_timeout_is_transient_and_loses_nothing() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
@@ -162,7 +162,7 @@ async fn a_lock_that_does_not_come_free_is_an_error_that_loses_nothing() {
 }
 
 #[tokio::test]
-async fn one_connection_is_enough() {
+async fn outbox_works_with_one_connection() {
     let Some(database) = Database::create().await else { return };
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());
@@ -186,7 +186,7 @@ async fn one_connection_is_enough() {
 }
 
 #[tokio::test]
-async fn connections_that_keep_no_statement_prepared_serve_as_well() {
+async fn outbox_works_without_prepared_statements() {
     let Some(database) = Database::create().await else { return };
     database.outbox().await;
     let pool = database.pool_without_prepared_statements().await;
@@ -212,7 +212,7 @@ async fn connections_that_keep_no_statement_prepared_serve_as_well() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn futures_dropped_on_the_way_leave_no_transaction_open_and_lose_nothing() {
+async fn cancelled_calls_leave_no_open_transaction() {
     let Some(database) = Database::create().await else { return };
     let creator = database.outbox().await;
     let records: Vec<_> = (0..50).map(|n| record(&format!("r{n}"))).collect();
@@ -238,7 +238,7 @@ async fn futures_dropped_on_the_way_leave_no_transaction_open_and_lose_nothing()
 
 /// Over a network slow enough that each drop meets another step of the way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_future_dropped_at_any_step_leaves_the_pools_one_connection_usable() {
+async fn cancelled_call_leaves_single_connection_usable() {
     let Some(database) = Database::create().await else { return };
     let near = database.outbox().await;
     add(&database, &near, &[record("a")]).await;

@@ -13,7 +13,7 @@ use crate::support::{claim, ids, record};
 
 // promise: OB-12
 #[tokio::test]
-async fn writers_sharing_a_row_lock_are_claimed_in_commit_order() {
+async fn serialized_writers_are_claimed_in_commit_order() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     database.execute("CREATE TABLE stock (n INTEGER); INSERT INTO stock VALUES (0)").await;
@@ -42,7 +42,7 @@ async fn writers_sharing_a_row_lock_are_claimed_in_commit_order() {
 
 // promise: OB-12
 #[tokio::test]
-async fn records_of_one_transaction_keep_the_order_of_add_add_all_and_statement() {
+async fn add_add_all_and_statement_keep_call_order() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let mut records = Vec::new();
@@ -72,7 +72,7 @@ async fn records_of_one_transaction_keep_the_order_of_add_add_all_and_statement(
 
 // promise: OB-12
 #[tokio::test]
-async fn add_takes_the_databases_time_unless_it_is_explicit() {
+async fn add_uses_database_time_unless_explicit() {
     let Some(database) = Database::create().await else { return };
     // Its columns have no zone.
     for statement in RAILS {

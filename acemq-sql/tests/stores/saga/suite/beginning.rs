@@ -4,7 +4,7 @@ use super::*;
 
 // promise: SG-5
 #[tokio::test]
-async fn a_run_goes_through_the_table_and_another_process_reads_what_it_made() {
+async fn saga_result_is_visible_to_other_process() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let saga = three_steps(store.clone());
@@ -20,7 +20,7 @@ async fn a_run_goes_through_the_table_and_another_process_reads_what_it_made() {
 
 // promise: SG-6
 #[tokio::test]
-async fn a_saga_begun_in_a_transaction_exists_exactly_if_that_commits() {
+async fn begin_in_transaction_exists_only_on_commit() {
     let Some(database) = Database::create().await else { return };
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     database.sagas().await;
@@ -59,7 +59,7 @@ async fn a_saga_begun_in_a_transaction_exists_exactly_if_that_commits() {
 
 // promise: SG-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workers_of_several_processes_share_what_was_begun() {
+async fn workers_in_several_processes_share_instances() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let other = Sagas::new(database.another_pool().await);

@@ -8,7 +8,7 @@ fn write(status: SagaStatus, state: &str, next: SagaNext) -> SagaWrite {
 
 // promise: SG-11
 #[tokio::test]
-async fn a_claim_is_one_holders_and_a_lost_one_writes_renews_and_changes_nothing() {
+async fn saga_claim_is_exclusive_and_lost_claim_is_fenced() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let first = insert(&store, "1", LEASE).await;
@@ -72,7 +72,7 @@ async fn keys_are_compared_byte_for_byte() {
 
 // promise: SG-11
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn claims_at_once_never_share_an_instance_and_wait_for_nobody() {
+async fn concurrent_claims_never_share_instance() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let other = Sagas::new(database.another_pool().await);
@@ -108,7 +108,7 @@ async fn claims_at_once_never_share_an_instance_and_wait_for_nobody() {
 }
 
 #[tokio::test]
-async fn instances_are_listed_and_purged_by_where_they_stand_and_how_long() {
+async fn instances_are_listed_and_purged_by_status_and_age() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     for (id, status, next) in [

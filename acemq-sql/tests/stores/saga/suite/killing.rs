@@ -79,7 +79,7 @@ fn child(database: &str) -> Child {
 
 // promises: SG-5, SG-16
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_killed_anywhere_leave_nothing_unresolved_and_double_no_transaction() {
+async fn killed_workers_finish_sagas_without_duplicates() {
     let Some(database) = Database::create().await else { return };
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     let store = database.sagas().await;

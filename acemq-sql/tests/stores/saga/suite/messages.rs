@@ -28,7 +28,7 @@ fn with_a_room(store: Sagas, queue: &str) -> Numbers {
 
 // promises: SG-12, SG-13
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_go_out_through_the_relay_and_their_replies_go_on_with_the_saga() {
+async fn message_steps_use_relay_and_resume_on_reply() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
@@ -108,7 +108,7 @@ async fn futures<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 
 // promise: SG-12
 #[tokio::test]
-async fn a_message_is_in_the_outbox_exactly_if_it_is_written_that_it_is_sent() {
+async fn outbox_message_commits_with_saga_state() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
@@ -131,7 +131,7 @@ async fn a_message_is_in_the_outbox_exactly_if_it_is_written_that_it_is_sent() {
 }
 
 #[tokio::test]
-async fn step_sending_one_id_to_two_queues_fails_and_sends_nothing() {
+async fn step_reusing_message_id_fails_and_sends_nothing() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let saga: Numbers = Saga::durable("order", database.sagas().await.outbox(outbox.clone()))

@@ -4,7 +4,7 @@ use super::*;
 
 // promise: SU-1
 #[tokio::test]
-async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
+async fn missing_table_error_has_working_ddl() {
     let Some(database) = Database::create().await else { return };
     let store = Sagas::new(database.pool.clone()).table("shop_sagas").unwrap();
     let error = store.find("s/1").await.unwrap_err();
@@ -21,7 +21,7 @@ async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
 }
 
 #[tokio::test]
-async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_each_other() {
+async fn stores_are_isolated_by_table_and_schema() {
     let Some(database) = Database::create().await else { return };
     let first = database.sagas().await;
     let longest = "n".repeat(50);
@@ -40,7 +40,7 @@ async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_ea
 }
 
 #[tokio::test]
-async fn a_table_of_another_shape_is_refused_and_names_the_columns() {
+async fn mismatched_saga_table_is_rejected() {
     let Some(database) = Database::create().await else { return };
     database
         .execute("CREATE TABLE acemq_saga (instance VARCHAR(255) PRIMARY KEY, state INTEGER)")

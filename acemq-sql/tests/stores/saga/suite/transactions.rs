@@ -39,7 +39,7 @@ async fn shop() -> Option<(Database, Sagas)> {
 
 // promise: SG-16
 #[tokio::test]
-async fn a_steps_writes_its_messages_and_the_note_of_it_commit_together() {
+async fn step_writes_messages_and_state_commit_together() {
     let Some((database, store)) = shop().await else { return };
     let outbox = database.outbox().await;
     let adding = outbox.clone();
@@ -68,7 +68,7 @@ async fn a_steps_writes_its_messages_and_the_note_of_it_commit_together() {
 
 // promise: SG-16
 #[tokio::test]
-async fn a_step_that_fails_panics_or_takes_too_long_leaves_nothing_and_no_doubt() {
+async fn failed_transactional_step_rolls_back_without_doubt() {
     let Some((database, store)) = shop().await else { return };
     let tries = Arc::new(AtomicU32::new(0));
     let trying = Arc::clone(&tries);
@@ -103,7 +103,7 @@ async fn a_step_that_fails_panics_or_takes_too_long_leaves_nothing_and_no_doubt(
 
 // promises: SG-11, SG-16
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_lost_its_lease_commits_nothing_of_its_step() {
+async fn step_with_lost_lease_commits_nothing() {
     let Some((database, store)) = shop().await else { return };
     // SQLite lets nobody write while a step's transaction is open.
     if !database.takes_two_writers() {
@@ -142,7 +142,7 @@ async fn whoever_lost_its_lease_commits_nothing_of_its_step() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_is_not_given_back_whole_is_a_failure_that_says_so() {
+async fn step_ending_its_transaction_fails_in_doubt() {
     let Some((database, store)) = shop().await else { return };
     let ends = |given: u32, _: StepContext, mut transaction: Transaction| async move {
         sqlx::raw_sql("COMMIT").execute(&mut *transaction).await?;
@@ -161,7 +161,7 @@ async fn a_transaction_that_is_not_given_back_whole_is_a_failure_that_says_so() 
 
 // promise: SG-16
 #[tokio::test]
-async fn whoever_renews_a_claim_waits_for_a_write_under_it_that_is_under_way() {
+async fn renew_waits_for_write_in_progress() {
     let Some((database, store)) = shop().await else { return };
     if !database.takes_two_writers() {
         return;
@@ -183,7 +183,7 @@ async fn whoever_renews_a_claim_waits_for_a_write_under_it_that_is_under_way() {
 
 // promise: ID-27
 #[tokio::test]
-async fn step_in_contention_is_deferred_without_using_an_attempt() {
+async fn contended_step_is_deferred_without_using_attempt() {
     let Some((database, store)) = shop().await else { return };
     // A real error of this database: a write that gave up waiting for a lock.
     let (update, impatient) = ("UPDATE effects SET id = 'hot'", database.impatient_pool().await);

@@ -4,7 +4,7 @@ use super::*;
 
 // promise: SG-7
 #[tokio::test]
-async fn a_database_that_is_away_is_a_typed_error_and_a_workers_state() {
+async fn database_outage_is_store_error_and_worker_state() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let saga = three_steps(store);
@@ -20,7 +20,7 @@ async fn a_database_that_is_away_is_a_typed_error_and_a_workers_state() {
 }
 
 #[tokio::test]
-async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
+async fn works_with_one_connection_and_no_prepared_cache() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     database.sagas().await;
@@ -40,7 +40,7 @@ async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
 }
 
 #[tokio::test]
-async fn values_come_back_as_they_were_whatever_they_hold() {
+async fn step_values_round_trip_exactly() {
     let Some(database) = Database::create().await else { return };
     let store = database.sagas().await;
     let same = |given: (String, f64, u128), _: StepContext| {

@@ -14,7 +14,7 @@ struct Order {
 
 // promise: SR-3
 #[tokio::test]
-async fn a_message_of_one_process_is_read_by_another_that_has_only_the_registry() {
+async fn other_process_decodes_with_registry_only() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     let elsewhere = Schemas::new(database.another_pool().await);

@@ -8,7 +8,7 @@ use super::{
 
 // promise: SR-1
 #[tokio::test]
-async fn ids_begin_at_one_and_are_the_same_after_a_restart() {
+async fn schema_ids_start_at_one_and_survive_restart() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     assert_eq!(avro(&registry, "shop.Order", "\"string\"").await.unwrap(), 1);
@@ -39,7 +39,7 @@ async fn ids_begin_at_one_and_are_the_same_after_a_restart() {
 
 // promise: SR-2
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_same_schemas_from_many_replicas_at_once_end_as_one_row_and_one_id_each() {
+async fn concurrent_registration_yields_one_id_per_schema() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     let other = Schemas::new(database.another_pool().await);
@@ -66,7 +66,7 @@ async fn the_same_schemas_from_many_replicas_at_once_end_as_one_row_and_one_id_e
 }
 
 #[tokio::test]
-async fn subjects_that_differ_in_case_accents_or_spaces_are_different_subjects() {
+async fn subjects_are_case_accent_and_space_sensitive() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     let subjects = ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"];
@@ -80,7 +80,7 @@ async fn subjects_that_differ_in_case_accents_or_spaces_are_different_subjects()
 }
 
 #[tokio::test]
-async fn a_definition_comes_back_byte_for_byte() {
+async fn definition_round_trips_byte_for_byte() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     let long = "x".repeat(100_000);
@@ -97,7 +97,7 @@ async fn a_definition_comes_back_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn the_same_text_in_another_format_is_refused_and_names_both() {
+async fn same_definition_in_other_format_is_rejected() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     avro(&registry, "a", "{}").await.unwrap();
@@ -108,7 +108,7 @@ async fn the_same_text_in_another_format_is_refused_and_names_both() {
 }
 
 #[tokio::test]
-async fn what_no_row_can_hold_is_refused_and_takes_no_id() {
+async fn invalid_schema_is_rejected_without_using_id() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     for (subject, definition, kind) in [

@@ -8,7 +8,7 @@ use super::{
 
 // promise: SU-1
 #[tokio::test]
-async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
+async fn missing_table_error_has_working_ddl() {
     let Some(database) = Database::create().await else { return };
     let registry = Schemas::new(database.pool.clone()).table("shop_schemas").unwrap();
     for statement in registry.schema_statements() {
@@ -30,7 +30,7 @@ async fn a_missing_table_says_how_to_make_it_and_the_printed_statements_do() {
 
 // promise: SU-1
 #[tokio::test]
-async fn the_program_makes_the_very_tables_that_the_printed_statements_make() {
+async fn created_registry_tables_match_printed_ddl() {
     let Some(database) = Database::create().await else { return };
     let [made, printed] = ["made_schemas", "printed_schemas"]
         .map(|table| Schemas::new(database.pool.clone()).table(table).unwrap());
@@ -47,7 +47,7 @@ async fn the_program_makes_the_very_tables_that_the_printed_statements_make() {
 }
 
 #[tokio::test]
-async fn a_table_that_java_filled_is_read_and_gone_on_with() {
+async fn java_registry_table_is_read_and_extended() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     database
@@ -65,7 +65,7 @@ async fn a_table_that_java_filled_is_read_and_gone_on_with() {
 }
 
 #[tokio::test]
-async fn the_row_that_counts_is_made_where_it_is_missing_and_goes_on_behind_what_is_there() {
+async fn missing_sequence_row_is_recreated_after_max_id() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     database.execute("DELETE FROM acemq_schema_registry_seq").await;
@@ -77,7 +77,7 @@ async fn the_row_that_counts_is_made_where_it_is_missing_and_goes_on_behind_what
 }
 
 #[tokio::test]
-async fn a_count_that_is_behind_is_an_error_that_names_it() {
+async fn stale_sequence_error_names_table() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     avro(&registry, "s", "1").await.unwrap();
@@ -89,7 +89,7 @@ async fn a_count_that_is_behind_is_an_error_that_names_it() {
 }
 
 #[tokio::test]
-async fn another_librarys_table_is_refused_and_names_the_columns() {
+async fn foreign_table_is_rejected_naming_columns() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     drop(registry);
@@ -139,7 +139,7 @@ async fn another_librarys_table_is_refused_and_names_the_columns() {
 }
 
 #[tokio::test]
-async fn a_table_that_counts_in_another_shape_is_refused() {
+async fn mismatched_sequence_table_is_rejected() {
     let Some(database) = Database::create().await else { return };
     database.schemas().await;
     database.execute("DROP TABLE acemq_schema_registry_seq").await;
@@ -151,7 +151,7 @@ async fn a_table_that_counts_in_another_shape_is_refused() {
 }
 
 #[tokio::test]
-async fn tables_in_one_database_and_in_another_schema_have_nothing_to_do_with_each_other() {
+async fn stores_are_isolated_by_table_and_schema() {
     let Some(database) = Database::create().await else { return };
     let first = database.schemas().await;
     let second = Schemas::new(database.pool.clone()).table(&"n".repeat(50)).unwrap();

@@ -9,7 +9,7 @@ use super::{
 };
 
 #[tokio::test]
-async fn a_registry_that_cannot_be_asked_is_an_error_that_may_pass_and_never_an_answer() {
+async fn unreachable_registry_is_transient_error() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     avro(&registry, "s", "d").await.unwrap();
@@ -29,7 +29,7 @@ async fn a_registry_that_cannot_be_asked_is_an_error_that_may_pass_and_never_an_
 }
 
 #[tokio::test]
-async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
+async fn works_with_one_connection_and_no_prepared_cache() {
     let Some(database) = Database::create().await else { return };
     database.schemas().await;
     let unprepared = database.pool_without_prepared_statements().await;
@@ -45,7 +45,7 @@ async fn one_connection_that_keeps_no_statement_prepared_is_enough() {
 }
 
 #[tokio::test]
-async fn a_lock_that_does_not_come_free_is_an_error_and_the_id_is_not_lost() {
+async fn lock_timeout_is_transient_and_uses_no_id() {
     let Some(database) = Database::create().await else { return };
     let registry = database.schemas().await;
     let impatient = Schemas::new(database.impatient_pool().await);
@@ -64,7 +64,7 @@ async fn a_lock_that_does_not_come_free_is_an_error_and_the_id_is_not_lost() {
 
 /// Over a network slow enough that each drop meets another step of the way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_future_dropped_at_any_step_leaves_the_pools_one_connection_usable_and_no_gap() {
+async fn cancelled_register_keeps_connection_and_no_id_gap() {
     let Some(database) = Database::create().await else { return };
     database.schemas().await;
     let (proxy, pool) = database.distant_pool().await;

@@ -46,7 +46,7 @@ async fn start(shop: &Shop, ids: &[&str]) -> (Consumer, Calls) {
 
 // promise: BX-13, ID-23
 #[tokio::test]
-async fn a_batch_commits_its_new_messages_and_leaves_the_others_out() {
+async fn batch_commits_new_messages_and_skips_duplicates() {
     let Some(shop) = Shop::open().await else { return };
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     shop.write_row("old", "CONFIRMED", PAST).await;
@@ -70,7 +70,7 @@ async fn a_batch_commits_its_new_messages_and_leaves_the_others_out() {
 
 // promise: BX-13, RT-9
 #[tokio::test]
-async fn a_failed_batch_is_rolled_back_and_its_other_messages_take_effect_once() {
+async fn failed_batch_rolls_back_and_others_apply_once() {
     let Some(shop) = Shop::open().await else { return };
     let (consumer, calls) = start(&shop, &["a", "fail", "b"]).await;
     eventually("one is dead-lettered", SOON, async || shop.ready(".dlq").await == 1).await;
@@ -82,7 +82,7 @@ async fn a_failed_batch_is_rolled_back_and_its_other_messages_take_effect_once()
 
 // promise: ID-5
 #[tokio::test]
-async fn a_batch_waits_for_another_transaction_only_so_long() {
+async fn batch_wait_for_other_transaction_is_bounded() {
     let Some(shop) = Shop::open().await else { return };
     if !shop.database.takes_two_writers() {
         return;
@@ -103,7 +103,7 @@ async fn a_batch_waits_for_another_transaction_only_so_long() {
 
 // promise: ID-4, ID-10, BX-11
 #[tokio::test]
-async fn one_call_claims_the_free_keys_and_reports_the_confirmed_ones() {
+async fn try_claim_batch_claims_free_and_reports_confirmed() {
     let Some(shop) = Shop::open().await else { return };
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     shop.write_row("taken", "CLAIMED", FUTURE).await;
@@ -128,7 +128,7 @@ async fn one_call_claims_the_free_keys_and_reports_the_confirmed_ones() {
 }
 
 #[tokio::test]
-async fn batches_are_claimed_when_serializable_and_without_prepared_statements() {
+async fn batch_claims_work_serializable_and_unprepared() {
     let Some(shop) = Shop::open().await else { return };
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     let serializable = shop.database.pool_after(SERIALIZABLE).await;

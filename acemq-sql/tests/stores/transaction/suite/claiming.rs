@@ -11,7 +11,7 @@ use super::{
 
 // promise: ID-6, ID-15, ID-17, ID-18
 #[tokio::test]
-async fn what_has_expired_is_handled_again_and_a_dead_holders_claim_is_taken_over_with_a_warning() {
+async fn expired_key_is_rehandled_and_takeover_warns() {
     let Some(shop) = Shop::open().await else { return };
     let (log, _guard) = testkit::logs::of_this_thread();
     shop.write_row("dead", "CLAIMED", PAST).await;
@@ -32,7 +32,7 @@ async fn what_has_expired_is_handled_again_and_a_dead_holders_claim_is_taken_ove
 
 // promise: ID-5, ID-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_claim_under_a_live_lease_is_gone_round_until_it_is_given_up() {
+async fn live_lease_defers_message_until_released() {
     let Some(shop) = Shop::open().await else { return };
     let acemq::Claim::Owned(lease) = shop.store.try_claim(&shop.key("o-1")).await.unwrap() else {
         panic!("a new key")
@@ -50,7 +50,7 @@ async fn a_claim_under_a_live_lease_is_gone_round_until_it_is_given_up() {
 
 // promise: ID-5, BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_in_another_open_transaction_is_waited_for_then_gone_round_and_its_end_decides() {
+async fn key_in_open_transaction_defers_until_it_ends() {
     let Some(shop) = Shop::open().await else { return };
     if !shop.database.takes_two_writers() {
         return;
@@ -83,7 +83,7 @@ async fn a_key_in_another_open_transaction_is_waited_for_then_gone_round_and_its
 
 // promise: ID-10
 #[tokio::test]
-async fn a_failure_to_claim_in_a_transaction_is_raised_and_is_never_an_answer() {
+async fn begin_failure_is_error_not_claim_result() {
     let Some(shop) = Shop::open().await else { return };
     let begin = async |store: &Idempotency| store.begin(&shop.key("o-1"), MOMENT).await.map(drop);
     begin(&shop.store).await.unwrap();

@@ -124,7 +124,7 @@ async fn hot_row_under_serializable_commits_every_message() {
 
 // promise: ID-28
 #[tokio::test]
-async fn small_pool_warns_and_leaves_handlers_a_second_connection() {
+async fn small_pool_warns_and_spares_second_connection() {
     let Some(shop) = Shop::open().await else { return };
     let (log, _guard) = testkit::logs::of_this_thread();
     let pool = shop.database.another_pool().await;

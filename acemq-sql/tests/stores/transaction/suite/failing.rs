@@ -14,7 +14,7 @@ use crate::support::record;
 
 // promise: BX-8, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_fails_or_panics_or_is_too_slow_has_done_nothing() {
+async fn handler_error_panic_or_timeout_rolls_back() {
     let Some(shop) = Shop::open().await else { return };
     let outbox = shop.outbox.clone();
     let handler = move |message: Message<String>, mut transaction: Transaction| {
@@ -55,7 +55,7 @@ async fn a_handler_that_fails_or_panics_or_is_too_slow_has_done_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_attempt_does_not_meet_the_last_one() {
+async fn retry_does_not_contend_with_previous_attempt() {
     let Some(shop) = Shop::open().await else { return };
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
@@ -75,7 +75,7 @@ async fn the_next_attempt_does_not_meet_the_last_one() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_dropped_in_its_handler_rolls_back_and_the_message_is_handled_by_the_next() {
+async fn dropped_consumer_rolls_back_and_next_handles() {
     let Some(shop) = Shop::open().await else { return };
     let pool = shop.database.another_pool().await;
     let begun = Arc::new(Notify::new());
@@ -101,7 +101,7 @@ async fn a_consumer_dropped_in_its_handler_rolls_back_and_the_message_is_handled
 }
 
 #[tokio::test]
-async fn a_transaction_kept_beyond_its_handler_is_reported_and_rolled_back_when_it_is_dropped() {
+async fn leaked_transaction_is_logged_and_rolled_back() {
     let Some(shop) = Shop::open().await else { return };
     let (log, _guard) = testkit::logs::of_this_thread();
     let kept = Arc::new(Mutex::new(Vec::new()));
@@ -134,7 +134,7 @@ async fn a_transaction_kept_beyond_its_handler_is_reported_and_rolled_back_when_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_that_give_back_each_others_transactions_have_both_failed() {
+async fn swapped_transactions_fail_both_handlers() {
     let Some(shop) = Shop::open().await else { return };
     if !shop.database.takes_two_writers() {
         return;

@@ -16,7 +16,7 @@ use super::{
 
 // promise: BX-8, ID-19
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_writes_the_outgoing_messages_and_the_confirmation_commit_together() {
+async fn writes_outbox_and_confirmation_commit_together() {
     for broker in [Some(format!("memory://{}", unique("tx"))), testkit::amqp_url()] {
         let Some(broker) = broker else { continue };
         let Some(shop) = Shop::open_at(&broker).await else { return };
@@ -63,7 +63,7 @@ async fn the_writes_the_outgoing_messages_and_the_confirmation_commit_together()
 
 // promise: BX-8, ID-11
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_deliveries_that_race_one_takes_effect_whatever_the_isolation() {
+async fn racing_deliveries_apply_once_at_any_isolation() {
     const ORDERS: usize = 40;
     let Some(shop) = Shop::open().await else { return };
     for isolation in ["SELECT 1", super::SERIALIZABLE] {
@@ -102,7 +102,7 @@ async fn of_deliveries_that_race_one_takes_effect_whatever_the_isolation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_handlers_than_connections_wait_for_one_and_all_get_through() {
+async fn more_handlers_than_connections_all_complete() {
     let Some(shop) = Shop::open().await else { return };
     let unprepared = shop.database.pool_without_prepared_statements().await;
     for pool in [shop.database.pool_of_one().await, unprepared.clone()] {
@@ -133,7 +133,7 @@ async fn more_handlers_than_connections_wait_for_one_and_all_get_through() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_made_of_the_payload_recognises_what_was_sent_under_two_ids() {
+async fn payload_key_deduplicates_across_message_ids() {
     let Some(shop) = Shop::open().await else { return };
     let builder = shop.consumer().idempotency_key(|message| message.payload().clone());
     let consumer = builder.start_in_transaction(shop.store.clone(), handle).await.unwrap();
@@ -148,7 +148,7 @@ async fn a_key_made_of_the_payload_recognises_what_was_sent_under_two_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handlers_statements_wait_for_locks_as_its_session_says_and_savepoints_work() {
+async fn handler_keeps_session_lock_wait_and_savepoints() {
     let Some(shop) = Shop::open().await else { return };
     let handler = async |message: Message<String>, mut transaction: Transaction| {
         if let Some((asked, usual)) = LOCK_WAIT {
@@ -178,7 +178,7 @@ async fn a_handlers_statements_wait_for_locks_as_its_session_says_and_savepoints
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_ends_its_transaction_itself_is_found_out() {
+async fn handler_ending_its_transaction_is_rejected() {
     let Some(shop) = Shop::open().await else { return };
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
@@ -201,7 +201,7 @@ async fn a_handler_that_ends_its_transaction_itself_is_found_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_that_could_never_work_fails_and_says_why() {
+async fn invalid_transactional_start_fails_with_reason() {
     let Some(shop) = Shop::open().await else { return };
     let missing = Idempotency::new(shop.database.pool.clone()).table("no_such_table").unwrap();
     let error = shop.consumer().start_in_transaction(missing.clone(), handle).await.unwrap_err();
@@ -217,7 +217,7 @@ async fn a_start_that_could_never_work_fails_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_waits_for_a_running_handler_and_its_commit() {
+async fn close_waits_for_handler_and_commit() {
     let Some(shop) = Shop::open().await else { return };
     let (begun, go) = (Arc::new(tokio::sync::Notify::new()), Arc::new(tokio::sync::Notify::new()));
     let (began, goes) = (Arc::clone(&begun), Arc::clone(&go));

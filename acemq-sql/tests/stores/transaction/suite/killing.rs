@@ -58,7 +58,7 @@ fn child(task: &str) -> Child {
 
 // promise: BX-8, ID-19, ID-18
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_killed_while_they_handle_double_nothing_and_lose_nothing() {
+async fn killed_consumers_apply_each_effect_once() {
     let Some(broker) = testkit::amqp_url() else { return };
     let Some(shop) = Shop::open_at(&broker).await else { return };
     let ids: Vec<_> = (0..ORDERS).map(|n| format!("o-{n}")).collect();

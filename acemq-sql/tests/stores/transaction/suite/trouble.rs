@@ -22,7 +22,7 @@ use super::{
 
 // promise: BX-7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_the_table_cannot_be_used_messages_wait_and_the_consumer_says_so() {
+async fn messages_wait_while_table_is_unavailable() {
     let Some(shop) = Shop::open().await else { return };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
     shop.send("o-0").await;
@@ -46,7 +46,7 @@ async fn while_the_table_cannot_be_used_messages_wait_and_the_consumer_says_so()
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deadlock_undoes_one_handler_which_runs_again_at_once_and_costs_no_attempt() {
+async fn deadlock_reruns_handler_without_using_attempt() {
     let Some(shop) = Shop::open().await else { return };
     if !shop.database.takes_two_writers() {
         return;
@@ -82,7 +82,7 @@ async fn a_deadlock_undoes_one_handler_which_runs_again_at_once_and_costs_no_att
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_is_undone_while_the_consumer_closes_still_comes_to_its_end() {
+async fn handler_aborted_during_close_is_rerun() {
     let Some(shop) = Shop::open().await else { return };
     let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (began, goes, runs) = (Arc::clone(&begun), Arc::clone(&go), AtomicU32::new(0));
@@ -105,7 +105,7 @@ async fn a_handler_that_is_undone_while_the_consumer_closes_still_comes_to_its_e
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conflict_without_end_takes_the_way_of_a_failure() {
+async fn endless_conflict_becomes_handler_failure() {
     let Some(shop) = Shop::open().await else { return };
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
@@ -130,7 +130,7 @@ async fn a_conflict_without_end_takes_the_way_of_a_failure() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_killed_at_any_point_of_a_handler_costs_no_attempt_and_doubles_nothing() {
+async fn killed_session_uses_no_attempt_and_doubles_nothing() {
     let (Some(shop), Some(kill)) = (Shop::open().await, KILL) else { return };
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
@@ -212,7 +212,7 @@ impl TransactionalStore for LosesAnswer {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_commit_of_unknown_outcome_the_message_comes_again_and_the_row_decides() {
+async fn unknown_commit_outcome_is_resolved_on_redelivery() {
     for commits in [true, false] {
         let Some(shop) = Shop::open().await else { return };
         let store =
@@ -229,7 +229,7 @@ async fn after_a_commit_of_unknown_outcome_the_message_comes_again_and_the_row_d
 
 /// Over a network slow enough that each drop meets another step of the way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_begin_or_commit_dropped_at_any_step_leaves_the_pools_one_connection_usable() {
+async fn cancelled_begin_or_commit_keeps_connection_usable() {
     let Some(shop) = Shop::open().await else { return };
     let (proxy, pool) = shop.database.distant_pool().await;
     if let Some(proxy) = &proxy {

@@ -22,7 +22,7 @@ fn refused<T>(read: Result<T>) -> String {
 }
 
 #[tokio::test]
-async fn a_body_that_ends_early_is_refused_wherever_that_is() {
+async fn truncated_body_is_rejected_at_any_offset() {
     let (schema, value) = everything();
     let body = write(schema, &value).await;
     for end in 0..body.len() {
@@ -38,7 +38,7 @@ async fn a_body_that_ends_early_is_refused_wherever_that_is() {
 }
 
 #[tokio::test]
-async fn bytes_after_the_end_are_refused() {
+async fn trailing_bytes_are_rejected() {
     let (schema, value) = everything();
     let body = write(schema, &value).await;
     let more = [body.as_ref(), b"\0"].concat();
@@ -48,7 +48,7 @@ async fn bytes_after_the_end_are_refused() {
 }
 
 #[tokio::test]
-async fn a_length_that_is_not_there_is_refused_and_never_allocated() {
+async fn length_beyond_body_is_rejected() {
     let types = [
         r#""string""#,
         r#""bytes""#,
@@ -78,7 +78,7 @@ async fn a_length_that_is_not_there_is_refused_and_never_allocated() {
 }
 
 #[tokio::test]
-async fn nulls_in_arrays_are_read_as_long_as_they_are_few() {
+async fn array_of_nulls_is_limited_in_length() {
     let schema = one(r#"{"type": "array", "items": "null"}"#);
     let nulls = |count| {
         let mut body = Vec::new();
@@ -116,7 +116,7 @@ fn on_a_usual_stack<F: Future<Output = ()>>(test: impl FnOnce() -> F + Send + 's
 }
 
 #[test]
-fn a_long_chain_is_read_into_a_type() {
+fn max_depth_chain_decodes_to_type() {
     on_a_usual_stack(|| async {
         let (schema, body) = chain(LONGEST);
         let read: Chain = read(&schema, body).await.unwrap();
@@ -126,7 +126,7 @@ fn a_long_chain_is_read_into_a_type() {
 }
 
 #[test]
-fn a_long_chain_is_read_into_json() {
+fn max_depth_chain_decodes_to_json() {
     on_a_usual_stack(|| async {
         let (schema, body) = chain(LONGEST);
         read_json(&schema, body).await.unwrap();
@@ -134,7 +134,7 @@ fn a_long_chain_is_read_into_json() {
 }
 
 #[test]
-fn a_long_chain_is_read_into_a_value() {
+fn max_depth_chain_decodes_to_value() {
     on_a_usual_stack(|| async {
         let (schema, body) = chain(LONGEST);
         let values = Avro::fixed(&schema).unwrap().values();
@@ -143,7 +143,7 @@ fn a_long_chain_is_read_into_a_value() {
 }
 
 #[test]
-fn a_long_chain_is_resolved() {
+fn max_depth_chain_resolves() {
     on_a_usual_stack(|| async {
         let (schema, body) = chain(LONGEST);
         let other = schema.replace("shop", "store");
@@ -152,7 +152,7 @@ fn a_long_chain_is_resolved() {
 }
 
 #[test]
-fn nesting_ends_before_the_stack_does() {
+fn excess_nesting_fails_without_stack_overflow() {
     on_a_usual_stack(|| async {
         for links in [LONGEST + 1, 1_000_000] {
             let (schema, body) = chain(links);
@@ -172,7 +172,7 @@ fn nesting_ends_before_the_stack_does() {
 }
 
 #[tokio::test]
-async fn numbers_that_are_none_are_refused() {
+async fn malformed_varints_and_booleans_are_rejected() {
     let read_one = async |of_type: &str, body: &'static [u8]| {
         refused(read_json(&one(of_type), Bytes::from_static(body)).await)
     };
@@ -193,7 +193,7 @@ async fn numbers_that_are_none_are_refused() {
 }
 
 #[tokio::test]
-async fn an_array_in_blocks_with_sizes_is_read() {
+async fn array_with_sized_blocks_decodes() {
     let schema = one(r#"{"type": "array", "items": "long"}"#);
     // Two items in a block of two bytes, then one item.
     let body = [3, 4, 2, 4, 2, 6, 0];
@@ -205,7 +205,7 @@ async fn an_array_in_blocks_with_sizes_is_read() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_a_value_or_an_error(body: Vec<u8>, at: usize, byte: u8) {
+    fn arbitrary_avro_body_does_not_panic(body: Vec<u8>, at: usize, byte: u8) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let (schema, value) = everything();
@@ -225,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_schema_or_an_error(text: String) {
+    fn arbitrary_schema_text_does_not_panic(text: String) {
         let _ = Avro::fixed(&text);
         let _ = Avro::fixed(&one(&text));
     }

@@ -82,7 +82,7 @@ impl SchemaRegistry for Counting {
 
 // promise: SR-3
 #[tokio::test]
-async fn a_body_carries_the_id_and_a_reader_that_has_only_the_registry_reads_it() {
+async fn schema_id_in_body_is_resolved_via_registry() {
     let registry = Counting::default();
     let schema = one(r#""long""#);
     let avro = Avro::registered(&schema, registry.clone()).unwrap();
@@ -101,7 +101,7 @@ async fn a_body_carries_the_id_and_a_reader_that_has_only_the_registry_reads_it(
 }
 
 #[tokio::test]
-async fn each_body_is_read_by_its_own_writers_schema() {
+async fn each_body_decodes_with_its_writer_schema() {
     let registry = MemorySchemaRegistry::new();
     let older = Avro::registered(&one(r#""int""#), registry.clone()).unwrap();
     let text =
@@ -132,7 +132,7 @@ async fn each_body_is_read_by_its_own_writers_schema() {
 
 // promise: SR-5
 #[tokio::test]
-async fn an_unknown_id_is_no_fault_that_passes_and_is_asked_for_again() {
+async fn unknown_schema_id_is_permanent_and_not_cached() {
     let registry = Counting::default();
     let reader = AvroReader::new(registry.clone()).values();
     let decode = async |body: &'static [u8]| read_f(&reader, body).await;
@@ -155,7 +155,7 @@ async fn an_unknown_id_is_no_fault_that_passes_and_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_registry_that_is_away_is_a_fault_that_passes_both_ways() {
+async fn registry_outage_is_transient_on_encode_and_decode() {
     let registry = Counting::default();
     let avro = Avro::registered(&one(r#""long""#), registry.clone()).unwrap();
     registry.0.away.store(true, Ordering::Relaxed);
@@ -188,7 +188,7 @@ impl SchemaRegistry for Silent {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registry_that_falls_silent_holds_nobody_up_for_ever() {
+async fn unresponsive_registry_times_out_as_transient() {
     let avro = Avro::registered(&one(r#""long""#), Silent).unwrap();
     let values = avro.clone().values();
     let (written, read) =
@@ -204,7 +204,7 @@ const NO_JSON: &str = "cannot read a registered Avro body: its schema, 2 (subjec
     version 1), is invalid; fix it in the registry, restart this consumer and replay the message";
 
 #[tokio::test]
-async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
+async fn invalid_registered_schema_is_decode_error() {
     let registry = MemorySchemaRegistry::new();
     registry.register("a", &SchemaFormat::JsonSchema, r#""string""#).await.unwrap();
     registry.register("b", &SchemaFormat::Avro, "not JSON").await.unwrap();
@@ -221,7 +221,7 @@ async fn a_schema_that_is_no_avro_or_cannot_be_read_is_no_fault_that_passes() {
 }
 
 #[tokio::test]
-async fn a_body_without_a_frame_is_refused() {
+async fn body_without_schema_id_frame_is_rejected() {
     let reader = AvroReader::new(MemorySchemaRegistry::new()).values();
     for body in [&b""[..], b"\0\0\0\x01", b"\x01\0\0\0\x01\x02", b"{\"f\": 1}"] {
         assert_eq!(read_f(&reader, body).await.unwrap_err().kind(), ErrorKind::Decode, "{body:?}");
@@ -229,7 +229,7 @@ async fn a_body_without_a_frame_is_refused() {
 }
 
 #[test]
-fn a_schema_without_a_name_cannot_be_registered() {
+fn unnamed_schema_cannot_be_registered() {
     let error = Avro::registered(r#""string""#, MemorySchemaRegistry::new()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
 }

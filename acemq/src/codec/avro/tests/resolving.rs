@@ -9,7 +9,7 @@ async fn field(writer: &str, value: Json, reader: &str) -> Result<Json> {
 }
 
 #[tokio::test]
-async fn numbers_are_promoted_and_never_narrowed() {
+async fn numbers_are_promoted_never_narrowed() {
     for (writer, reader) in [
         ("int", "long"),
         ("int", "float"),
@@ -30,7 +30,7 @@ async fn numbers_are_promoted_and_never_narrowed() {
 }
 
 #[tokio::test]
-async fn text_is_read_as_bytes_and_bytes_as_text_where_they_are() {
+async fn string_and_bytes_resolve_to_each_other() {
     #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
     #[serde(rename = "T")]
     struct Bytes {
@@ -48,7 +48,7 @@ async fn text_is_read_as_bytes_and_bytes_as_text_where_they_are() {
 }
 
 #[tokio::test]
-async fn fields_are_found_by_name_and_by_alias_whatever_their_order() {
+async fn fields_resolve_by_name_or_alias_in_any_order() {
     let writer = record(
         r#"{"name": "a", "type": "string"}, {"name": "gone", "type": {"type": "array", "items": "long"}},
            {"name": "b", "type": "int"}, {"name": "c", "type": "boolean"}"#,
@@ -67,7 +67,7 @@ async fn fields_are_found_by_name_and_by_alias_whatever_their_order() {
 }
 
 #[tokio::test]
-async fn a_missing_field_has_its_default_of_whatever_type() {
+async fn missing_field_gets_default_of_any_type() {
     let reader = record(
         r#"{"name": "null", "type": "null", "default": null},
            {"name": "truth", "type": "boolean", "default": true},
@@ -110,7 +110,7 @@ async fn a_missing_field_has_its_default_of_whatever_type() {
 }
 
 #[tokio::test]
-async fn a_default_that_fits_nothing_or_contains_itself_is_an_error() {
+async fn invalid_or_recursive_default_is_error() {
     for default in [
         r#"{"name": "f", "type": "int", "default": 3000000000}"#,
         r#"{"name": "f", "type": {"type": "fixed", "name": "F", "size": 2}, "default": "abc"}"#,
@@ -123,7 +123,7 @@ async fn a_default_that_fits_nothing_or_contains_itself_is_an_error() {
 }
 
 #[tokio::test]
-async fn an_enum_that_grew_comes_to_the_readers_default() {
+async fn unknown_enum_symbol_uses_reader_default() {
     let symbols = |symbols: &str, default: &str| {
         format!(r#"{{"type": "enum", "name": "Size", "symbols": [{symbols}]{default}}}"#)
     };
@@ -140,7 +140,7 @@ async fn an_enum_that_grew_comes_to_the_readers_default() {
 }
 
 #[tokio::test]
-async fn unions_go_branch_by_branch() {
+async fn unions_resolve_per_branch() {
     let nullable = r#"["null", "string"]"#;
     assert_eq!(field(r#""string""#, json!("x"), nullable).await.unwrap(), "x");
     assert_eq!(field(nullable, json!("x"), r#""string""#).await.unwrap(), "x");
@@ -158,7 +158,7 @@ async fn unions_go_branch_by_branch() {
 }
 
 #[tokio::test]
-async fn records_that_look_alike_are_told_apart_by_their_names() {
+async fn identical_union_records_resolve_by_name() {
     let branch = |name: &str| {
         format!(
             r#"{{"type": "record", "name": "{name}", "fields": [{{"name": "n", "type": "long"}}]}}"#
@@ -178,7 +178,7 @@ async fn records_that_look_alike_are_told_apart_by_their_names() {
 }
 
 #[tokio::test]
-async fn a_renamed_type_is_found_by_its_alias_only() {
+async fn renamed_type_resolves_only_by_alias() {
     let named = |name: &str, more: &str| {
         format!(
             r#"{{"type": "record", "name": "{name}", "namespace": "shop"{more}, "fields": []}}"#
@@ -198,7 +198,7 @@ async fn a_renamed_type_is_found_by_its_alias_only() {
 }
 
 #[tokio::test]
-async fn a_pair_that_cannot_be_resolved_names_both_schemas_and_the_field() {
+async fn resolution_error_names_schemas_and_field() {
     let writer = one(r#""string""#);
     let reader = record(r#"{"name": "f", "type": "string"}, {"name": "cents", "type": "long"}"#);
     let reader = reader.replace("shop", "store");
@@ -211,7 +211,7 @@ async fn a_pair_that_cannot_be_resolved_names_both_schemas_and_the_field() {
 }
 
 #[tokio::test]
-async fn a_logical_type_is_read_as_its_own_kind_or_as_what_it_is_made_of() {
+async fn logical_type_resolves_to_same_or_base_type() {
     let logical =
         |of: &str, logical: &str| format!(r#"{{"type": "{of}", "logicalType": "{logical}"}}"#);
     let millis = logical("long", "timestamp-millis");
@@ -255,7 +255,7 @@ async fn a_logical_type_is_read_as_its_own_kind_or_as_what_it_is_made_of() {
 }
 
 #[tokio::test]
-async fn a_type_that_contains_itself_is_resolved_all_the_way_down() {
+async fn recursive_type_resolves_at_every_level() {
     let list = |value: &str, more: &str| {
         record(&format!(
             r#"{{"name": "value", "type": "{value}"}}{more}, {{"name": "next", "type": ["null", "T"]}}"#
@@ -273,7 +273,7 @@ async fn a_type_that_contains_itself_is_resolved_all_the_way_down() {
 }
 
 #[tokio::test]
-async fn defaults_do_not_make_a_small_body_a_huge_one() {
+async fn expanded_defaults_are_size_limited() {
     let item = |fields: &str| {
         let item = format!(r#"{{"type": "record", "name": "I", "fields": [{fields}]}}"#);
         record(&format!(r#"{{"name": "all", "type": {{"type": "array", "items": {item}}}}}"#))

@@ -28,7 +28,7 @@ fn line() -> Line {
 }
 
 #[tokio::test]
-async fn what_apache_avro_derives_comes_back() {
+async fn derived_avro_schemas_round_trip() {
     #[derive(Debug, PartialEq, Serialize, Deserialize, AvroSchema)]
     struct Numbers {
         tiny: i8,
@@ -75,7 +75,7 @@ async fn what_apache_avro_derives_comes_back() {
 }
 
 #[tokio::test]
-async fn a_variant_is_the_branch_at_its_place() {
+async fn enum_variant_maps_to_union_branch_by_position() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Paid {
         Not,
@@ -149,7 +149,7 @@ async fn flattened_untagged_and_tagged_types_are_read() {
 }
 
 #[tokio::test]
-async fn a_type_may_be_wider_than_the_schema_and_not_narrower_than_the_value() {
+async fn integer_target_must_fit_decoded_value() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct T<V> {
         f: V,

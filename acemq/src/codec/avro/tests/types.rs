@@ -95,7 +95,7 @@ pub(super) fn everything() -> (&'static str, Everything) {
 }
 
 #[tokio::test]
-async fn every_type_comes_back_as_it_went() {
+async fn every_avro_type_round_trips() {
     let (schema, value) = everything();
     let body = write(schema, &value).await;
     assert_eq!(read::<Everything>(schema, body.clone()).await.unwrap(), value);
@@ -105,7 +105,7 @@ async fn every_type_comes_back_as_it_went() {
 }
 
 #[tokio::test]
-async fn values_of_unknown_types_are_read_and_written() {
+async fn dynamic_values_decode_and_encode() {
     let (schema, value) = everything();
     let body = write(schema, &value).await;
     let values = Avro::fixed(schema).unwrap().values();
@@ -123,7 +123,7 @@ async fn values_of_unknown_types_are_read_and_written() {
 }
 
 #[tokio::test]
-async fn a_type_brings_its_own_schema() {
+async fn derived_schema_encodes_and_decodes() {
     #[derive(Debug, PartialEq, Serialize, Deserialize, AvroSchema)]
     #[avro(namespace = "shop")]
     struct Order {
@@ -146,7 +146,7 @@ async fn a_type_brings_its_own_schema() {
 }
 
 #[tokio::test]
-async fn what_the_schema_cannot_say_is_an_error_that_names_it() {
+async fn schema_mismatch_on_encode_names_schema() {
     #[derive(Serialize)]
     struct T<V> {
         f: V,
@@ -176,7 +176,7 @@ async fn what_the_schema_cannot_say_is_an_error_that_names_it() {
 }
 
 #[test]
-fn a_codec_reads_its_own_kind_of_bodies_only() {
+fn fixed_and_registered_accept_own_content_types() {
     let fixed = Avro::fixed(r#""string""#).unwrap();
     let registry = crate::MemorySchemaRegistry::new();
     let registered = Avro::registered(&record(""), registry.clone()).unwrap();
@@ -206,7 +206,7 @@ fn a_codec_reads_its_own_kind_of_bodies_only() {
 }
 
 #[tokio::test]
-async fn a_fixed_body_may_begin_with_any_byte_and_one_that_names_a_schema_is_refused() {
+async fn fixed_codec_allows_zero_byte_but_rejects_framed() {
     let schema = one(r#""long""#);
     let zeros = record(
         r#"{"name": "a", "type": "long"}, {"name": "b", "type": "long"},

@@ -22,7 +22,7 @@ impl SchemaRegistry for Only {
 
 // promise: SR-3
 #[tokio::test]
-async fn what_the_familys_libraries_wrote_is_read_and_written_byte_for_byte() {
+async fn avro_vectors_match_byte_for_byte() {
     let text = include_str!("../../../../tests/vectors/avro.json");
     let vectors: Json = serde_json::from_str(text).unwrap();
     let mut seen = 0;

@@ -35,7 +35,7 @@ where
 }
 
 #[tokio::test]
-async fn a_number_is_written_as_a_wider_one_where_nothing_of_it_is_lost() {
+async fn numbers_widen_losslessly_on_encode() {
     let long = r#""long""#;
     comes_back(long, i8::MIN, i64::from(i8::MIN)).await;
     comes_back(long, i16::MIN, i64::from(i16::MIN)).await;
@@ -63,7 +63,7 @@ async fn a_number_is_written_as_a_wider_one_where_nothing_of_it_is_lost() {
 }
 
 #[tokio::test]
-async fn a_struct_around_one_value_is_written_as_it_is_read() {
+async fn newtype_struct_round_trips() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Cents(i32);
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ async fn a_struct_around_one_value_is_written_as_it_is_read() {
 }
 
 #[tokio::test]
-async fn fields_are_found_by_their_names_whatever_the_struct_is_called_and_in_any_order() {
+async fn struct_fields_encode_by_name_in_any_order() {
     #[derive(Serialize)]
     struct Another {
         b: i32,
@@ -89,7 +89,7 @@ async fn fields_are_found_by_their_names_whatever_the_struct_is_called_and_in_an
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_named_with_what_the_schema_wants_and_what_is_there() {
+async fn type_mismatch_names_field_expected_and_found() {
     #[derive(Serialize)]
     enum Size {
         XL,
@@ -169,7 +169,7 @@ async fn what_does_not_fit_is_named_with_what_the_schema_wants_and_what_is_there
 }
 
 #[tokio::test]
-async fn a_field_that_only_one_side_has_is_named() {
+async fn missing_or_extra_field_is_named_in_error() {
     #[derive(Serialize)]
     struct Order {
         id: &'static str,
@@ -246,7 +246,7 @@ async fn a_field_that_only_one_side_has_is_named() {
 }
 
 #[tokio::test]
-async fn neither_a_large_schema_nor_the_payload_is_shown_when_something_does_not_fit() {
+async fn encode_error_omits_payload_and_large_schema() {
     #[derive(Serialize)]
     struct Wide {
         somewhere: BTreeMap<&'static str, &'static str>,
@@ -280,7 +280,7 @@ async fn neither_a_large_schema_nor_the_payload_is_shown_when_something_does_not
 }
 
 #[tokio::test]
-async fn what_a_type_says_of_itself_is_said() {
+async fn custom_serialize_error_is_quoted_and_truncated() {
     struct Unwilling;
     impl Serialize for Unwilling {
         fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
@@ -294,7 +294,7 @@ async fn what_a_type_says_of_itself_is_said() {
 }
 
 #[tokio::test]
-async fn a_value_of_any_shape_that_does_not_fit_is_named_too() {
+async fn dynamic_value_mismatch_is_named_in_error() {
     let schema = record(
         r#"{"name": "id", "type": "string"},
         {"name": "sizes", "type": {"type": "array", "items": ["null", "long"]}}"#,
@@ -332,7 +332,7 @@ async fn a_value_of_any_shape_that_does_not_fit_is_named_too() {
 }
 
 #[test]
-fn a_text_that_is_no_schema_says_where_and_what_to_do() {
+fn invalid_schema_error_gives_location_and_fix() {
     let twice = record(r#"{"name": "a", "type": "int"}, {"name": "a", "type": "int"}"#);
     let no_type = record(r#"{"name": "a"}"#);
     let long = one(&format!("\"{}\"", "x".repeat(10_000)));

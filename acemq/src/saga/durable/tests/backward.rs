@@ -1,7 +1,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn the_finished_steps_are_compensated_last_first_each_given_what_it_made() {
+async fn compensation_runs_in_reverse_with_step_output() {
     let trace = Trace::default();
     let saga = Saga::durable("order", MemorySagaStore::new())
         .step("pay", noted(&trace))
@@ -29,7 +29,7 @@ async fn the_finished_steps_are_compensated_last_first_each_given_what_it_made()
 
 // promise: SG-8
 #[tokio::test(start_paused = true)]
-async fn a_compensation_that_fails_always_leaves_it_unresolved_and_the_others_still_run() {
+async fn failing_compensation_leaves_saga_unresolved() {
     let trace = Trace::default();
     let tries = Trace::default();
     let never = {
@@ -66,7 +66,7 @@ async fn a_compensation_that_fails_always_leaves_it_unresolved_and_the_others_st
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_compensation_that_fails_three_times_and_then_succeeds_leaves_nothing() {
+async fn compensation_succeeding_on_retry_resolves() {
     let trace = Trace::default();
     let failing = fails_at_first(&trace, 3);
     let saga = Saga::durable("order", MemorySagaStore::new())
@@ -86,7 +86,7 @@ async fn a_compensation_that_fails_three_times_and_then_succeeds_leaves_nothing(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_in_doubt_is_asked_about_or_left_unresolved() {
+async fn in_doubt_step_is_compensated_or_unresolved() {
     for asks in [true, false] {
         let trace = Trace::default();
         let saga = Saga::durable("order", MemorySagaStore::new())
@@ -116,7 +116,7 @@ async fn a_step_in_doubt_is_asked_about_or_left_unresolved() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn panics_are_failures_and_what_cannot_be_kept_was_done() {
+async fn panic_or_unstorable_output_is_in_doubt() {
     let trace = Trace::default();
     let panics = |_: u32, _: StepContext| -> std::future::Ready<Result<u32, HandlerError>> {
         panic!("no such room")

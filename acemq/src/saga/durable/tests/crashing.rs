@@ -49,7 +49,7 @@ fn slow_saga(store: MemorySagaStore, trace: &Trace) -> Numbers {
 
 // promise: SG-5
 #[tokio::test(start_paused = true)]
-async fn a_crash_at_any_step_or_compensation_goes_on_from_where_it_stood() {
+async fn crash_at_any_step_resumes_from_saved_state() {
     let expected = ["pay 1", "reserve 2", "ship 3", "undo reserve 3", "undo pay 2"];
     for place in 1..=expected.len() {
         let mut expected = expected.to_vec();
@@ -76,7 +76,7 @@ async fn a_crash_at_any_step_or_compensation_goes_on_from_where_it_stood() {
 
 // promise: SG-10
 #[tokio::test(start_paused = true)]
-async fn a_step_that_kills_its_process_does_not_do_so_for_ever() {
+async fn crashing_step_stops_at_max_crashes() {
     let trace = Trace::default();
     let (store, noting) = (MemorySagaStore::new(), trace.clone());
     let build = |kills: bool| {
@@ -119,7 +119,7 @@ async fn a_step_that_kills_its_process_does_not_do_so_for_ever() {
 
 // promise: SG-11
 #[tokio::test(start_paused = true)]
-async fn two_workers_never_both_hold_an_instance_and_who_lost_its_lease_cannot_write() {
+async fn worker_with_lost_lease_cannot_write() {
     let store = Spy::new();
     let trace = Trace::default();
     let gate = Arc::new(tokio::sync::Notify::new());
@@ -160,7 +160,7 @@ async fn two_workers_never_both_hold_an_instance_and_who_lost_its_lease_cannot_w
 
 // promise: SG-11
 #[tokio::test]
-async fn a_claim_that_was_lost_writes_renews_and_changes_nothing() {
+async fn lost_claim_cannot_write_renew_or_change() {
     let store = MemorySagaStore::new();
     let new = NewSaga {
         key: "s/1".to_owned(),

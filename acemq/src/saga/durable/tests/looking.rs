@@ -23,7 +23,7 @@ fn stuck(store: MemorySagaStore, trace: &Trace, mended: &Arc<AtomicU32>) -> Numb
 
 // promise: SG-8
 #[tokio::test(start_paused = true)]
-async fn an_unresolved_step_is_resolved_by_hand_with_a_note_or_compensated_once_more() {
+async fn unresolved_step_is_resolved_or_recompensated() {
     let (store, trace, mended) = (MemorySagaStore::new(), Trace::default(), Arc::default());
     let saga = stuck(store.clone(), &trace, &mended);
     let result = saga.run("o-1", &1).await.unwrap();
@@ -70,7 +70,7 @@ async fn an_unresolved_step_is_resolved_by_hand_with_a_note_or_compensated_once_
 }
 
 #[tokio::test(start_paused = true)]
-async fn instances_are_listed_by_where_they_stand_and_how_long_they_have() {
+async fn instances_filter_by_status_and_age() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     for id in ["a", "b", "c"] {
@@ -97,7 +97,7 @@ async fn instances_are_listed_by_where_they_stand_and_how_long_they_have() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_maintenance_removes_what_is_over_and_leaves_what_is_not() {
+async fn maintenance_purges_only_finished_sagas() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     assert!(saga.run("over", &1).await.unwrap().is_complete());
@@ -122,7 +122,7 @@ async fn tampered(store: &MemorySagaStore, saga: &Numbers, id: &str, state: Stri
 
 // promise: SG-15
 #[tokio::test(start_paused = true)]
-async fn a_hostile_state_is_an_error_that_names_its_instance_and_holds_up_nobody() {
+async fn corrupt_state_fails_only_its_instance() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     let _ = saga.start("fine", &1).await.unwrap();

@@ -138,7 +138,7 @@ pub(super) fn ended<T>(result: &SagaResult<T>) -> (Vec<&str>, Vec<&str>) {
 
 // promise: SG-5
 #[tokio::test(start_paused = true)]
-async fn three_local_steps_cost_four_statements_and_give_what_the_last_one_made() {
+async fn three_local_steps_cost_four_statements() {
     let (store, trace) = (Spy::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     let result = saga.run("o-1", &1).await.unwrap();
@@ -150,7 +150,7 @@ async fn three_local_steps_cost_four_statements_and_give_what_the_last_one_made(
 
 // promise: SG-5
 #[tokio::test(start_paused = true)]
-async fn before_a_step_runs_the_store_says_that_it_is_about_to() {
+async fn step_attempt_is_stored_before_it_runs() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let looking = SagaInstances::of("order", &store);
     let look = |store: MemorySagaStore, trace: Trace| {
@@ -180,7 +180,7 @@ async fn before_a_step_runs_the_store_says_that_it_is_about_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_run_of_an_id_joins_the_first_and_gives_its_result() {
+async fn second_run_of_id_joins_first() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let saga = Saga::durable("order", store)
         .step("pay", fails_at_first(&trace, 1))
@@ -194,7 +194,7 @@ async fn a_second_run_of_an_id_joins_the_first_and_gives_its_result() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sagas_of_two_names_share_a_store_and_ids_and_nothing_else() {
+async fn differently_named_sagas_share_store_and_ids() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let order = three_steps(store.clone(), &trace);
     let other = Saga::durable("return", store).step("refund", noted(&trace)).build().unwrap();

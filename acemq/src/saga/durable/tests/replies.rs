@@ -42,7 +42,7 @@ async fn waiting<S: SagaStore>(saga: &Numbers<S>) -> SagaWorker {
 
 // promise: SG-12
 #[tokio::test(start_paused = true)]
-async fn a_message_goes_out_with_the_state_and_its_reply_goes_on_with_the_instance() {
+async fn message_step_uses_outbox_and_resumes_on_reply() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let worker = waiting(&saga).await;
@@ -66,7 +66,7 @@ async fn a_message_goes_out_with_the_state_and_its_reply_goes_on_with_the_instan
 
 // promise: SG-13
 #[tokio::test(start_paused = true)]
-async fn duplicate_late_early_and_strange_replies_are_ignored_and_told() {
+async fn unexpected_replies_are_ignored_and_reported() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -93,7 +93,7 @@ async fn duplicate_late_early_and_strange_replies_are_ignored_and_told() {
 
 // promise: SG-13
 #[tokio::test(start_paused = true)]
-async fn a_reply_after_the_timeout_is_ignored_while_the_doubt_is_seen_to() {
+async fn reply_after_timeout_is_late_and_ignored() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -110,7 +110,7 @@ async fn a_reply_after_the_timeout_is_ignored_while_the_doubt_is_seen_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_not_answered_is_sent_again_and_either_reply_counts() {
+async fn unanswered_message_step_is_resent() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let retry = RetryPolicy::fixed(2, 10 * SECOND);
     let saga = with_a_room(Spy::sending(&outbox), &trace, retry);
@@ -130,7 +130,7 @@ async fn a_message_that_is_not_answered_is_sent_again_and_either_reply_counts() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reply_that_says_no_fails_the_step_and_leaves_no_doubt() {
+async fn reply_failed_fails_step_without_doubt() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::fixed(5, SECOND));
     let running = saga.run("t-1", &1);
@@ -149,7 +149,7 @@ async fn a_reply_that_says_no_fails_the_step_and_leaves_no_doubt() {
 
 // promise: SG-13
 #[tokio::test(start_paused = true)]
-async fn of_replies_at_the_same_instant_one_wins() {
+async fn concurrent_replies_have_one_winner() {
     for _ in 0..20 {
         let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
         let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
@@ -171,7 +171,7 @@ async fn of_replies_at_the_same_instant_one_wins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_whose_write_was_not_answered_goes_out_once() {
+async fn unacknowledged_write_sends_message_once() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let store = Spy::sending(&outbox);
     let deaf = store.clone();
@@ -191,7 +191,7 @@ async fn a_message_whose_write_was_not_answered_goes_out_once() {
 
 // promise: SG-9
 #[tokio::test(start_paused = true)]
-async fn the_deadline_of_a_saga_ends_its_wait_for_a_reply() {
+async fn saga_deadline_ends_wait_for_reply() {
     let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
     let saga = Saga::durable("trip", Spy::sending(&outbox))
         .deadline(10 * SECOND)
@@ -209,7 +209,7 @@ async fn the_deadline_of_a_saga_ends_its_wait_for_a_reply() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reply_wakes_only_the_run_of_its_own_instance() {
+async fn reply_wakes_only_its_own_run() {
     const RUNS: usize = 100;
     let store = Spy::sending(&MemoryOutboxStore::new());
     let saga = with_a_room(store.clone(), &Trace::default(), RetryPolicy::none());

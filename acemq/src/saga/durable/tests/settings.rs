@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn what_cannot_work_is_refused_when_the_saga_is_built() {
+fn invalid_durable_saga_fails_to_build() {
     let build = |name: &str, steps: &[&str]| {
         let (first, rest) = steps.split_first().unwrap();
         let saga = Saga::durable(name, MemorySagaStore::new());
@@ -35,7 +35,7 @@ fn what_cannot_work_is_refused_when_the_saga_is_built() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_longest_of_all_times_are_taken() {
+async fn durable_saga_accepts_duration_max() {
     let saga = Saga::durable("s", MemorySagaStore::new())
         .lease(Duration::MAX)
         .deadline(Duration::MAX)
@@ -47,7 +47,7 @@ async fn the_longest_of_all_times_are_taken() {
 }
 
 #[tokio::test]
-async fn an_id_that_cannot_be_a_key_is_refused_before_anything_runs() {
+async fn invalid_id_or_input_is_rejected_before_run() {
     let (store, trace) = (Spy::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     for (id, kind) in [
@@ -67,7 +67,7 @@ async fn an_id_that_cannot_be_a_key_is_refused_before_anything_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_maximum_age_lists_and_purges_nothing() {
+async fn duration_max_age_lists_and_purges_nothing() {
     let store = MemorySagaStore::new();
     let saga = three_steps(store.clone(), &Trace::default());
     assert!(saga.run("o-1", &1).await.unwrap().is_complete());

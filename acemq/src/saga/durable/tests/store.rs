@@ -187,7 +187,7 @@ impl TransactionalSagaStore for Spy {
 
 // promise: SG-7
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_down_is_a_typed_error_that_says_what_is_known() {
+async fn store_outage_error_reports_known_state() {
     let (store, trace) = (Spy::new(), Trace::default());
     store.is(Down::Yes);
     let saga = three_steps(store.clone(), &trace);
@@ -218,7 +218,7 @@ async fn a_store_that_is_down_is_a_typed_error_that_says_what_is_known() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_whose_answer_was_lost_counts_and_runs_nothing_twice() {
+async fn unacknowledged_write_does_not_rerun_step() {
     for last in [false, true] {
         let (store, trace) = (Spy::new(), Trace::default());
         let deaf = {

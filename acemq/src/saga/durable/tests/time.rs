@@ -4,7 +4,7 @@ use super::*;
 
 // promise: SG-9
 #[tokio::test(start_paused = true)]
-async fn a_retry_waits_in_the_store_and_nobody_holds_the_instance_meanwhile() {
+async fn retry_waits_in_store_without_lease() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let hour = Duration::from_secs(3_600);
     let saga = Saga::durable("order", store.clone())
@@ -35,7 +35,7 @@ async fn a_retry_waits_in_the_store_and_nobody_holds_the_instance_meanwhile() {
 
 // promise: SG-9
 #[tokio::test(start_paused = true)]
-async fn past_its_deadline_a_saga_goes_backward_however_it_is_spent() {
+async fn expired_deadline_starts_compensation() {
     // The deadline passes during a step.
     let trace = Trace::default();
     let saga = Saga::durable("order", MemorySagaStore::new())
@@ -80,7 +80,7 @@ async fn past_its_deadline_a_saga_goes_backward_however_it_is_spent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_is_renewed_while_a_step_takes_longer() {
+async fn lease_is_renewed_during_long_step() {
     let trace = Trace::default();
     let slow = {
         let trace = trace.clone();

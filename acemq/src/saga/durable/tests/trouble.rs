@@ -28,7 +28,7 @@ fn is_put_aside(write: &SagaWrite) -> bool {
 
 // promise: SG-15
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_read_is_put_down_with_all_that_was_done_and_a_person_has_a_way_out() {
+async fn undecodable_state_keeps_progress_and_is_resolvable() {
     IS_PICKY.store(true, Ordering::Relaxed);
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let paying = trace.clone();
@@ -67,7 +67,7 @@ async fn what_cannot_be_read_is_put_down_with_all_that_was_done_and_a_person_has
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_is_refused_is_no_crash_and_goes_on_once_it_is_not() {
+async fn rejected_write_is_not_counted_as_crash() {
     for (kind, undoes) in [(ErrorKind::Config, false), (ErrorKind::TooLarge, true)] {
         let (store, trace) = (Spy::new(), Trace::default());
         let order = three_steps(store.clone(), &trace);
@@ -101,7 +101,7 @@ async fn a_write_that_is_refused_is_no_crash_and_goes_on_once_it_is_not() {
 
 // promise: SG-7
 #[tokio::test(start_paused = true)]
-async fn one_instance_that_cannot_be_written_does_not_stop_its_worker() {
+async fn unwritable_instance_does_not_stop_worker() {
     for refuses_renewals in [false, true] {
         let (store, trace) = (Spy::new(), Trace::default());
         let saga = three_steps(store.clone(), &trace);
@@ -138,7 +138,7 @@ async fn one_instance_that_cannot_be_written_does_not_stop_its_worker() {
 
 // promise: SG-10
 #[tokio::test(start_paused = true)]
-async fn a_step_that_kills_its_process_takes_none_of_its_neighbours_with_it() {
+async fn crashing_step_does_not_exhaust_other_instances() {
     let trace = Trace::default();
     let noting = trace.clone();
     let step = move |given: u32, step: StepContext| {
@@ -178,7 +178,7 @@ async fn a_step_that_kills_its_process_takes_none_of_its_neighbours_with_it() {
 
 // promise: SG-14
 #[tokio::test(start_paused = true)]
-async fn what_fails_while_other_lists_are_looked_for_holds_up_no_instance() {
+async fn other_steps_query_failure_does_not_block_worker() {
     let (store, trace) = (Spy::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     store.refuses(|call, _, _| (call == "with_other_steps").then_some(ErrorKind::Decode));
@@ -190,7 +190,7 @@ async fn what_fails_while_other_lists_are_looked_for_holds_up_no_instance() {
 
 // promise: SG-11
 #[tokio::test(start_paused = true)]
-async fn a_step_ends_with_its_lease_and_not_later() {
+async fn step_is_cancelled_when_lease_expires() {
     let (store, trace) = (Spy::new(), Trace::default());
     let noting = trace.clone();
     let step = move |given: u32, _: StepContext| {
@@ -216,7 +216,7 @@ async fn a_step_ends_with_its_lease_and_not_later() {
 
 // promise: SG-16
 #[tokio::test(start_paused = true)]
-async fn a_commit_that_is_still_under_way_is_waited_for_and_its_step_runs_once() {
+async fn pending_commit_is_awaited_and_step_runs_once() {
     let trace = Trace::default();
     let noting = trace.clone();
     let step = move |given: u32, step: StepContext, (): ()| {

@@ -1,7 +1,7 @@
 use super::{store::Down, *};
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_drives_what_was_begun_many_at_a_time() {
+async fn workers_run_started_instances_concurrently() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let now = Arc::new(AtomicU32::new(0));
     let most = Arc::new(AtomicU32::new(0));
@@ -40,7 +40,7 @@ async fn a_worker_drives_what_was_begun_many_at_a_time() {
 
 // promise: SG-7
 #[tokio::test(start_paused = true)]
-async fn a_worker_whose_store_is_down_says_so_and_goes_on_by_itself() {
+async fn worker_reports_store_outage_and_recovers() {
     let (store, trace) = (Spy::new(), Trace::default());
     let saga = three_steps(store.clone(), &trace);
     let _ = saga.start("o-1", &1).await.unwrap();
@@ -66,7 +66,7 @@ async fn a_worker_whose_store_is_down_says_so_and_goes_on_by_itself() {
 
 // promise: SG-7
 #[tokio::test(start_paused = true)]
-async fn a_worker_keeps_what_a_step_made_until_the_store_is_back() {
+async fn worker_keeps_step_output_through_store_outage() {
     let (store, trace) = (Spy::new(), Trace::default());
     let down = {
         let (store, trace) = (store.clone(), trace.clone());
@@ -90,7 +90,7 @@ async fn a_worker_keeps_what_a_step_made_until_the_store_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_lets_the_step_in_hand_end_and_puts_the_rest_down_at_once() {
+async fn close_finishes_running_step_and_releases_lease() {
     let trace = Trace::default();
     let slow = {
         let trace = trace.clone();
@@ -126,7 +126,7 @@ async fn closing_lets_the_step_in_hand_end_and_puts_the_rest_down_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_is_bounded_and_dropping_stops_at_once() {
+async fn close_is_bounded_and_drop_stops_immediately() {
     let saga = Saga::durable("order", MemorySagaStore::new())
         .step("pay", hangs::<u32>)
         .timeout(100 * LEASE)
@@ -148,7 +148,7 @@ async fn closing_is_bounded_and_dropping_stops_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_owning_client_reports_a_step_cancelled_by_its_drain_timeout() {
+async fn owning_client_reports_step_cancelled_by_drain() {
     let broker = crate::transport::MemoryBroker::new();
     let mq = crate::connect(broker.url()).drain_timeout(3 * SECOND).await.unwrap();
     let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", hangs::<u32>);
@@ -163,7 +163,7 @@ async fn the_owning_client_reports_a_step_cancelled_by_its_drain_timeout() {
 
 // promise: SG-14
 #[tokio::test(start_paused = true)]
-async fn another_list_of_steps_is_refused_by_name_and_left_as_it_is_while_others_go_on() {
+async fn changed_step_list_conflicts_and_keeps_instance() {
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let old = three_steps(store.clone(), &trace);
     let _ = old.start("o-old", &1).await.unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::error::ErrorKind;
 
 #[test]
-fn an_address_with_nothing_but_a_host_means_the_defaults() {
+fn host_only_url_uses_defaults() {
     for url in ["amqp://broker", "amqp://broker/", "amqp://guest:guest@broker:5672/%2f"] {
         let address = Address::parse(url).unwrap();
         assert_eq!(address.host, "broker");
@@ -18,7 +18,7 @@ fn an_address_with_nothing_but_a_host_means_the_defaults() {
 }
 
 #[test]
-fn every_part_may_be_percent_encoded() {
+fn url_parts_are_percent_decoded() {
     let address =
         Address::parse("amqp://a%40b:p%2Fw%3A@h.example:7/shop%2Feu?heartbeat=0").unwrap();
     assert_eq!(address.username, "a@b");
@@ -28,7 +28,7 @@ fn every_part_may_be_percent_encoded() {
 }
 
 #[test]
-fn dots_are_the_names_of_virtual_hosts_and_no_way_up() {
+fn dot_segments_are_literal_vhost_names() {
     for (path, vhost) in
         [("/.", "."), ("/..", ".."), ("/%2e", "."), ("/%2E.", ".."), ("/...", "..."), (" ", "/")]
     {
@@ -40,14 +40,14 @@ fn dots_are_the_names_of_virtual_hosts_and_no_way_up() {
 }
 
 #[test]
-fn an_ipv6_host_stands_in_brackets_and_is_shown_in_them() {
+fn ipv6_host_parses_and_displays_in_brackets() {
     let address = Address::parse("amqp://[::1]:5673").unwrap();
     assert_eq!(address.host, "::1");
     assert_eq!(address.to_string(), "amqp://guest@[::1]:5673/");
 }
 
 #[test]
-fn the_password_is_never_shown() {
+fn url_display_and_debug_hide_password() {
     let address = Address::parse("amqp://ada:hush@broker/shop").unwrap();
     for shown in [format!("{address}"), format!("{address:?}")] {
         assert!(!shown.contains("hush"), "{shown}");
@@ -56,7 +56,7 @@ fn the_password_is_never_shown() {
 }
 
 #[test]
-fn a_wrong_address_is_a_config_error_that_keeps_the_password() {
+fn invalid_url_error_hides_password() {
     for url in [
         "ada:hush@broker",
         "http://ada:hush@broker",
@@ -106,7 +106,7 @@ fn a_wrong_address_is_a_config_error_that_keeps_the_password() {
 }
 
 #[test]
-fn the_parameters_are_rabbitmq_s() {
+fn rabbitmq_url_parameters_are_parsed() {
     let address = Address::parse(
         "amqp://broker?heartbeat=5&connection_timeout=1500&channel_max=7&frame_max=8192&auth_mechanism=PLAIN",
     )
@@ -133,19 +133,19 @@ fn the_parameters_are_rabbitmq_s() {
 }
 
 #[test]
-fn no_limit_of_frames_is_as_much_as_there_is_room_for_before_the_broker_is_asked() {
+fn zero_frame_max_means_one_mebibyte() {
     let address = Address::parse("amqp://broker?frame_max=0").unwrap();
     assert_eq!(address.tuning.frame_max, 1024 * 1024);
 }
 
 #[test]
-fn a_parameter_that_is_not_known_is_refused_by_name() {
+fn unknown_url_parameter_is_named_in_error() {
     let error = Address::parse("amqps://broker?depth=2").unwrap_err();
     assert!(error.to_string().contains("\"depth\""), "{error}");
 }
 
 #[test]
-fn another_login_is_what_is_shown_and_a_certificate_s_is_none() {
+fn url_shows_overridden_user_and_none_for_external() {
     let address = Address::parse("amqps://ada:hush@broker").unwrap();
     let other = address.with_login(&Credentials::new("bea", "secret"));
     assert_eq!(other.to_string(), "amqps://bea@broker:5671/");
@@ -159,7 +159,7 @@ fn another_login_is_what_is_shown_and_a_certificate_s_is_none() {
 
 proptest! {
     #[test]
-    fn any_user_and_password_can_be_written(user in "[^\0]{1,20}", password in "[^\0]{0,40}") {
+    fn any_credentials_survive_percent_encoding(user in "[^\0]{1,20}", password in "[^\0]{0,40}") {
         let encode = |text: &str| -> String {
             text.bytes().map(|byte| format!("%{byte:02X}")).collect()
         };
@@ -170,7 +170,7 @@ proptest! {
     }
 
     #[test]
-    fn no_address_makes_it_panic(text in "\\PC{0,80}", scheme in "amqps?://") {
+    fn arbitrary_url_does_not_panic(text in "\\PC{0,80}", scheme in "amqps?://") {
         let _ = Address::parse(&text);
         let _ = Address::parse(&format!("{scheme}{text}"));
     }

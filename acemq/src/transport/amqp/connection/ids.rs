@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_in_lasting_use_is_not_waited_for_and_what_comes_back_soon_is() {
+    async fn channel_id_take_waits_only_for_short_lived() {
         let channels = ChannelIds::new(2);
         let take = |lifetime| channels.take(lifetime, "ask");
         let consumer = take(Lifetime::Long).await.unwrap();
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn there_are_as_many_numbers_as_amqp_has() {
+    async fn channel_ids_cover_full_u16_range() {
         let channels = ChannelIds::new(u16::MAX);
         let mut ids = Vec::new();
         for number in 1..=u16::MAX {

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_jwt_with_a_usable_exp_claim_expires() {
+    fn token_expiry_requires_valid_jwt_exp_claim() {
         let of = |claims: &str| expiry(&format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims)));
         assert_eq!(of(r#"{"exp":60}"#), Some(UNIX_EPOCH + Duration::from_secs(60)));
         for claims in ["", "{}", r#"{"exp":-1}"#, r#"{"exp":1e300}"#, r#"{"exp":"60"}"#] {

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_that_is_kept_stays_as_it_came_while_others_come_and_go() {
+    fn kept_body_survives_page_reuse() {
         let body = |length: usize| vec![length as u8; length];
         let mut page = BytesMut::new();
         let all = (0..PAGE).map(|length| (length, keep(&body(length), &mut page)));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_used_again_and_that_of_large_messages_given_back() {
+    fn write_buffer_reuses_small_and_frees_large() {
         let room_after = |size: usize| {
             let (mut from, mut to) = (BytesMut::from(&vec![7; size][..]), WriteBuffer::default());
             to.append_frames(&mut from);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_keep_their_order_wherever_a_write_ends() {
+    fn partial_writes_preserve_byte_order() {
         for written in 0..=9 {
             let (mut first, mut second) = (WriteBuffer::default(), WriteBuffer::default());
             first.tail.extend_from_slice(b"ab");

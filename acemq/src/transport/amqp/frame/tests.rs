@@ -188,7 +188,7 @@ proptest! {
 }
 
 #[test]
-fn the_protocol_header_and_heartbeats_match_the_reference() {
+fn protocol_header_and_heartbeat_match_reference() {
     let header = AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1());
     assert_eq!(control::PROTOCOL_HEADER, reference(&header));
     let heartbeat = reference(&AMQPFrame::Heartbeat);

@@ -130,7 +130,7 @@ async fn cancel_for_an_unavailable_queue_spares_the_handler() {
 }
 
 #[tokio::test]
-async fn after_the_brokers_timeout_no_message_is_blamed_and_redeliveries_run_alone() {
+async fn consumer_timeout_redeliveries_run_unbatched() {
     let mut fixture = Fixture::with("4.3.5", |builder, started| {
         builder.batch(2, BOUND).start(move |_: Vec<Message<String>>| run(&started))
     })

@@ -94,7 +94,7 @@ async fn one_more_than_there_are(url: &str, most: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_more_than_the_address_allows_is_refused_and_the_others_go_on() {
+async fn url_channel_max_rejects_only_extra_channel() {
     for (_, url) in testkit::brokers() {
         one_more_than_there_are(&format!("{url}?channel_max=4"), 4).await;
     }
@@ -106,7 +106,7 @@ async fn own(version: BrokerVersion, config: &str) -> Option<OwnBroker> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_more_than_the_broker_allows_is_refused_and_the_others_go_on() {
+async fn broker_channel_max_rejects_only_extra_channel() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let Some(broker) = own(version, "channel_max = 8").await else { continue };
         one_more_than_there_are(&broker.url(), 8).await;
@@ -118,7 +118,7 @@ async fn one_more_than_the_broker_allows_is_refused_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zero_is_no_limit() {
+async fn zero_channel_max_is_unlimited() {
     let Some(broker) = own(BrokerVersion::V4, "channel_max = 0").await else { return };
     let link = dial(&format!("{}?channel_max=0", broker.url())).await;
     let queue = declare(&link, Headers::new()).await;
@@ -159,7 +159,7 @@ async fn empty_queue_name_on_a_reused_channel_names_no_queue() {
 /// Consumers that come and go, are given up half way, whose channels the broker closes; questions that
 /// are answered by yes and no, and that nobody waits for.
 #[tokio::test(flavor = "multi_thread")]
-async fn channels_that_come_and_go_five_thousand_times_are_all_there_in_the_end() {
+async fn channel_churn_leaks_no_channels() {
     const TURNS: usize = 5_000;
     for (_, url) in testkit::brokers() {
         let link = dial(&format!("{url}?channel_max=12")).await;
@@ -222,7 +222,7 @@ async fn channels_that_come_and_go_five_thousand_times_are_all_there_in_the_end(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_virtual_host_may_have_no_more_of_is_refused_by_name() {
+async fn vhost_limits_are_limit_reached_errors() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let Some(broker) = own(version, "").await else { continue };
         let link = dial(&broker.url()).await;
@@ -268,7 +268,7 @@ async fn what_a_virtual_host_may_have_no_more_of_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_may_have_no_more_of_is_refused_by_name() {
+async fn node_connection_max_is_limit_reached() {
     let Some(broker) = own(BrokerVersion::V4, "connection_max = 1").await else { return };
     let link = dial(&broker.url()).await;
     let error = AmqpTransport::new(&broker.url()).unwrap().dial(options()).await.unwrap_err();

@@ -43,7 +43,7 @@ async fn come_back_after_close(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_acknowledged_comes_back_after_close() {
+async fn acked_messages_are_not_redelivered_after_close() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         for cancel in [false, true] {
@@ -135,7 +135,7 @@ async fn single_acks_reach_the_broker_without_further_traffic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_queue_ends_its_consumer_and_nothing_else() {
+async fn deleted_queue_ends_only_its_consumer() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let (queue, other) =
@@ -155,7 +155,7 @@ async fn a_deleted_queue_ends_its_consumer_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_consumer_gives_what_had_arrived_and_then_ends() {
+async fn cancelled_consumer_drains_buffer_then_ends() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -186,7 +186,7 @@ async fn a_cancelled_consumer_gives_what_had_arrived_and_then_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_consumer_gives_its_messages_back_and_settles_no_more() {
+async fn dropped_consumer_requeues_and_ignores_stale_acks() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -213,7 +213,7 @@ async fn a_dropped_consumer_gives_its_messages_back_and_settles_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_the_broker_closes_is_lost_with_its_reason() {
+async fn broker_channel_close_is_lost_with_reason() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -231,7 +231,7 @@ async fn a_channel_that_the_broker_closes_is_lost_with_its_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_numbers_of_channels_that_both_sides_close_at_once_are_used_again() {
+async fn channel_ids_are_reused_after_crossed_close() {
     for (_, url) in testkit::brokers() {
         let link = dial(&format!("{url}?channel_max=4")).await;
         let queue = declare(&link, Headers::new()).await;
@@ -247,7 +247,7 @@ async fn the_numbers_of_channels_that_both_sides_close_at_once_are_used_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_consumer_of_an_exclusive_one_is_refused() {
+async fn exclusive_consumer_blocks_second_consumer() {
     let Some(url) = testkit::amqp_url() else { return };
     let link = dial(&url).await;
     let queue = declare(&link, Headers::new()).await;

@@ -23,7 +23,7 @@ pub(super) async fn consume(
 }
 
 #[tokio::test]
-async fn a_channel_that_both_sides_close_at_once_is_closed_on_both_sides() {
+async fn crossed_channel_close_completes_on_both_sides() {
     let (link, mut peer) = Peer::dialled(false).await;
     let (channel, number) = consume(&link, &mut peer).await;
     drop(channel);
@@ -42,7 +42,7 @@ async fn a_channel_that_both_sides_close_at_once_is_closed_on_both_sides() {
 }
 
 #[tokio::test]
-async fn settlements_on_the_way_of_the_cancelling_are_made_sure_of_as_those_after_it() {
+async fn acks_during_cancel_are_flushed_with_round_trips() {
     let (link, mut peer) = Peer::dialled(false).await;
     let (mut channel, number) = consume(&link, &mut peer).await;
     let settler = channel.settler();
@@ -69,7 +69,7 @@ async fn settlements_on_the_way_of_the_cancelling_are_made_sure_of_as_those_afte
 }
 
 #[tokio::test]
-async fn messages_to_an_exchange_that_is_asked_for_keep_their_order_when_the_channel_closes() {
+async fn exchange_check_keeps_order_across_channel_close() {
     let (link, mut peer) = Peer::dialled(true).await;
     let first = send(&link, message("events", "1", "m-1"));
     let asked = peer.open_channel().await;
@@ -111,7 +111,7 @@ async fn refused_in_its_turn(code: u16, text: &str) -> Error {
 }
 
 #[tokio::test]
-async fn a_message_that_was_written_before_it_was_refused_may_have_been_published() {
+async fn refusal_after_write_may_have_been_published() {
     // What is there, and who may use it, may have changed in between.
     for (code, text, maybe) in [
         (404, "NOT_FOUND", true),
@@ -138,7 +138,7 @@ async fn a_message_that_was_written_before_it_was_refused_may_have_been_publishe
 }
 
 #[tokio::test]
-async fn a_reset_connection_says_so() {
+async fn connection_reset_is_named_in_close_reason() {
     let (link, peer) = Peer::dialled(false).await;
     let mut state = link.state();
     peer.socket.set_zero_linger().unwrap();

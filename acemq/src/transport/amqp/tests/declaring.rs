@@ -27,7 +27,7 @@ fn conflict(error: &Error) -> (&str, &str, &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_exists_with_other_properties_is_a_conflict_that_names_them() {
+async fn queue_conflict_names_differing_property() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let name = declare(&link, ttl(10_000)).await;
@@ -59,7 +59,7 @@ async fn a_queue_that_exists_with_other_properties_is_a_conflict_that_names_them
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exchange_that_exists_as_another_kind_is_a_conflict() {
+async fn exchange_type_mismatch_is_conflict() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let exchange = ExchangeSpec {
@@ -84,7 +84,7 @@ async fn an_exchange_that_exists_as_another_kind_is_a_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_is_not_found_and_needs_no_deleting() {
+async fn missing_queue_is_not_found_but_deletable() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let missing = testkit::unique("missing");
@@ -119,7 +119,7 @@ async fn what_is_missing_is_not_found_and_needs_no_deleting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_connections_exclusive_queue_is_refused() {
+async fn foreign_exclusive_queue_is_refused() {
     for (_, url) in testkit::brokers() {
         let (link, other) = (dial(&url).await, dial(&url).await);
         let exclusive = QueueSpec { exclusive: true, durable: false, ..spec("") };
@@ -136,7 +136,7 @@ async fn another_connections_exclusive_queue_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_declaration_hurts_no_publish_in_flight() {
+async fn failed_declare_does_not_affect_in_flight_sends() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, ttl(10_000)).await;
@@ -154,7 +154,7 @@ async fn a_refused_declaration_hurts_no_publish_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_is_too_long_is_refused_before_it_is_written() {
+async fn oversized_queue_name_is_rejected_locally() {
     let Some(url) = testkit::amqp_url() else { return };
     let link = dial(&url).await;
     let long = "x".repeat(256);
@@ -166,7 +166,7 @@ async fn a_name_that_is_too_long_is_refused_before_it_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn abandoned_questions_leave_no_channel_open() {
+async fn cancelled_requests_leak_no_channels() {
     let Some(url) = testkit::amqp_url() else { return };
     // Room for the publishing channel and three more.
     let link = dial(&format!("{url}?channel_max=4")).await;
@@ -184,7 +184,7 @@ async fn abandoned_questions_leave_no_channel_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_no_is_never_the_answer_to_a_later_question() {
+async fn not_found_does_not_leak_to_reused_channel() {
     let Some(url) = testkit::amqp_url() else { return };
     // So few numbers that they come round again and again.
     let link = dial(&format!("{url}?channel_max=20")).await;

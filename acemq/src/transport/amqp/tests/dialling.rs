@@ -26,7 +26,7 @@ async fn closed(mut socket: TcpStream) {
 }
 
 #[tokio::test]
-async fn a_peer_that_accepts_and_says_nothing_costs_the_bound_and_leaves_no_socket() {
+async fn silent_peer_times_out_and_socket_closes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("amqp://guest:hush@{}", listener.local_addr().unwrap());
     let transport = AmqpTransport::new(&url).unwrap();
@@ -42,7 +42,7 @@ async fn a_peer_that_accepts_and_says_nothing_costs_the_bound_and_leaves_no_sock
 }
 
 #[tokio::test]
-async fn a_dial_that_is_dropped_leaves_no_socket() {
+async fn cancelled_dial_closes_socket() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let transport =
         AmqpTransport::new(&format!("amqp://{}", listener.local_addr().unwrap())).unwrap();
@@ -61,7 +61,7 @@ async fn a_dial_that_is_dropped_leaves_no_socket() {
 }
 
 #[tokio::test]
-async fn a_peer_that_closes_at_once_or_speaks_something_else_is_a_connect_error() {
+async fn non_amqp_peer_is_connect_error() {
     for greeting in ["", "HTTP/1.1 400 Bad Request\r\n\r\n", "AMQP\x00\x01\x00\x00"] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("amqp://{}", listener.local_addr().unwrap());
@@ -78,7 +78,7 @@ async fn a_peer_that_closes_at_once_or_speaks_something_else_is_a_connect_error(
 }
 
 #[tokio::test]
-async fn nobody_there_is_a_connect_error() {
+async fn unreachable_host_is_connect_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let free = listener.local_addr().unwrap();
     drop(listener);
@@ -90,7 +90,7 @@ async fn nobody_there_is_a_connect_error() {
 }
 
 #[tokio::test]
-async fn a_refused_login_says_whether_it_is_the_password_or_the_virtual_host() {
+async fn refused_login_distinguishes_password_and_vhost() {
     for version in [testkit::BrokerVersion::V3, testkit::BrokerVersion::V4] {
         let Some(broker) = Node::managed(version).await else { continue };
         broker.ctl(&["add_vhost", "shop"]).await;
@@ -125,7 +125,7 @@ async fn a_refused_login_says_whether_it_is_the_password_or_the_virtual_host() {
 const CHILD: &str = "ACEMQ_TEST_TLS_CHILD_URL";
 
 #[tokio::test]
-async fn a_certificate_has_to_be_for_this_host_and_from_a_trusted_authority() {
+async fn server_certificate_needs_host_and_trusted_ca() {
     if let Ok(url) = std::env::var(CHILD) {
         // In the child, which trusts the broker's authority.
         let link = dial(&url).await;
@@ -143,7 +143,7 @@ async fn a_certificate_has_to_be_for_this_host_and_from_a_trusted_authority() {
     // The plain port does not speak TLS.
     let error = refused(&broker.url().replace("amqp://", "amqps://")).await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
-    let name = "transport::amqp::tests::dialling::a_certificate_has_to_be_for_this_host_and_from_a_trusted_authority";
+    let name = "transport::amqp::tests::dialling::server_certificate_needs_host_and_trusted_ca";
     let child = tokio::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(CHILD, &url)
@@ -154,7 +154,7 @@ async fn a_certificate_has_to_be_for_this_host_and_from_a_trusted_authority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_peer_is_noticed_and_everyone_is_told() {
+async fn stalled_peer_fails_publishes_and_consumers() {
     let Some(url) = testkit::amqp_url() else { return };
     let proxy = Proxy::in_front_of(&url).await;
     let link = dial(&format!("{}?heartbeat=1", proxy.url_for(&url))).await;
@@ -184,7 +184,7 @@ async fn a_stalled_peer_is_noticed_and_everyone_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_connection_ends_the_link_and_gives_every_permit_back() {
+async fn lost_connection_ends_link_and_releases_permits() {
     for (_, url) in testkit::brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
         let link = dial(&proxy.url_for(&url)).await;
@@ -217,7 +217,7 @@ async fn a_lost_connection_ends_the_link_and_gives_every_permit_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_is_dropped_or_closed_leaves_no_socket() {
+async fn dropped_or_closed_link_closes_socket() {
     let Some(url) = testkit::amqp_url() else { return };
     let broker = url.split_once('@').unwrap().1.split('/').next().unwrap().to_owned();
     for close in [true, false] {
@@ -243,7 +243,7 @@ async fn a_link_that_is_dropped_or_closed_leaves_no_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_closes_in_order_right_after_its_consumers() {
+async fn link_closes_cleanly_right_after_consumers() {
     let Some(url) = testkit::amqp_url() else { return };
     let other = dial(&url).await;
     let queue = declare(&other, Headers::new()).await;
@@ -265,7 +265,7 @@ async fn a_link_closes_in_order_right_after_its_consumers() {
 }
 
 #[test]
-fn a_link_whose_runtime_has_gone_says_so_at_once() {
+fn link_fails_fast_after_runtime_shutdown() {
     let Some(url) = testkit::amqp_url() else { return };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (link, channel) = runtime.block_on(async {
@@ -284,7 +284,7 @@ fn a_link_whose_runtime_has_gone_says_so_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_alarm_is_seen_and_a_paused_link_closes_in_time() {
+async fn alarm_blocks_link_and_close_is_bounded() {
     let Some(broker) = OwnBroker::start().await else { return };
     let link = dial(&broker.url()).await;
     let queue = declare(&link, Headers::new()).await;

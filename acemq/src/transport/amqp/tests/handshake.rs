@@ -28,7 +28,7 @@ async fn negotiate(query: &str, script: &[u8]) -> Result<(u16, u32, u16)> {
 }
 
 #[tokio::test]
-async fn the_lower_limit_wins_and_zero_defers_to_the_other_side() {
+async fn tuning_takes_lower_limit_and_zero_defers() {
     for (query, broker, expected) in [
         ("", (2047, 8192, 60), (2047, 8192, 10)),
         ("", (0, 0, 0), (u16::MAX, 131_072, 10)),
@@ -40,7 +40,7 @@ async fn the_lower_limit_wins_and_zero_defers_to_the_other_side() {
 }
 
 #[tokio::test]
-async fn a_failed_handshake_names_its_cause() {
+async fn handshake_failure_names_cause() {
     let challenge = [start("PLAIN"), method(0, (10, 20), &[0; 4])].concat();
     for (script, kind, cause) in [
         (challenge, ErrorKind::Authentication, "SASL challenge"),

@@ -58,7 +58,7 @@ async fn pass_on(client: TlsStream<TcpStream>, broker: TcpStream) -> io::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_by_tls_that_is_closed_says_farewell() {
+async fn tls_link_close_sends_close_notify() {
     for (_, url) in testkit::brokers() {
         let authority = Authority::new("the authority");
         let acceptor = acceptor(&authority.files());

@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_published_message_arrives_as_it_was() {
+async fn published_message_arrives_unchanged() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -55,7 +55,7 @@ async fn nobody_elses_return(link: &Arc<dyn Link>, queue: &str, id: impl Fn(usiz
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unroutable_message_is_never_taken_for_another() {
+async fn unroutable_return_is_never_misattributed() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         for arguments in [Headers::new(), quorum()] {
@@ -75,7 +75,7 @@ async fn an_unroutable_message_is_never_taken_for_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_exchange_hurts_nobody_but_its_own_messages() {
+async fn missing_exchange_fails_only_its_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -106,7 +106,7 @@ async fn a_missing_exchange_hurts_nobody_but_its_own_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exchange_that_goes_away_at_full_speed_hurts_nobody_else() {
+async fn exchange_deleted_mid_burst_spares_other_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         for _ in 0..5 {
@@ -182,7 +182,7 @@ async fn fanout(link: &Arc<dyn Link>, queue: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_type_of_header_comes_back_as_it_went() {
+async fn every_header_type_round_trips() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -248,7 +248,7 @@ async fn between_neighbours(link: &Arc<dyn Link>, queue: &str, poison: Outgoing)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_be_seen_to_be_refused_is_never_written() {
+async fn invalid_publish_is_rejected_before_write() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -289,7 +289,7 @@ async fn what_can_be_seen_to_be_refused_is_never_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_header_table_that_just_fits_a_frame_goes_out() {
+async fn headers_just_under_frame_max_are_published() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -317,7 +317,7 @@ async fn a_header_table_that_just_fits_a_frame_goes_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_the_broker_sees_is_refused_and_its_neighbours_go_out() {
+async fn broker_refusal_fails_only_offending_publish() {
     for (_, url) in testkit::brokers() {
         let transport = AmqpTransport::new(&url).unwrap();
         let body_max = Some(usize::MAX);
@@ -355,7 +355,7 @@ async fn what_only_the_broker_sees_is_refused_and_its_neighbours_go_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_and_large_bodies_arrive_as_they_are() {
+async fn empty_and_large_bodies_round_trip() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
@@ -378,7 +378,7 @@ async fn empty_and_large_bodies_arrive_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_is_full_rejects() {
+async fn full_queue_nacks_publish() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let full = Headers::from([
@@ -395,7 +395,7 @@ async fn a_queue_that_is_full_rejects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_tasks_messages_keep_their_order() {
+async fn publishes_from_one_task_keep_order() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;

@@ -30,7 +30,7 @@ async fn times_out<T>(step: impl Future<Output = Result<T>>) {
 }
 
 #[tokio::test]
-async fn each_step_of_beginning_to_consume_is_bounded() {
+async fn each_subscribe_step_times_out() {
     // The channel is not opened, its prefetch not taken, the consumer not begun.
     join_all((0..3).map(async |answered| {
         let (link, mut peer) = dialled().await;
@@ -54,7 +54,7 @@ async fn each_step_of_beginning_to_consume_is_bounded() {
 }
 
 #[tokio::test]
-async fn each_step_of_declaring_and_asking_is_bounded() {
+async fn each_declare_and_inspect_step_times_out() {
     let cases = [false, true].into_iter().flat_map(|opened| (0..5).map(move |step| (opened, step)));
     join_all(cases.map(async |(opened, step)| {
         let (link, mut peer) = dialled().await;
@@ -91,7 +91,7 @@ async fn each_step_of_declaring_and_asking_is_bounded() {
 }
 
 #[tokio::test]
-async fn each_step_of_a_running_consumer_is_bounded() {
+async fn each_running_consumer_step_times_out() {
     let changing = async {
         let (link, mut peer) = dialled().await;
         let (mut channel, _) = consume(&link, &mut peer).await;
@@ -125,7 +125,7 @@ async fn each_step_of_a_running_consumer_is_bounded() {
 }
 
 #[tokio::test]
-async fn whatever_the_broker_closes_a_channel_for_its_consumer_hears_it_and_the_link_goes_on() {
+async fn broker_channel_close_ends_consumer_not_link() {
     let ack_timeout = "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 1800000 ms. This timeout value can be configured, see consumers doc guide to learn more";
     for (code, text, advice) in [
         (403, "ACCESS_REFUSED - access to queue 'orders' was refused", ""),

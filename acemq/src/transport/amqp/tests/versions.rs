@@ -16,7 +16,7 @@ async fn refuse_declare(peer: &mut Peer) {
 }
 
 #[tokio::test]
-async fn a_refused_exchange_check_neither_stops_publishing_nor_repeats() {
+async fn refused_exchange_check_is_skipped_and_not_repeated() {
     let (link, mut peer) = Peer::dialled(true).await;
     for tag in 1..=2 {
         let sent = send(&link, message("events", "key", "m-1"));
@@ -30,7 +30,7 @@ async fn a_refused_exchange_check_neither_stops_publishing_nor_repeats() {
 }
 
 #[tokio::test]
-async fn a_missing_exchange_is_reported_even_if_the_check_is_refused() {
+async fn missing_exchange_is_reported_despite_refused_check() {
     let (link, mut peer) = Peer::dialled(true).await;
     let sent = send(&link, message("events", "key", "m-1"));
     for checks in [true, true, false] {
@@ -47,7 +47,7 @@ async fn a_missing_exchange_is_reported_even_if_the_check_is_refused() {
 }
 
 #[tokio::test]
-async fn the_health_probe_touches_no_exchange_or_queue() {
+async fn ping_touches_no_exchange_or_queue() {
     let (link, mut peer) = Peer::dialled(false).await;
     let script = async {
         peer.open_channel().await;
@@ -57,7 +57,7 @@ async fn the_health_probe_touches_no_exchange_or_queue() {
 }
 
 #[tokio::test]
-async fn the_consumer_timeout_of_4_3_is_explained_and_consuming_resumes() {
+async fn consumer_timeout_cancel_is_explained_and_resumable() {
     let (link, mut peer) = Peer::dialled(false).await;
     let (mut channel, number) = consume(&link, &mut peer).await;
     peer.say(&method(number, CANCEL, &[0, 1])).await;
@@ -70,7 +70,7 @@ async fn the_consumer_timeout_of_4_3_is_explained_and_consuming_resumes() {
 }
 
 #[tokio::test]
-async fn an_unavailable_queue_is_not_reported_as_missing() {
+async fn unavailable_queue_is_not_reported_as_missing() {
     let (link, mut peer) = Peer::dialled(false).await;
     for (text, exists) in [
         ("home node 'rabbit@a' of durable QUEUE is down or inaccessible", true),

@@ -7,7 +7,7 @@ use crate::transport::memory::MemoryBroker;
 
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_nobody_uses_goes_when_its_time_is_over_with_a_paused_clock() {
+async fn queue_expiry_works_under_paused_clock() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     let is_there = || broker.queue("passing").is_some();
@@ -38,7 +38,7 @@ async fn a_queue_that_nobody_uses_goes_when_its_time_is_over_with_a_paused_clock
 
 // promise: BX-10
 #[tokio::test(start_paused = true)]
-async fn a_dead_letter_that_has_not_arrived_is_sent_again_after_three_minutes() {
+async fn pending_dead_letter_is_resent_after_three_minutes() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     let keeping = with(queue("work"), "x-queue-type", "quorum");
@@ -69,7 +69,7 @@ async fn a_dead_letter_that_has_not_arrived_is_sent_again_after_three_minutes() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_lets_the_time_of_an_unused_queue_begin_anew() {
+async fn restart_resets_queue_expiry_timer() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     link.declare_queue(&with(queue("passing"), "x-expires", 10_000)).await.unwrap();

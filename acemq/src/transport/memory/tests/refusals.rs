@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn what_the_memory_broker_does_not_do_is_refused_by_name() {
+async fn unimplemented_features_are_unsupported_errors() {
     let broker = MemoryBroker::new();
     let link = dial(&broker).await;
     for name in [

@@ -153,7 +153,7 @@ async fn poison_is_dead_lettered_alone_by_every_kind_of_consumer() {
 
 // promise: RT-3
 #[tokio::test]
-async fn an_unavailable_dead_letter_queue_loses_and_blocks_nothing() {
+async fn unavailable_dlq_loses_and_blocks_nothing() {
     on_rabbitmq_4(async |broker| {
         let mut fleet = Fleet::new(&broker, Config::default(), |it| it.delivery_limit(3)).await;
         // It nacks every publish, like a classic queue whose node is down.

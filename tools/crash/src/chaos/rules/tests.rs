@@ -85,12 +85,12 @@ impl Run {
 }
 
 #[test]
-fn a_shop_whose_books_add_up_breaks_no_rule() {
+fn consistent_shop_breaks_no_rule() {
     assert_eq!(Run::new().check(), []);
 }
 
 #[test]
-fn every_rule_of_the_shop_fails_on_spoilt_books_and_names_the_order() {
+fn each_shop_rule_detects_corrupted_books() {
     type Spoil = fn(&mut Run);
     let cases: &[(&str, &str, Spoil)] = &[
         ("all its effects", "o-1: Shipped", |run| run.remove("o-1", Shipped)),

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_acknowledges_exactly_the_acked_deliveries() {
+    fn coalesced_acks_cover_exactly_acked_deliveries() {
         for seed in 0..200 {
             let mut random = fastrand::Rng::with_seed(seed);
             let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirm_answers_one_or_all_up_to_it() {
+    fn confirm_resolves_single_or_multiple_tags() {
         let (mut window, mut verdicts) = window(&["1", "2", "3", "4", "5", "6"]);
         confirm(&mut window, 3, false, true);
         confirm(&mut window, 2, true, true);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirm_of_no_tag_answers_all_there_are() {
+    fn multiple_confirm_with_tag_zero_resolves_all() {
         let (mut window, mut verdicts) = window(&["1", "2", "3"]);
         confirm(&mut window, 0, true, true);
         assert!(window.is_empty());
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_return_belongs_to_the_first_message_that_it_describes() {
+    fn return_matches_first_fitting_publish() {
         let (mut window, mut verdicts) = window(&["a", "b", "a", "b"]);
         window.returned(("b", "", "key"), unroutable());
         window.returned(("b", "", "another key"), unroutable());
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_went_to_the_socket_was_certainly_not_published() {
+    fn window_tracks_which_publishes_were_written() {
         let (mut window, _verdicts) = window(&["1", "2"]);
         window.written();
         let (later, _more) = self::window(&["3"]);

@@ -80,7 +80,7 @@ async fn receive(connection: &Arc<Connection>, bytes: Vec<u8>) -> String {
 
 proptest! {
     #[test]
-    fn frames_do_not_depend_on_how_the_stream_is_cut(
+    fn frames_parse_across_any_read_boundary(
         frames in prop::collection::vec(
             (1_u8..4, 0_u16..4, prop::collection::vec(any::<u8>(), 0..40)), 0..20),
         piece in 1_usize..50,
@@ -128,7 +128,7 @@ async fn malformed_frames_end_the_connection() {
 }
 
 #[test]
-fn a_number_is_free_once_the_last_words_are_taken() {
+fn channel_id_is_freed_after_final_frames() {
     let (registry, ours, channels) =
         (ChannelRegistry::default(), Arc::new(Kept::default()), ChannelIds::new(1));
     let take = || channels.take(Lifetime::Long, "consume").now_or_never();
@@ -141,7 +141,7 @@ fn a_number_is_free_once_the_last_words_are_taken() {
 }
 
 #[test]
-fn the_last_words_of_a_channel_go_out_also_where_their_announcement_comes_late() {
+fn final_frames_are_sent_despite_late_announce() {
     let (registry, ours, mut out) =
         (ChannelRegistry::default(), Arc::new(Kept::default()), WriteBuffer::default());
     connect(&registry, 2, &ours);
@@ -153,7 +153,7 @@ fn the_last_words_of_a_channel_go_out_also_where_their_announcement_comes_late()
 }
 
 #[test]
-fn no_channel_is_kept_once_the_link_has_ended() {
+fn ended_registry_drops_all_channels() {
     let (registry, ours) = (ChannelRegistry::default(), Arc::new(Kept::default()));
     connect(&registry, 2, &ours);
     registry.end("lost");
@@ -196,7 +196,7 @@ const CLOSE: &[u8] = b"\0\x0a\0\x32\0\xc8\x02OK\0\0\0\0";
 const CLOSE_OK: &[u8] = &[0, 10, 0, 51];
 
 #[tokio::test]
-async fn the_socket_is_drained_after_a_write_error() {
+async fn socket_is_drained_after_write_error() {
     let (connection, channel) = connection(SOON);
     connection.registry.announce(2);
     let bytes = [frame(1, 2, b"a confirm"), frame(1, 0, CLOSE)].concat();
@@ -248,7 +248,7 @@ async fn deferred_acks_wait_only_behind_recent_ones() {
 }
 
 #[tokio::test]
-async fn the_brokers_close_is_answered() {
+async fn broker_close_gets_close_ok() {
     let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(64));
     DriverHandle::spawn(Box::new(socket), &connection, Duration::ZERO).unwrap();
     broker.write_all(&frame(1, 0, CLOSE)).await.unwrap();
@@ -269,7 +269,7 @@ async fn close_leaves_no_task_or_thread_even_if_the_broker_stops_reading() {
 }
 
 #[tokio::test]
-async fn any_byte_restarts_the_two_intervals_of_allowed_silence() {
+async fn any_byte_resets_heartbeat_timeout() {
     let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(1024));
     let mut driver = Driver::new(Box::new(socket), Arc::clone(&connection));
     for byte in [3, 0] {

@@ -78,7 +78,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn a_message_is_read_as_it_was_written(
+    fn message_frames_round_trip(
         properties in properties(),
         body in (0..10_000_u32).prop_map(|n| (0..n).map(|i| (i % 251) as u8).collect::<Vec<_>>()),
     ) {
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn the_headers_of_an_envelope_go_on_as_they_came_whatever_their_type(
+    fn headers_of_any_type_survive_two_hops(
         headers in prop::collection::btree_map(
             "x-acemq-(id|type|attempt|first-seen|other)",
             prop_oneof![value(), Just(HeaderValue::OpaqueText(Bytes::from_static(b"\xff")))],
@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn reading_anything_at_all_never_panics(
+    fn arbitrary_frame_does_not_panic(
         kind in 0_u8..5,
         payload in prop::collection::vec(any::<u8>(), 0..200),
     ) {
@@ -125,7 +125,7 @@ proptest! {
 }
 
 #[test]
-fn a_body_is_cut_into_frames_that_fit() {
+fn body_is_split_at_frame_max() {
     let body = Bytes::from((0..1000).map(|n| n as u8).collect::<Vec<u8>>());
     let message = Outgoing::new(
         ("exchange".into(), "key".into()),
@@ -142,7 +142,7 @@ fn a_body_is_cut_into_frames_that_fit() {
 }
 
 #[test]
-fn properties_that_are_no_text_stay_different_and_fit_a_copy() {
+fn non_utf8_properties_stay_distinct_and_short() {
     let mut seen = std::collections::HashSet::new();
     for (length, byte) in (1..=u8::MAX).flat_map(|length| [(length, 0x80), (length, 0xFF)]) {
         let only_an_id = [vec![0, 1 << 7, length], vec![byte; length.into()]].concat();
@@ -152,7 +152,7 @@ fn properties_that_are_no_text_stay_different_and_fit_a_copy() {
 }
 
 #[test]
-fn what_is_nested_too_deeply_stays_bytes() {
+fn overly_nested_header_is_kept_as_bytes() {
     let nested = |depth: usize| {
         let mut value = Vec::new();
         for level in (0..depth).rev() {
