@@ -35,14 +35,14 @@ impl ReconnectBackoff {
     /// Zero at first. It grows while successive connections are short-lived.
     pub(super) fn after_loss(&mut self) -> Duration {
         self.unreachable = Backoff::new(MIN_BACKOFF, MAX_UNREACHABLE);
-        self.rejected.next_pause()
+        self.rejected.next_delay()
     }
 
     pub(super) fn after_failure(&mut self, error: &Error) -> Duration {
         match error.kind() {
             // A timeout has already delayed the next attempt.
-            ErrorKind::Connect | ErrorKind::Timeout => self.unreachable.next_pause(),
-            _ => self.rejected.next_pause(),
+            ErrorKind::Connect | ErrorKind::Timeout => self.unreachable.next_delay(),
+            _ => self.rejected.next_delay(),
         }
     }
 }

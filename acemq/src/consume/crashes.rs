@@ -60,7 +60,7 @@ impl Crashes {
         Self { limit, lease, has_requeued: AtomicBool::new(false) }
     }
 
-    pub(super) fn note_requeue(&self) {
+    pub(super) fn record_requeue(&self) {
         self.has_requeued.store(true, Ordering::Relaxed);
     }
 

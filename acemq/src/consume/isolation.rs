@@ -11,7 +11,7 @@ use super::{
 use crate::transport::{ConsumeEnd, ConsumeEvent, Delivery};
 
 /// Intake resumes after this long even if the suspect is still running, because it may hang.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_ISOLATION: Duration = Duration::from_secs(60);
 
 /// A cancelled subscription does not report the loss of its channel, so that is polled.
 const CHANNEL_POLL: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ pub(super) struct Probation {
 
 impl Probation {
     pub(super) fn new() -> Self {
-        Self { deadline: Instant::now() + LONGEST_PAUSE, remaining: PROBATION_DELIVERIES }
+        Self { deadline: Instant::now() + MAX_ISOLATION, remaining: PROBATION_DELIVERIES }
     }
 
     /// Counts a delivery that is not a suspect. Returns whether the probation is over.
@@ -63,7 +63,7 @@ pub(super) async fn isolate(
 
     let settler = subscribed.channel.settler();
     let has_suspects =
-        cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < LONGEST_PAUSE);
+        cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < MAX_ISOLATION);
     let mut permit = cx.client.suspect_lock().try_lock();
     let (mut ready, mut moved) = (Vec::new(), Vec::new());
     for (mut screening, mut delivery) in arrived {
@@ -164,7 +164,7 @@ pub(super) async fn wait_for_suspect(
         }
     };
     tokio::select! {
-        _ = timeout(LONGEST_PAUSE, cx.client.suspect_lock().unlocked()) => {}
+        _ = timeout(MAX_ISOLATION, cx.client.suspect_lock().unlocked()) => {}
         _ = cx.lifecycle.unless_closing(suspended) => {}
         () = lost => {}
     }

@@ -370,7 +370,7 @@ impl<'t> AckToken<'t> {
     fn requeue(&self) -> Settlement {
         if !self.settings.is_ordered() && !self.cx.lifecycle.is_closing() {
             self.used.store(true, Ordering::Relaxed);
-            self.consumer.crashes.note_requeue();
+            self.consumer.crashes.record_requeue();
             self.settler.nack(self.tag, true);
         }
         Settlement::Returned

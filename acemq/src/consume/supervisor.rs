@@ -168,7 +168,7 @@ impl Supervisor {
         let (copied, requeued): (Vec<_>, Vec<_>) =
             tasks.into_iter().partition(|task| by_copy || crashes.is_suspect(&task.delivery));
         let requeue = |task: Task| {
-            crashes.note_requeue();
+            crashes.record_requeue();
             settler.nack(task.delivery.tag, true);
         };
         requeued.into_iter().for_each(requeue);
@@ -206,7 +206,7 @@ impl Supervisor {
         if let Some(timeout) = ack_timeout {
             cx.cancel_handlers_after(timeout);
         }
-        crashes.note_requeue();
+        crashes.record_requeue();
         dispatcher.clear();
         count(&cx.counters.losses);
         tracing::warn!(queue = %cx.queue, %reason, "the consumer lost its channel");

@@ -32,7 +32,7 @@ pub(crate) use escape::escaped;
 pub(crate) use names::*;
 pub(crate) use read::{ReadContext, integer, read, text};
 pub(crate) use replay::{Replay, stamp};
-pub(crate) use table::{HeaderTable, Scalar, Usual};
+pub(crate) use table::{HeaderTable, KnownHeader, Scalar};
 pub(crate) use write::{check_application_header, into_headers, strip_reserved, write};
 
 /// The metadata of one message.
@@ -172,9 +172,9 @@ impl Envelope {
     /// Keeps a copy's type implied, so that it is dispatched like the original.
     pub(crate) fn keep_type_implied(&self, copy: &mut HeaderTable) {
         if let Some(implied) = &self.implied_types
-            && copy.get_str(Usual::Type) == Some(&implied.property)
+            && copy.get_str(KnownHeader::Type) == Some(&implied.property)
         {
-            copy.put(Usual::Type, Scalar::Text(implied.routing_key.clone()));
+            copy.put(KnownHeader::Type, Scalar::Text(implied.routing_key.clone()));
         }
     }
 

@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
-    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, ORIGINAL_EXCHANGE,
-    ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX,
-    ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, Usual, escaped,
+    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, KnownHeader,
+    ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO,
+    RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, escaped,
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
@@ -27,26 +27,26 @@ pub(crate) struct ReadContext<'a> {
 /// its default.
 pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
     let id = table
-        .text(Usual::Id)
+        .text(KnownHeader::Id)
         .or_else(|| context.message_id.filter(|id| !id.is_empty()).map(Into::into))
         .unwrap_or_else(SmallString::random_id);
-    let (message_type, implied_types) = message_type(table.text(Usual::Type), &context);
+    let (message_type, implied_types) = message_type(table.text(KnownHeader::Type), &context);
     let headers = table.others();
     let route = route(headers);
     Envelope {
         correlation_id: table
-            .text(Usual::Correlation)
+            .text(KnownHeader::Correlation)
             .or_else(|| context.correlation_id.filter(|id| !id.is_empty()).map(Into::into))
             .unwrap_or_else(|| id.clone()),
         id,
         message_type,
         implied_types,
-        version: counter(table.integer(Usual::Version)),
-        causation_id: table.text(Usual::Causation),
-        origin: table.text(Usual::Origin),
-        attempt: counter(table.integer(Usual::Attempt)),
+        version: counter(table.integer(KnownHeader::Version)),
+        causation_id: table.text(KnownHeader::Causation),
+        origin: table.text(KnownHeader::Origin),
+        attempt: counter(table.integer(KnownHeader::Attempt)),
         first_seen: table
-            .integer(Usual::FirstSeen)
+            .integer(KnownHeader::FirstSeen)
             .or_else(|| timestamp_millis(context.timestamp?))
             .and_then(from_epoch_millis),
         error: text(headers, ERROR),
@@ -108,27 +108,27 @@ fn timestamp_millis(timestamp: u64) -> Option<i64> {
 
 impl HeaderTable {
     /// As [`text`].
-    pub(crate) fn text(&self, usual: Usual) -> Option<SmallString> {
-        match self.scalar(usual) {
+    pub(crate) fn text(&self, known: KnownHeader) -> Option<SmallString> {
+        match self.scalar(known) {
             Some(Scalar::Text(text)) => (!text.is_empty()).then(|| text.clone()),
-            Some(_) => text(self, usual.name()).map(Into::into),
-            None => text(self.others(), usual.name()).map(Into::into),
+            Some(_) => text(self, known.name()).map(Into::into),
+            None => text(self.others(), known.name()).map(Into::into),
         }
     }
 
     /// As [`integer`].
-    fn integer(&self, usual: Usual) -> Option<i64> {
-        match self.scalar(usual) {
+    fn integer(&self, known: KnownHeader) -> Option<i64> {
+        match self.scalar(known) {
             Some(Scalar::I32(number)) => Some((*number).into()),
             Some(Scalar::I64(number)) => Some(*number),
             Some(Scalar::Text(text)) => text.trim().parse().ok(),
-            None => integer(self.others(), usual.name()),
+            None => integer(self.others(), known.name()),
         }
     }
 }
 
 fn is_known(name: &str) -> bool {
-    Usual::named(name.as_bytes()).is_some()
+    KnownHeader::named(name.as_bytes()).is_some()
         || [ERROR, CLAIM, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY].contains(&name)
 }
 

@@ -21,7 +21,7 @@ use crate::util::SmallString;
 /// inherent methods instead.
 #[derive(Clone, Default)]
 pub(crate) struct HeaderTable {
-    usual: [Option<Scalar>; Usual::ALL.len()],
+    known: [Option<Scalar>; KnownHeader::ALL.len()],
     /// Never contains a header whose slot is filled.
     others: Headers,
     whole: OnceLock<Headers>,
@@ -29,7 +29,7 @@ pub(crate) struct HeaderTable {
 
 /// A header that has a fixed slot.
 #[derive(Clone, Copy)]
-pub(crate) enum Usual {
+pub(crate) enum KnownHeader {
     Attempt,
     Causation,
     Correlation,
@@ -48,7 +48,7 @@ pub(crate) enum Scalar {
     I64(i64),
 }
 
-impl Usual {
+impl KnownHeader {
     const ALL: [Self; 8] = [
         Self::Attempt,
         Self::Causation,
@@ -61,7 +61,7 @@ impl Usual {
     ];
 
     pub(crate) fn named(name: &[u8]) -> Option<Self> {
-        Self::ALL.into_iter().find(|usual| usual.name().as_bytes() == name)
+        Self::ALL.into_iter().find(|known| known.name().as_bytes() == name)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -80,8 +80,8 @@ impl Usual {
 
 impl HeaderTable {
     /// Returns the filled slots.
-    pub(crate) fn usual(&self) -> impl Iterator<Item = (&'static str, &Scalar)> {
-        Usual::ALL.into_iter().filter_map(|usual| Some((usual.name(), self.scalar(usual)?)))
+    pub(crate) fn known(&self) -> impl Iterator<Item = (&'static str, &Scalar)> {
+        KnownHeader::ALL.into_iter().filter_map(|known| Some((known.name(), self.scalar(known)?)))
     }
 
     /// Returns the headers that are not in a slot, including all application headers.
@@ -96,31 +96,31 @@ impl HeaderTable {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&HeaderValue> {
-        match Usual::named(name.as_bytes()) {
+        match KnownHeader::named(name.as_bytes()) {
             Some(_) => (**self).get(name),
             None => self.others.get(name),
         }
     }
 
     /// Returns the header if it is text.
-    pub(crate) fn get_str(&self, usual: Usual) -> Option<&str> {
-        match self.scalar(usual) {
+    pub(crate) fn get_str(&self, known: KnownHeader) -> Option<&str> {
+        match self.scalar(known) {
             Some(Scalar::Text(text)) => Some(text),
-            _ => self.others.get(usual.name())?.as_str(),
+            _ => self.others.get(known.name())?.as_str(),
         }
     }
 
     /// Returns the value in the header's slot.
-    pub(super) fn scalar(&self, usual: Usual) -> Option<&Scalar> {
-        self.usual[usual as usize].as_ref()
+    pub(super) fn scalar(&self, known: KnownHeader) -> Option<&Scalar> {
+        self.known[known as usize].as_ref()
     }
 
-    pub(crate) fn put(&mut self, usual: Usual, value: Scalar) {
+    pub(crate) fn put(&mut self, known: KnownHeader, value: Scalar) {
         self.whole.take();
         if !self.others.is_empty() {
-            self.others.remove(usual.name());
+            self.others.remove(known.name());
         }
-        self.usual[usual as usize] = Some(value);
+        self.known[known as usize] = Some(value);
     }
 
     pub(crate) fn insert(&mut self, name: String, value: HeaderValue) {
@@ -133,18 +133,18 @@ impl HeaderTable {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.others.is_empty() && self.usual().next().is_none()
+        self.others.is_empty() && self.known().next().is_none()
     }
 
     /// Returns the table's length on the wire, in bytes.
     pub(crate) fn encoded_len(&self) -> usize {
-        let usual = self.usual().map(|(name, value)| 1 + name.len() + value.encoded_len());
-        encoded_len(&self.others) + usual.sum::<usize>()
+        let known = self.known().map(|(name, value)| 1 + name.len() + value.encoded_len());
+        encoded_len(&self.others) + known.sum::<usize>()
     }
 
     fn vacate(&mut self, name: &str) -> Option<Scalar> {
         self.whole.take();
-        self.usual[Usual::named(name.as_bytes())? as usize].take()
+        self.known[KnownHeader::named(name.as_bytes())? as usize].take()
     }
 }
 
@@ -184,12 +184,12 @@ impl Deref for HeaderTable {
     type Target = Headers;
 
     fn deref(&self) -> &Headers {
-        if self.usual().next().is_none() {
+        if self.known().next().is_none() {
             return &self.others;
         }
         self.whole.get_or_init(|| {
             let mut whole = self.others.clone();
-            whole.extend(self.usual().map(|(name, value)| (name.to_owned(), value.clone().into())));
+            whole.extend(self.known().map(|(name, value)| (name.to_owned(), value.clone().into())));
             whole
         })
     }
@@ -198,9 +198,9 @@ impl Deref for HeaderTable {
 impl DerefMut for HeaderTable {
     fn deref_mut(&mut self) -> &mut Headers {
         self.whole.take();
-        for usual in Usual::ALL {
-            if let Some(value) = self.usual[usual as usize].take() {
-                self.others.insert(usual.name().to_owned(), value.into());
+        for known in KnownHeader::ALL {
+            if let Some(value) = self.known[known as usize].take() {
+                self.others.insert(known.name().to_owned(), value.into());
             }
         }
         &mut self.others
@@ -237,24 +237,24 @@ mod tests {
     proptest! {
         #[test]
         fn header_table_matches_map_model(
-            changes in prop::collection::vec((0..8, 0..=Usual::ALL.len(), scalars()), 0..30),
+            changes in prop::collection::vec((0..8, 0..=KnownHeader::ALL.len(), scalars()), 0..30),
         ) {
             let (mut table, mut map) = (HeaderTable::default(), Headers::new());
             for (change, name, value) in changes {
-                let name = Usual::ALL.get(name).map_or("x-tenant", |usual| usual.name());
+                let name = KnownHeader::ALL.get(name).map_or("x-tenant", |known| known.name());
                 if change == 0 {
                     prop_assert_eq!(table.remove(name), map.remove(name));
                 } else {
                     map.insert(name.to_owned(), value.clone().into());
-                    match (change, Usual::named(name.as_bytes())) {
+                    match (change, KnownHeader::named(name.as_bytes())) {
                         (1, _) => table.extend([(name.to_owned(), value.into())]),
                         (2, _) | (_, None) => table.insert(name.to_owned(), value.into()),
-                        (_, Some(usual)) => table.put(usual, value),
+                        (_, Some(known)) => table.put(known, value),
                     }
                 }
                 prop_assert_eq!(&*table, &map);
                 prop_assert_eq!(table.get(name), map.get(name));
-                prop_assert_eq!(table.get_str(Usual::Id), map.get(ID).and_then(HeaderValue::as_str));
+                prop_assert_eq!(table.get_str(KnownHeader::Id), map.get(ID).and_then(HeaderValue::as_str));
                 prop_assert_eq!(table.is_empty(), map.is_empty());
                 prop_assert_eq!(table.encoded_len(), encoded_len(&map));
                 let context = ReadContext { message_id: Some("id"), ..ReadContext::default() };

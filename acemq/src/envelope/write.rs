@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use time::{OffsetDateTime, macros::format_description};
 
 use super::{
-    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, REPLAY_COUNT, REPLAYED_AT,
-    REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Scalar, Usual,
+    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, KnownHeader, REPLAY_COUNT,
+    REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Scalar,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -53,19 +53,19 @@ pub(crate) fn into_headers(envelope: Envelope) -> HeaderTable {
         put(REPLAY_COUNT, integer(envelope.replayed.count).into());
     }
     let mut table = HeaderTable::from(headers);
-    table.put(Usual::Id, Scalar::Text(envelope.id));
-    table.put(Usual::Type, Scalar::Text(envelope.message_type));
-    table.put(Usual::Version, integer(envelope.version));
-    table.put(Usual::Correlation, Scalar::Text(envelope.correlation_id));
-    table.put(Usual::Attempt, integer(envelope.attempt));
+    table.put(KnownHeader::Id, Scalar::Text(envelope.id));
+    table.put(KnownHeader::Type, Scalar::Text(envelope.message_type));
+    table.put(KnownHeader::Version, integer(envelope.version));
+    table.put(KnownHeader::Correlation, Scalar::Text(envelope.correlation_id));
+    table.put(KnownHeader::Attempt, integer(envelope.attempt));
     if let Some(first_seen) = envelope.first_seen {
-        table.put(Usual::FirstSeen, Scalar::I64(epoch_millis(first_seen)));
+        table.put(KnownHeader::FirstSeen, Scalar::I64(epoch_millis(first_seen)));
     }
-    for (usual, text) in
-        [(Usual::Causation, envelope.causation_id), (Usual::Origin, envelope.origin)]
+    for (known, text) in
+        [(KnownHeader::Causation, envelope.causation_id), (KnownHeader::Origin, envelope.origin)]
     {
         if let Some(text) = text.filter(|text| !text.is_empty()) {
-            table.put(usual, Scalar::Text(text));
+            table.put(known, Scalar::Text(text));
         }
     }
     table

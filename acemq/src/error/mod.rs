@@ -184,7 +184,7 @@ impl Error {
     }
 
     /// Clones the error for another waiter.
-    pub(crate) fn again(&self) -> Self {
+    pub(crate) fn duplicate(&self) -> Self {
         Self(self.0.clone())
     }
 

@@ -16,7 +16,7 @@ pub(super) struct Coalescer<I, O> {
     /// Held during a call.
     turn: Semaphore,
     /// How long a running call may delay the next.
-    longest_wait: Duration,
+    max_wait: Duration,
 }
 
 #[derive(Debug)]
@@ -34,9 +34,9 @@ pub(super) enum Coalesced<'a, O> {
 }
 
 impl<I, O> Coalescer<I, O> {
-    pub(super) fn new(longest_wait: Duration) -> Self {
+    pub(super) fn new(max_wait: Duration) -> Self {
         let waiting = Mutex::new(Waiting { calls: Vec::new(), round: 0 });
-        Self { waiting, turn: Semaphore::new(1), longest_wait }
+        Self { waiting, turn: Semaphore::new(1), max_wait }
     }
 
     /// `merged` returns the outputs of several inputs, in order. If this future is dropped, another
@@ -67,7 +67,7 @@ impl<I, O> Coalescer<I, O> {
         let turn = tokio::select! {
             biased;
             output = &mut output => return output.map_or(Coalesced::Alone(None), Coalesced::Done),
-            turn = timeout(self.longest_wait, self.turn.acquire()) => turn.ok().and_then(Result::ok),
+            turn = timeout(self.max_wait, self.turn.acquire()) => turn.ok().and_then(Result::ok),
         };
         match self.take(round) {
             calls if calls.len() == 1 => return Coalesced::Alone(turn),

@@ -25,7 +25,7 @@ use crate::{
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(1);
 
 /// A claim may wait for a row lock, which must not hold up the claims of other keys for longer.
-const LONGEST_CLAIM_DELAY: Duration = Duration::from_millis(50);
+const MAX_CLAIM_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Idempotency {
@@ -43,7 +43,7 @@ impl Idempotency {
     pub(super) fn new(store: SharedIdempotencyStore) -> Self {
         Self {
             store,
-            claims: Coalescer::new(LONGEST_CLAIM_DELAY),
+            claims: Coalescer::new(MAX_CLAIM_DELAY),
             confirmations: Coalescer::new(store_call::TIMEOUT),
             claims_batches: AtomicBool::new(true),
             unconfirmed: Mutex::default(),

@@ -4,8 +4,8 @@ use std::{collections::HashMap, time::Duration};
 
 use crate::util::sync::Mutex;
 
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The target under which commits of unknown outcome are paced. No queue has this name.
 pub(crate) const COMMIT: &str = "";
@@ -23,7 +23,7 @@ impl Pacing {
     pub(crate) fn failed(&self, target: &str) -> Duration {
         let mut failures = self.0.lock();
         let before = failures.entry(target.to_owned()).or_default();
-        let wait = FIRST.saturating_mul(1 << (*before).min(16)).min(LONGEST);
+        let wait = MIN_BACKOFF.saturating_mul(1 << (*before).min(16)).min(MAX_BACKOFF);
         *before = before.saturating_add(1);
         wait
     }

@@ -10,8 +10,8 @@ use crate::{
     runtime::Backoff,
 };
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Calls the store until it succeeds, the consumer closes or the broker takes the delivery back.
 pub(super) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
@@ -43,7 +43,7 @@ pub(super) struct Outage<'a> {
 
 impl<'a> Outage<'a> {
     pub(super) fn new(cx: &'a HandlerContext) -> Self {
-        Self { cx, backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE), is_waiting: false }
+        Self { cx, backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), is_waiting: false }
     }
 
     /// Reports a failure and backs off.

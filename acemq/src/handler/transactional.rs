@@ -25,12 +25,12 @@ use crate::{
 };
 
 /// Caps the wait for a competing transaction, whatever the in-progress wait.
-const LONGEST_WAIT: Duration = Duration::from_secs(10);
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(10);
 /// The wait while messages are being deferred. The keys of a frozen replica would otherwise take
 /// turns occupying every handler.
 const WAIT_WHILE_DEFERRING: Duration = Duration::from_millis(50);
 /// After this, the hold is dropped and the transaction ends with its connection.
-const LONGEST_ROLLBACK: Duration = Duration::from_secs(5);
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Transactional<T, S, F> {
     pub(crate) key: MessageKey<T>,
@@ -77,7 +77,7 @@ impl Cause {
 
 /// How long a claim waits for a competing transaction.
 fn lock_wait(job: &Job<'_>) -> Duration {
-    let limit = if job.cx.deferrals.is_deferring() { WAIT_WHILE_DEFERRING } else { LONGEST_WAIT };
+    let limit = if job.cx.deferrals.is_deferring() { WAIT_WHILE_DEFERRING } else { MAX_LOCK_WAIT };
     job.cx.in_progress_wait.min(limit)
 }
 
@@ -168,7 +168,7 @@ where
 
     async fn release_batch(&self, open: Open<S>) {
         drop(open.transaction);
-        let _ = timeout(LONGEST_ROLLBACK, self.store.roll_back(open.hold)).await;
+        let _ = timeout(ROLLBACK_TIMEOUT, self.store.roll_back(open.hold)).await;
     }
 }
 
@@ -210,7 +210,7 @@ impl<S: TransactionalStore> Open<S> {
         // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
         // transaction with its connection.
         let Some(cause) = cause else { return Ok(verdict) };
-        let _ = timeout(LONGEST_ROLLBACK, store.roll_back(hold)).await;
+        let _ = timeout(ROLLBACK_TIMEOUT, store.roll_back(hold)).await;
         match verdict {
             Verdict::Failed(reason, delay) => cause.verdict(reason, delay),
             verdict => Ok(verdict),

@@ -22,7 +22,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{RequesterCounters, pending::PendingRequests};
 use crate::{
     connection::Client,
-    envelope::{Headers, Usual},
+    envelope::{Headers, KnownHeader},
     error::{Error, ErrorKind, Result},
     runtime::{Backoff, Component, ComponentKind, Condition, Lifecycle, Report},
     transport::{
@@ -285,7 +285,7 @@ impl Replies {
     }
 
     fn dispatch_reply(&self, reply: Delivery) {
-        let header = reply.properties.headers.text(Usual::Correlation);
+        let header = reply.properties.headers.text(KnownHeader::Correlation);
         // Plain responders set only the property, and the other AceMQ libraries only the header.
         let property = reply.properties.correlation_id().filter(|id| self.pending.contains(id));
         let correlation_id = property.map(Into::into).or(header).unwrap_or_default();

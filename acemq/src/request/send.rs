@@ -18,7 +18,9 @@ use super::{
 };
 use crate::{
     connection::WaitBudget,
-    envelope::{self, DEADLINE, Envelope, HeaderValue, Headers, REPLY_ERROR, REPLY_TO, Usual},
+    envelope::{
+        self, DEADLINE, Envelope, HeaderValue, Headers, KnownHeader, REPLY_ERROR, REPLY_TO,
+    },
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
     publish::{Extras, SendMessage, property_options},
@@ -185,7 +187,7 @@ async fn send_and_wait(
     let what = describe(prepared.message());
     progress.what = Some(what.clone());
     // Read from the message, because an interceptor may have changed it.
-    let correlation_id = prepared.message().properties.headers.text(Usual::Correlation);
+    let correlation_id = prepared.message().properties.headers.text(KnownHeader::Correlation);
     let correlation_id = correlation_id.unwrap_or_default();
     let prepared = prepared.change(|request| {
         // Plain AMQP responders return only the property.

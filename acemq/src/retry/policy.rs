@@ -188,7 +188,7 @@ impl RetryPolicy {
     }
 
     /// Returns the in-process delay, with jitter, after `attempt` failed.
-    pub(crate) fn pause_after(&self, attempt: u32) -> Duration {
+    pub(crate) fn jittered_wait_after(&self, attempt: u32) -> Duration {
         self.add_jitter(self.wait_after(attempt))
     }
 

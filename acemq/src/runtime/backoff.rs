@@ -8,30 +8,30 @@ use std::time::Duration;
 pub(crate) struct Backoff {
     next: Duration,
     first: Duration,
-    longest: Duration,
+    max: Duration,
 }
 
 impl Backoff {
-    pub(crate) fn new(first: Duration, longest: Duration) -> Self {
-        Self { next: first, first, longest }
+    pub(crate) fn new(first: Duration, max: Duration) -> Self {
+        Self { next: first, first, max }
     }
 
     /// Without a pause before the first attempt.
-    pub(crate) fn at_once(first: Duration, longest: Duration) -> Self {
-        Self { next: Duration::ZERO, first, longest }
+    pub(crate) fn at_once(first: Duration, max: Duration) -> Self {
+        Self { next: Duration::ZERO, first, max }
     }
 
     pub(crate) async fn pause(&mut self) {
-        let pause = self.next_pause();
+        let pause = self.next_delay();
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
     }
 
     /// The next pause, for whoever waits for other things beside it: from half of it to the whole.
-    pub(crate) fn next_pause(&mut self) -> Duration {
+    pub(crate) fn next_delay(&mut self) -> Duration {
         let pause = self.next.mul_f64(0.5 + fastrand::f64() / 2.0);
-        self.next = (self.next * 2).clamp(self.first, self.longest);
+        self.next = (self.next * 2).clamp(self.first, self.max);
         pause
     }
 }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     fn seconds(mut backoff: Backoff, count: usize) -> Vec<f64> {
-        (0..count).map(|_| backoff.next_pause().as_secs_f64()).collect()
+        (0..count).map(|_| backoff.next_delay().as_secs_f64()).collect()
     }
 
     #[test]

@@ -13,8 +13,8 @@ use crate::{
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 const ATTEMPTS: u32 = 3;
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
-const SECOND_PAUSE: Duration = Duration::from_millis(400);
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_millis(400);
 
 /// Calls a store up to three times, for as long as its errors are transient.
 pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(
@@ -22,7 +22,7 @@ pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(
     timeout: Duration,
     call: impl Fn() -> F,
 ) -> Result<T> {
-    let mut backoff = Backoff::new(FIRST_PAUSE, SECOND_PAUSE);
+    let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
     let mut attempt = 1;
     loop {
         let error = match tokio::time::timeout(timeout, call()).await {

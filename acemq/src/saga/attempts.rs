@@ -66,7 +66,8 @@ impl Attempts<'_> {
             in_doubt |= failed.in_doubt;
             let error = failed.error;
             let may_retry = !error.is_fatal() && retry.retries(attempt, started.elapsed());
-            if !may_retry || !sleep_unless_cancelled(stop, retry.pause_after(attempt)).await {
+            if !may_retry || !sleep_unless_cancelled(stop, retry.jittered_wait_after(attempt)).await
+            {
                 let step = Arc::clone(self.step);
                 return Err(StepFailure::new(step, self.phase, attempt, in_doubt, error));
             }

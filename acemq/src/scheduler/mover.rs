@@ -141,7 +141,7 @@ impl DueMover {
                 ),
             }
             // The failure affects all messages, so requeueing this one would not help.
-            if !job.cx.sleep(backoff.next_pause()).await || !job.source.is_open() {
+            if !job.cx.sleep(backoff.next_delay()).await || !job.source.is_open() {
                 return Verdict::Returned;
             }
         }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use crate::{
-    envelope::{self, HeaderValue, Headers, TYPE, Usual},
+    envelope::{self, HeaderValue, Headers, KnownHeader, TYPE},
     handler::{Received, priority},
     topology::classic_fallback,
     transport::Outgoing,
@@ -86,7 +86,7 @@ impl<'a> Scheduled<'a> {
         envelope.message_type = self
             .message_type
             .map(Into::into)
-            .or_else(|| received.properties.headers.text(Usual::Type))
+            .or_else(|| received.properties.headers.text(KnownHeader::Type))
             .unwrap_or_else(|| WAITING_TYPE.into());
         envelope.first_seen = Some(now);
         // It may have been replayed from a dead-letter queue.

@@ -15,8 +15,8 @@
 //! # Ok(()) }
 //! ```
 
+mod cache;
 mod memory;
-mod once;
 mod registered;
 mod shared;
 

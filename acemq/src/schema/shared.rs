@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, once::Once};
+use super::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, cache::SingleFlightCache};
 use crate::{error::Result, util::erased_trait};
 
 erased_trait! {
@@ -33,15 +33,19 @@ pub struct SharedSchemaRegistry(Arc<Memory>);
 
 struct Memory {
     registry: Arc<dyn ErasedSchemaRegistry>,
-    ids: Once<(String, SchemaFormat, String), SchemaId>,
-    schemas: Once<SchemaId, RegisteredSchema>,
+    ids: SingleFlightCache<(String, SchemaFormat, String), SchemaId>,
+    schemas: SingleFlightCache<SchemaId, RegisteredSchema>,
 }
 
 impl SharedSchemaRegistry {
     /// Wraps a registry.
     pub fn new(registry: impl SchemaRegistry) -> Self {
         let registry = Arc::new(registry);
-        Self(Arc::new(Memory { registry, ids: Once::new(), schemas: Once::new() }))
+        Self(Arc::new(Memory {
+            registry,
+            ids: SingleFlightCache::new(),
+            schemas: SingleFlightCache::new(),
+        }))
     }
 }
 

@@ -181,7 +181,7 @@ impl CredentialsProvider {
     }
 
     /// Loads the credentials for one connection attempt.
-    pub(crate) async fn ask(&self) -> Result<Credentials> {
+    pub(crate) async fn load(&self) -> Result<Credentials> {
         let credentials = match &self.0 {
             Source::Environment { user, password } => Credentials {
                 user: user.as_deref().map(variable).transpose()?,
@@ -298,16 +298,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("login");
         let provider = CredentialsProvider::file(&path);
-        let error = provider.ask().await.unwrap_err();
+        let error = provider.load().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Authentication);
         assert!(error.to_string().contains("login"), "{error}");
         std::fs::write(&path, " \n").unwrap();
-        let error = provider.ask().await.unwrap_err();
+        let error = provider.load().await.unwrap_err();
         assert!(error.to_string().contains("is empty"), "{error}");
         std::fs::write(&path, "ada:one\n").unwrap();
-        assert_eq!(provider.ask().await.unwrap(), Credentials::new("ada", "one"));
+        assert_eq!(provider.load().await.unwrap(), Credentials::new("ada", "one"));
         std::fs::write(&path, "two").unwrap();
-        assert_eq!(provider.ask().await.unwrap(), Credentials::password_only("two"));
+        assert_eq!(provider.load().await.unwrap(), Credentials::password_only("two"));
     }
 
     #[cfg(target_os = "linux")]
@@ -324,7 +324,7 @@ mod tests {
         let provider = CredentialsProvider::file(&path);
         for _ in 0..20 {
             let cloned = provider.clone();
-            assert!(timeout(Duration::from_millis(10), cloned.ask()).await.is_err());
+            assert!(timeout(Duration::from_millis(10), cloned.load()).await.is_err());
         }
         let soon = Duration::from_secs(20);
         // The reader threads of other tests exit quickly.
@@ -335,7 +335,7 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, "ada:one").unwrap();
         drop(pipe);
-        assert_eq!(provider.ask().await.unwrap(), Credentials::new("ada", "one"));
+        assert_eq!(provider.load().await.unwrap(), Credentials::new("ada", "one"));
         eventually("no thread is left", soon, async || threads_called("acemq-login") == 0).await;
     }
 
@@ -352,9 +352,9 @@ mod tests {
     async fn missing_environment_variable_is_named() {
         // Cargo sets these.
         let provider = CredentialsProvider::environment("CARGO_PKG_NAME", "CARGO_PKG_LICENSE");
-        assert_eq!(provider.ask().await.unwrap(), Credentials::new("acemq", "Apache-2.0"));
+        assert_eq!(provider.load().await.unwrap(), Credentials::new("acemq", "Apache-2.0"));
         let provider = CredentialsProvider::environment_password("ACEMQ_TEST_NO_SUCH_VARIABLE");
-        let error = provider.ask().await.unwrap_err();
+        let error = provider.load().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Authentication);
         assert!(error.to_string().contains("ACEMQ_TEST_NO_SUCH_VARIABLE"), "{error}");
     }
@@ -362,21 +362,21 @@ mod tests {
     #[tokio::test]
     async fn provider_function_errors_and_panics_map_to_kinds() {
         let failing = CredentialsProvider::function(|| async { Err("no vault".into()) });
-        let error = failing.ask().await.unwrap_err();
+        let error = failing.load().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Connect);
         assert!(error.to_string().contains("no vault"), "{error}");
 
         let refused = CredentialsProvider::function(|| async {
             Err(Error::new(ErrorKind::Refused, "sealed").into())
         });
-        assert_eq!(refused.ask().await.unwrap_err().kind(), ErrorKind::Refused);
+        assert_eq!(refused.load().await.unwrap_err().kind(), ErrorKind::Refused);
 
         let panicking = CredentialsProvider::function(|| async { panic!("hush") });
-        let error = panicking.ask().await.unwrap_err();
+        let error = panicking.load().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Connect);
         assert!(!error.to_string().contains("hush"), "{error}");
 
         let nul = CredentialsProvider::fixed(Credentials::new("ada", "hu\0sh"));
-        assert_eq!(nul.ask().await.unwrap_err().kind(), ErrorKind::Authentication);
+        assert_eq!(nul.load().await.unwrap_err().kind(), ErrorKind::Authentication);
     }
 }

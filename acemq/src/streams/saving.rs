@@ -140,7 +140,7 @@ impl Checkpoints {
 
     /// The result of [`save_last`](Self::save_last), for every caller of `close`.
     pub(super) fn final_result(&self) -> Result<()> {
-        self.final_error.get().map_or(Ok(()), |error| Err(error.again()))
+        self.final_error.get().map_or(Ok(()), |error| Err(error.duplicate()))
     }
 
     async fn save(&self, next: Option<u64>) -> Result<()> {

@@ -9,7 +9,7 @@ use tracing::{Span, field::Empty, level_filters::LevelFilter};
 
 use super::{Outcome, PublishOutcome, otel};
 use crate::{
-    envelope::{Envelope, Headers, Usual},
+    envelope::{Envelope, Headers, KnownHeader},
     error::Error,
     transport::Outgoing,
 };
@@ -90,14 +90,14 @@ impl MessageSpan {
         message: &mut Outgoing,
     ) -> Self {
         let headers = &message.properties.headers;
-        let text = |usual| headers.get_str(usual).unwrap_or_default();
+        let text = |known| headers.get_str(known).unwrap_or_default();
         let span = Self::of(operation, || Subject {
             server,
             exchange: &message.exchange,
             routing_key: &message.routing_key,
             id: message.properties.message_id.as_deref().unwrap_or_default(),
-            correlation_id: text(Usual::Correlation),
-            message_type: text(Usual::Type),
+            correlation_id: text(KnownHeader::Correlation),
+            message_type: text(KnownHeader::Type),
             headers: headers.others(),
         });
         span.inject(operation, message.properties.headers.others_mut());

@@ -74,7 +74,7 @@ pub(crate) async fn receives(consumer: &Consumer) {
 }
 
 /// Waits until a consumer has tried in vain to consume again, for this reason.
-pub(crate) async fn tries_in_vain(consumer: &Consumer, why: &str) {
+pub(crate) async fn wait_for_recovery_error(consumer: &Consumer, why: &str) {
     is(consumer, |state| {
         matches!(state, ConsumerState::Recovering { attempt: 3.., reason } if reason.contains(why))
     })
@@ -162,7 +162,7 @@ on_both! {
         tenant.may_read("^(open|acemq[.]).*").await;
         proxy.cut().await;
         proxy.restore().await;
-        tries_in_vain(&secret, "secret").await;
+        wait_for_recovery_error(&secret, "secret").await;
         receives(&open).await;
         back(mq.publishing()).await;
         mq.send_to_queue("open", "o-1").await.unwrap();
@@ -223,7 +223,7 @@ on_both! {
         tenant.add_vhost().await;
         tenant.may_read(".*").await;
         // The queue went with it, and whoever declared it has to do so again.
-        tries_in_vain(&consumer, "no queue 'orders'").await;
+        wait_for_recovery_error(&consumer, "no queue 'orders'").await;
         back(mq.publishing()).await;
         let error = mq.send_to_queue("orders", "o-3").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");

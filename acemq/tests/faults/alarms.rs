@@ -22,7 +22,7 @@ pub(crate) enum Alarm {
 impl Alarm {
     /// Has the node find that it has too little, where it looks for that.
     async fn provoke(self, broker: &OwnBroker) {
-        match (self, self.is_looked_for(broker).await) {
+        match (self, self.is_monitored(broker).await) {
             (Self::Memory, true) => {
                 broker.ctl(&["set_vm_memory_high_watermark", "absolute", "1MB"]).await;
             }
@@ -35,7 +35,7 @@ impl Alarm {
 
     /// Has it find that it has enough.
     async fn appease(self, broker: &OwnBroker) {
-        match (self, self.is_looked_for(broker).await) {
+        match (self, self.is_monitored(broker).await) {
             (Self::Memory, true) => {
                 broker.ctl(&["set_vm_memory_high_watermark", "absolute", "4GB"]).await;
             }
@@ -47,7 +47,7 @@ impl Alarm {
     }
 
     /// Whether the node's own monitor runs, which needs a `/proc` and a `df` to look at.
-    async fn is_looked_for(self, broker: &OwnBroker) -> bool {
+    async fn is_monitored(self, broker: &OwnBroker) -> bool {
         let question = match self {
             Self::Memory => "is_pid(whereis(vm_memory_monitor)).",
             Self::Disk => "is_integer(rabbit_disk_monitor:get_disk_free()).",

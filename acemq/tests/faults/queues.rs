@@ -13,7 +13,7 @@ use acemq::{ConsumerState, ErrorKind, Exchange, HandlerError, Message, Queue, To
 use testkit::{Node, eventually, unique};
 
 use crate::{
-    access::{next, receives, receiving, tries_in_vain},
+    access::{next, receives, receiving, wait_for_recovery_error},
     line::line,
     load::impatient,
     network::back,
@@ -114,7 +114,7 @@ on_both! {
         let error = mq.send_to_queue(&goes, "o-2").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");
         assert!(!error.may_have_been_published() && error.to_string().contains(&goes), "{error}");
-        tries_in_vain(&going, &goes).await;
+        wait_for_recovery_error(&going, &goes).await;
         assert_eq!(staying.state(), ConsumerState::Receiving);
 
         mq.declare_queue(&Queue::new(&*goes).dead_letters()).await.unwrap();
@@ -149,7 +149,7 @@ on_both! {
         })
         .await;
         proxy.restore().await;
-        tries_in_vain(&consumer, &mine).await;
+        wait_for_recovery_error(&consumer, &mine).await;
         receives(&neighbour).await;
         back(mq.publishing()).await;
         mq.send_to_queue(&shared, "o-1").await.unwrap();
@@ -189,7 +189,7 @@ on_both! {
         })
         .await;
         proxy.restore().await;
-        tries_in_vain(&consumer, &queue).await;
+        wait_for_recovery_error(&consumer, &queue).await;
         other.unwrap().close().await.unwrap();
         receives(&consumer).await;
         theirs.send_to_queue(&queue, "o-1").await.unwrap();

@@ -47,7 +47,7 @@ pub struct State {
 enum Stage {
     #[default]
     Insert,
-    Look,
+    Select,
     TakeOver,
     Handle,
     Confirm,
@@ -87,9 +87,9 @@ impl Idempotency {
     fn claim(self, state: &mut State, task: u8) -> Stage {
         let is_ahead = self.has(Flaw::HostClock) && task == 0;
         let owns = match state.stages[usize::from(task)] {
-            Stage::Look if state.key == Key::Absent && !self.has(Flaw::NoSecondTry) => false,
-            Stage::Look if state.key.is_expired() || is_ahead => return Stage::TakeOver,
-            Stage::Look => {
+            Stage::Select if state.key == Key::Absent && !self.has(Flaw::NoSecondTry) => false,
+            Stage::Select if state.key.is_expired() || is_ahead => return Stage::TakeOver,
+            Stage::Select => {
                 // A duplicate, or in progress. The next delivery starts anew.
                 state.turned_away |= state.key == Key::Absent;
                 false
@@ -100,7 +100,7 @@ impl Idempotency {
             }
             Stage::TakeOver => state.key.take_over(task),
             _ if state.key.insert(task) => true,
-            _ => return Stage::Look,
+            _ => return Stage::Select,
         };
         if !owns {
             return Stage::Insert;
@@ -118,7 +118,7 @@ impl Idempotency {
     }
 
     /// Whether all consumers, asking in lockstep for a key that is free, leave one owner.
-    fn race_has_a_winner(self, state: &State) -> bool {
+    fn race_has_one_owner(self, state: &State) -> bool {
         let is_free = state.key == Key::Absent || state.key.is_expired();
         if !is_free || !state.stages.iter().all(|stage| stage.is_claiming()) {
             return true;
@@ -132,7 +132,7 @@ impl Idempotency {
 
 impl Stage {
     fn is_claiming(self) -> bool {
-        matches!(self, Self::Insert | Self::Look | Self::TakeOver)
+        matches!(self, Self::Insert | Self::Select | Self::TakeOver)
     }
 }
 
@@ -221,7 +221,7 @@ impl Model for Idempotency {
                 state.tenures.count(Tenure::Held) <= 1
             }),
             always("ID-11: a race for a free key has a winner", |model, state| {
-                !state.turned_away && model.race_has_a_winner(state)
+                !state.turned_away && model.race_has_one_owner(state)
             }),
             always("ID-16: a release spares the successor's claim", |model, state| {
                 model.is_fenced(state, Action::Release)
@@ -236,7 +236,7 @@ impl Model for Idempotency {
                 state.key.is_expired() && state.count(Stage::TakeOver) == usize::from(TASKS)
             }),
             sometimes("the row vanishes between insert and look", |_, state| {
-                state.key == Key::Absent && state.count(Stage::Look) > 0
+                state.key == Key::Absent && state.count(Stage::Select) > 0
             }),
             sometimes("a release comes late", |_, state| state.is_superseded_at(Stage::Release)),
             sometimes("a confirmation comes late", |_, state| {

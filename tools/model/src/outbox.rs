@@ -64,12 +64,12 @@ enum Stage {
     Idle,
     Picked,
     Claimed,
-    Noted(Note),
+    Marking(Mark),
 }
 
 /// What a pass has to write down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Note {
+enum Mark {
     Published,
     Failed,
     GivenBack,
@@ -124,32 +124,32 @@ impl Outbox {
         !row.published && row.attempts < MAX_ATTEMPTS && row.lease.is_none_or(has_run_out)
     }
 
-    fn publish(self, state: &mut State, fate: Fate) -> Note {
+    fn publish(self, state: &mut State, fate: Fate) -> Mark {
         if matches!(fate, Fate::Confirmed | Fate::Unconfirmed) {
             state.queued = (state.queued + 1).min(2);
         }
         state.disturbed |= fate == Fate::Unconfirmed;
         match fate {
-            Fate::Confirmed => Note::Published,
-            Fate::Refused => Note::Failed,
-            Fate::Unconfirmed | Fate::Lost if self.has(Flaw::MarkWithoutConfirm) => Note::Published,
-            Fate::Unconfirmed | Fate::Lost => Note::GivenBack,
+            Fate::Confirmed => Mark::Published,
+            Fate::Refused => Mark::Failed,
+            Fate::Unconfirmed | Fate::Lost if self.has(Flaw::MarkWithoutConfirm) => Mark::Published,
+            Fate::Unconfirmed | Fate::Lost => Mark::GivenBack,
         }
     }
 
     /// The statements `publish`, `fail` and `give_back`.
-    fn write(self, row: Row, task: u8, note: Note) -> Row {
+    fn write(self, row: Row, task: u8, mark: Mark) -> Row {
         let has_token = row.has_token_of(task);
-        match note {
+        match mark {
             _ if row.published => row,
-            Note::Published if has_token || !self.has(Flaw::FencedMark) => {
+            Mark::Published if has_token || !self.has(Flaw::FencedMark) => {
                 Row { published: true, lease: None, ..row }
             }
-            Note::Failed if has_token || self.has(Flaw::UnfencedFailure) => {
+            Mark::Failed if has_token || self.has(Flaw::UnfencedFailure) => {
                 let attempts = (row.attempts + 1).min(MAX_ATTEMPTS);
                 Row { attempts, lease: Some(Lease::UNHELD), ..row }
             }
-            Note::GivenBack if has_token || self.has(Flaw::UnfencedGiveBack) => {
+            Mark::GivenBack if has_token || self.has(Flaw::UnfencedGiveBack) => {
                 Row { lease: None, ..row }
             }
             _ => row,
@@ -170,7 +170,7 @@ impl Outbox {
         let is_void = |step| self.next_state(state, step).is_none_or(|next| next.row == state.row);
         state.superseded().all(|(task, stage)| {
             is_void(Action::Renew(task))
-                && (stage == Stage::Noted(Note::Published) || is_void(Action::Write(task)))
+                && (stage == Stage::Marking(Mark::Published) || is_void(Action::Write(task)))
         })
     }
 }
@@ -186,9 +186,9 @@ impl State {
         (0..).zip(self.stages).filter(|(task, _)| self.tenures.of(*task) == Tenure::Superseded)
     }
 
-    fn is_late_with(&self, note: Note) -> bool {
+    fn is_late_with(&self, mark: Mark) -> bool {
         self.tenures.count(Tenure::Held) == 1
-            && self.superseded().any(|(_, stage)| stage == Stage::Noted(note))
+            && self.superseded().any(|(_, stage)| stage == Stage::Marking(mark))
     }
 }
 
@@ -212,7 +212,7 @@ impl Model for Outbox {
                     actions.extend(fates.map(|fate| Publish(task, fate)));
                     actions.extend([Renew(task), Stop(task)]);
                 }
-                Stage::Noted(_) => actions.extend([Write(task), Renew(task), Stop(task)]),
+                Stage::Marking(_) => actions.extend([Write(task), Renew(task), Stop(task)]),
             }
         }
     }
@@ -232,7 +232,7 @@ impl Model for Outbox {
                 state.tenures.grant(task);
             }
             Action::Publish(task, fate) if at(task) == Stage::Claimed => {
-                state.stages[usize::from(task)] = Stage::Noted(self.publish(&mut state, fate));
+                state.stages[usize::from(task)] = Stage::Marking(self.publish(&mut state, fate));
             }
             Action::Renew(task) if last.row.has_token_of(task) => {
                 state.row.lease = Some(Lease::of(task));
@@ -242,9 +242,9 @@ impl Model for Outbox {
                 state.row.lease.as_mut()?.expired = false;
             }
             Action::Write(task) => {
-                let Stage::Noted(note) = at(task) else { return None };
-                state.row = self.write(last.row, task, note);
-                state.marked |= note == Note::Published;
+                let Stage::Marking(mark) = at(task) else { return None };
+                state.row = self.write(last.row, task, mark);
+                state.marked |= mark == Mark::Published;
                 if last.row.has_token_of(task) {
                     // It may write again, when somebody else has claimed.
                     state.tenures.set(task, Tenure::Lapsed);
@@ -297,9 +297,9 @@ impl Model for Outbox {
             }),
             sometimes("a record goes out twice", |_, state| state.queued == 2),
             sometimes("a record is exhausted", |_, state| state.row.attempts == MAX_ATTEMPTS),
-            sometimes("a mark comes late", |_, state| state.is_late_with(Note::Published)),
-            sometimes("a failure comes late", |_, state| state.is_late_with(Note::Failed)),
-            sometimes("a give-back comes late", |_, state| state.is_late_with(Note::GivenBack)),
+            sometimes("a mark comes late", |_, state| state.is_late_with(Mark::Published)),
+            sometimes("a failure comes late", |_, state| state.is_late_with(Mark::Failed)),
+            sometimes("a give-back comes late", |_, state| state.is_late_with(Mark::GivenBack)),
         ]
     }
 }

@@ -12,7 +12,7 @@ const MAX_ATTEMPTS: u8 = 2;
 /// Every lost confirm can add a copy; states with more than this many are not visited.
 const MAX_COPIES: u8 = 3;
 /// More turns than the consumers need for that many copies when nothing goes wrong.
-const TURNS: usize = 32;
+const MAX_ROUNDS: usize = 32;
 
 /// The protocol as it is, or with a flaw.
 #[derive(Clone, Copy, Debug)]
@@ -173,8 +173,8 @@ impl Settlement {
 
     /// Whether every copy is settled if nothing goes wrong from now on: the consumers take turns,
     /// and only a claim that nobody renews runs out.
-    fn comes_to_rest(self, mut state: State) -> bool {
-        for _ in 0..TURNS {
+    fn eventually_settles(self, mut state: State) -> bool {
+        for _ in 0..MAX_ROUNDS {
             if state.copies() == 0 {
                 return state.is_concluded();
             }
@@ -292,7 +292,9 @@ impl Model for Settlement {
                     |stage| matches!(stage, Stage::Copy(used) if used > state.failures);
                 !state.stages.into_iter().any(overcharged)
             }),
-            always("ID-6: going round comes to an end", |model, state| model.comes_to_rest(*state)),
+            always("ID-6: going round comes to an end", |model, state| {
+                model.eventually_settles(*state)
+            }),
             always("RT-3: the message is never lost", |_, state| {
                 state.copies() > 0 || state.is_concluded()
             }),

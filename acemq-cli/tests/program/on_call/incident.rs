@@ -65,7 +65,7 @@ impl Transcript<'_> {
 }
 
 /// A database with two stuck records for `orders`, and a saga whose refund has failed.
-async fn troubled_database() -> Database {
+async fn database_with_failures() -> Database {
     let database = Database::sqlite();
     database.with_table().await;
     database.add("orders", 2).await;
@@ -82,8 +82,8 @@ async fn troubled_database() -> Database {
     database
 }
 
-pub(super) async fn is_resolved_as_the_documents_say(site: &mut Site, python: &str) {
-    let database = troubled_database().await;
+pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) {
+    let database = database_with_failures().await;
     site.database.clone_from(&database.url);
     // Queues that have no consumer by design.
     let retries = RetryPolicy::fixed(2, Duration::from_secs(3600));

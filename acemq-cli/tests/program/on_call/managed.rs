@@ -38,15 +38,15 @@ async fn on(version: BrokerVersion, unlimited: fn(Queue) -> Queue) {
         management.nodes().await.is_ok_and(|nodes| nodes[0].memory_alarm.is_some())
     })
     .await;
-    incident::is_resolved_as_the_documents_say(&mut site, &python).await;
-    a_quorum_queue_is_read_only_without_a_low_delivery_limit(&site, &broker, unlimited).await;
-    retries_that_a_restart_would_lose_are_warned_of(&site).await;
-    the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(&site).await;
-    what_a_user_may_not_do_is_told(&mut site, &broker).await;
-    an_alarm_is_found_with_and_without_the_interface(&site, &broker).await;
+    incident::assert_documented_resolution(&mut site, &python).await;
+    assert_delivery_limit_guards_reading(&site, &broker, unlimited).await;
+    assert_classic_delay_queue_warning(&site).await;
+    assert_foreign_management_api_is_not_trusted(&site).await;
+    assert_missing_permissions_reported(&mut site, &broker).await;
+    assert_alarm_reported(&site, &broker).await;
 }
 
-async fn a_quorum_queue_is_read_only_without_a_low_delivery_limit(
+async fn assert_delivery_limit_guards_reading(
     site: &Site,
     broker: &OwnBroker,
     unlimited: fn(Queue) -> Queue,
@@ -64,7 +64,7 @@ async fn a_quorum_queue_is_read_only_without_a_low_delivery_limit(
     site.with_dlq(Queue::classic).await;
 }
 
-async fn retries_that_a_restart_would_lose_are_warned_of(site: &Site) {
+async fn assert_classic_delay_queue_warning(site: &Site) {
     let policy = || RetryPolicy::fixed(3, Duration::from_secs(60));
     for queue in [
         Queue::new("exposed").retries(policy().wait_in_classic_queues()),
@@ -85,7 +85,7 @@ async fn retries_that_a_restart_would_lose_are_warned_of(site: &Site) {
     assert!(site.ends(0, "doctor exposed").text().contains("remove `wait_in_classic_queues()`"));
 }
 
-async fn the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(site: &Site) {
+async fn assert_foreign_management_api_is_not_trusted(site: &Site) {
     super::on_every_site(async |other| {
         other.management.clone_from(&site.management);
         other.with_dlq(|queue| queue.delivery_limit(1)).await;
@@ -96,7 +96,7 @@ async fn the_interface_of_another_broker_does_not_make_a_queue_safe_to_read(site
     .await;
 }
 
-async fn what_a_user_may_not_do_is_told(site: &mut Site, broker: &OwnBroker) {
+async fn assert_missing_permissions_reported(site: &mut Site, broker: &OwnBroker) {
     let (closed, _reserved) = closed_port();
     for (code, url) in
         [(2, format!("{}/other", site.management)), (3, format!("http://127.0.0.1:{closed}"))]
@@ -124,7 +124,7 @@ async fn what_a_user_may_not_do_is_told(site: &mut Site, broker: &OwnBroker) {
     site.url = broker.url();
 }
 
-async fn an_alarm_is_found_with_and_without_the_interface(site: &Site, broker: &OwnBroker) {
+async fn assert_alarm_reported(site: &Site, broker: &OwnBroker) {
     broker.ctl(&["set_vm_memory_high_watermark", "absolute", "1MB"]).await;
     for (line, said) in
         [("doctor", " is low on memory"), ("doctor orders --no-management", ": low on memory")]

@@ -36,9 +36,9 @@ async fn doctor_reports_policies_delay_queues_and_held_dlq() {
         let config = "collect_statistics_interval = 500";
         let Some((broker, site)) = start(version, config).await else { continue };
         declare_under_policies(&broker, &site).await;
-        exactly_the_harmful_settings_are_reported(&site, version).await;
-        an_old_delay_queue_is_reported_only_while_it_holds_messages(&site).await;
-        held_dead_letters_are_counted(&site).await;
+        assert_only_harmful_settings_reported(&site, version).await;
+        assert_old_delay_queue_reported_until_empty(&site).await;
+        assert_held_dead_letters_counted(&site).await;
     }
 }
 
@@ -56,7 +56,7 @@ async fn doctor_without_statistics_counts_dead_letters() {
         assert_eq!(finding(&findings, "dead letters", "problem")["count"], 2);
         finding(&findings, "consumers", "unknown");
         finding(&findings, "policies", "unknown");
-        held_dead_letters_are_counted(&site).await;
+        assert_held_dead_letters_counted(&site).await;
     }
 }
 
@@ -86,7 +86,7 @@ async fn declare_under_policies(broker: &OwnBroker, site: &Site) {
     scheduler.close().await.expect("closed");
 }
 
-async fn exactly_the_harmful_settings_are_reported(site: &Site, version: BrokerVersion) {
+async fn assert_only_harmful_settings_reported(site: &Site, version: BrokerVersion) {
     eventually("all policies are reported", PATIENCE, async || {
         findings_of(site, "policies").iter().all(|it| it["status"] != "unknown")
     })
@@ -123,7 +123,7 @@ async fn exactly_the_harmful_settings_are_reported(site: &Site, version: BrokerV
     finding(&site.json(0, "doctor safe"), "policies", "ok");
 }
 
-async fn an_old_delay_queue_is_reported_only_while_it_holds_messages(site: &Site) {
+async fn assert_old_delay_queue_reported_until_empty(site: &Site) {
     for (name, target) in [("safe.retry.2h", "safe"), ("acemq.schedule.2h", "acemq.schedule.due")] {
         let old = Queue::new(name)
             .classic()
@@ -138,7 +138,7 @@ async fn an_old_delay_queue_is_reported_only_while_it_holds_messages(site: &Site
     }
 }
 
-async fn held_dead_letters_are_counted(site: &Site) {
+async fn assert_held_dead_letters_counted(site: &Site) {
     for form in [Queue::classic, |quorum| quorum] {
         site.with_dlq(form).await;
         site.fails(0, "dlq list orders.parked --no-management", "count is unknown");

@@ -14,7 +14,7 @@ fn address(running: &mut Child) -> SocketAddr {
     serde_json::from_value(until(running, "serving")["address"].take()).expect("an address")
 }
 
-async fn comes_to_answer(address: SocketAddr, path: &str, status: u16, words: &str) {
+async fn wait_for_response(address: SocketAddr, path: &str, status: u16, words: &str) {
     eventually(&format!("{path} answers {status} with {words}"), PATIENCE, async || {
         let response = http(address, &format!("GET /acemq-{path}")).await;
         response.status == status && response.body.contains(words)
@@ -39,18 +39,18 @@ async fn relay_serves_metrics_and_health_names_outages() {
             totals.any(|total| total.contains("outcome=\"published\"") && total.ends_with(" 5"))
         })
         .await;
-        comes_to_answer(address, "info", 200, "acemq relay").await;
-        comes_to_answer(address, "health", 200, r#""name":"acemq_outbox","status":"up""#).await;
+        wait_for_response(address, "info", 200, "acemq relay").await;
+        wait_for_response(address, "health", 200, r#""name":"acemq_outbox","status":"up""#).await;
 
         database.run("ALTER TABLE acemq_outbox RENAME TO away").await;
-        comes_to_answer(address, "health", 200, r#""acemq_outbox","status":"degraded""#).await;
+        wait_for_response(address, "health", 200, r#""acemq_outbox","status":"degraded""#).await;
         database.run("ALTER TABLE away RENAME TO acemq_outbox").await;
-        comes_to_answer(address, "health", 200, r#"{"status":"up""#).await;
+        wait_for_response(address, "health", 200, r#"{"status":"up""#).await;
 
         proxy.cut().await;
-        comes_to_answer(address, "health", 503, "not connected").await;
-        comes_to_answer(address, "health/readiness", 503, "down").await;
-        comes_to_answer(address, "health/liveness", 200, "up").await;
+        wait_for_response(address, "health", 503, "not connected").await;
+        wait_for_response(address, "health/readiness", 503, "down").await;
+        wait_for_response(address, "health/liveness", 200, "up").await;
         running.signal("TERM");
         running.finish().done();
     })

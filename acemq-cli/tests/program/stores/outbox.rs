@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An outbox that Rails made, with a record in every state.
-async fn in_trouble(database: &Database) {
+async fn outbox_with_every_state(database: &Database) {
     database.with_rails_outbox().await;
     let failed = |attempts, why| format!("attempts = {attempts}, last_error = '{why}'");
     let rows = [
@@ -39,7 +39,7 @@ async fn in_trouble(database: &Database) {
 #[tokio::test]
 async fn stuck_rails_records_are_listed_and_retried() {
     for database in Database::all().await {
-        in_trouble(&database).await;
+        outbox_with_every_state(&database).await;
         let first = &database.json("outbox stuck")[0];
         assert_eq!([&first["id"], &first["reason"]], ["order-17", "no queue is bound for it"]);
         let status = &database.json("outbox status --max-attempts 3")[0];
@@ -63,7 +63,7 @@ async fn stuck_rails_records_are_listed_and_retried() {
 #[tokio::test]
 async fn outbox_deletion_requires_yes() {
     for database in Database::all().await {
-        in_trouble(&database).await;
+        outbox_with_every_state(&database).await;
         let transcript = database.transcript(&[
             "outbox discard order-19",
             "outbox discard order-19 order-21 --yes",
@@ -118,7 +118,7 @@ async fn added_and_retried_record_is_published_once() {
 #[tokio::test]
 async fn stuck_threshold_follows_relay_max_attempts() {
     let database = Database::sqlite();
-    in_trouble(&database).await;
+    outbox_with_every_state(&database).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "[relay]\nmax-attempts = 3").unwrap();
     let mut stuck = database.command("outbox stuck --json --table main.acemq_outbox");

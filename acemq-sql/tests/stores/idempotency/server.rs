@@ -19,7 +19,7 @@ async fn only_database_clock_counts_despite_skew() {
         // A time of this host's, written or compared anywhere, would end at once what is to last an
         // hour, or have what is over last for years.
         let hour = Duration::from_secs(3_600);
-        let pool = database.pool_with_a_clock_ahead_by(ahead).await.unwrap();
+        let pool = database.pool_with_clock_skew(ahead).await.unwrap();
         let store = Idempotency::new(pool).lease(hour).retention(hour);
         let held = own(&store, "held").await;
         for _ in 0..2 {
@@ -44,7 +44,7 @@ async fn only_database_clock_counts_despite_skew() {
         assert_eq!(store.purge_expired().await.unwrap(), 0);
 
         // Two hours later on that clock all of it is over.
-        let later = database.pool_with_a_clock_ahead_by(ahead + 2 * 3_600).await;
+        let later = database.pool_with_clock_skew(ahead + 2 * 3_600).await;
         let later = Idempotency::new(later.unwrap());
         own(&later, "held").await;
         assert!(!later.is_confirmed("done").await.unwrap());

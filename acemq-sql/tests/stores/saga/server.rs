@@ -14,7 +14,7 @@ async fn only_database_clock_counts_despite_skew() {
     for years in [-5, 5] {
         let ahead = years * 365 * 24 * 3_600;
         let hour = Duration::from_secs(3_600);
-        let store = Sagas::new(database.pool_with_a_clock_ahead_by(ahead).await.unwrap());
+        let store = Sagas::new(database.pool_with_clock_skew(ahead).await.unwrap());
         let mut new = NewSaga::new("s/1", "s", "x", "{}");
         new.deadline = Some(hour / 2);
         let held = store.insert(&new, hour).await.unwrap().unwrap();
@@ -28,7 +28,7 @@ async fn only_database_clock_counts_despite_skew() {
         assert!(store.write(&held.claim, &waits).await.unwrap());
         assert!(store.claim("s/1", "x", hour).await.unwrap().is_none());
         // Two hours later on that clock it is due, and past its deadline.
-        let later = database.pool_with_a_clock_ahead_by(ahead + 2 * 3_600).await.unwrap();
+        let later = database.pool_with_clock_skew(ahead + 2 * 3_600).await.unwrap();
         let later = Sagas::new(later);
         let due = later.claim_due("s", "x", 9, hour).await.unwrap().remove(0);
         assert!(due.stored.deadline_at.unwrap() < due.stored.read_at);

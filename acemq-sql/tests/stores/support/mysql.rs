@@ -84,7 +84,7 @@ impl Database {
         self.database.url().to_owned()
     }
 
-    pub(crate) fn takes_two_writers(&self) -> bool {
+    pub(crate) fn allows_concurrent_writers(&self) -> bool {
         true
     }
 
@@ -137,7 +137,7 @@ impl Database {
 
     /// Whose session sees the database's clock so many seconds ahead of this host's. It stands
     /// still there, and so there is only one.
-    pub(crate) async fn pool_with_a_clock_ahead_by(&self, seconds: i64) -> Option<Pool> {
+    pub(crate) async fn pool_with_clock_skew(&self, seconds: i64) -> Option<Pool> {
         let set = format!("SET timestamp = UNIX_TIMESTAMP(SYSDATE(6)) + {seconds}");
         let pool = MySqlPoolOptions::new()
             .max_connections(1)

@@ -72,7 +72,7 @@ impl Database {
         self.database.url().to_owned()
     }
 
-    pub(crate) fn takes_two_writers(&self) -> bool {
+    pub(crate) fn allows_concurrent_writers(&self) -> bool {
         true
     }
 
@@ -110,7 +110,7 @@ impl Database {
     }
 
     /// Whose sessions see the database's clock so many seconds ahead of this host's.
-    pub(crate) async fn pool_with_a_clock_ahead_by(&self, seconds: i64) -> Option<Pool> {
+    pub(crate) async fn pool_with_clock_skew(&self, seconds: i64) -> Option<Pool> {
         let schema = testkit::unique("clock");
         self.execute(&format!("CREATE SCHEMA {schema}")).await;
         for clock in ["clock_timestamp", "statement_timestamp", "now"] {

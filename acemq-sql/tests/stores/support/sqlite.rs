@@ -78,7 +78,7 @@ impl Database {
         format!("sqlite://{}", self.folder.path().join("test.sqlite").display())
     }
 
-    pub(crate) fn takes_two_writers(&self) -> bool {
+    pub(crate) fn allows_concurrent_writers(&self) -> bool {
         false
     }
 
@@ -113,7 +113,7 @@ impl Database {
     }
 
     /// The database's clock is this host's.
-    pub(crate) async fn pool_with_a_clock_ahead_by(&self, _: i64) -> Option<Pool> {
+    pub(crate) async fn pool_with_clock_skew(&self, _: i64) -> Option<Pool> {
         None
     }
 

@@ -86,7 +86,7 @@ async fn commit_errors_are_classified() {
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
 
     shop.send("refused").await;
-    let reason = shop.reason_of_the_dead().await;
+    let reason = shop.dead_letter_reason().await;
     assert!(reason.contains("was not committed"), "{reason}");
     settled(&consumer, 0).await;
     assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().dead_lettered), (1, 1));

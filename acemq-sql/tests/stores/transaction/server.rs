@@ -119,7 +119,7 @@ impl Network {
         let front = Proxy::in_front_of(&back.url_for(&url)).await;
         let options = PoolOptions::new().max_connections(connections);
         let pool = options.connect(&front.url_for(&url)).await.unwrap();
-        shop.nothing_is_left_open(&pool).await;
+        shop.assert_no_open_transaction(&pool).await;
         eventually("all are idle", SOON, async || pool.num_idle() == connections as usize).await;
         Self { pool, front, back }
     }

@@ -138,7 +138,7 @@ impl FailureBackoff {
 
     /// Logs a failure and returns the delay before the next attempt.
     pub(super) fn on_failure(&mut self, error: &Error, has_unwritten_marks: bool) -> Duration {
-        let pause = self.backoff.next_pause();
+        let pause = self.backoff.next_delay();
         if self.last_kind.replace(error.kind()) == Some(error.kind()) {
             tracing::debug!(%error, ?pause, "the outbox relay failed again");
         } else {

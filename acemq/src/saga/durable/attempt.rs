@@ -215,7 +215,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         let log = journal.attempts(action);
         let (attempt, retry) = (log.begun, &engine.limits(action).retry);
         if !fatal && !self.is_overdue(now) && retry.retries(log.failed, log.age(now)) {
-            let pause = retry.pause_after(log.failed);
+            let pause = retry.jittered_wait_after(log.failed);
             tracing::info!(
                 saga,
                 id,

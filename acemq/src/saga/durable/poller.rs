@@ -104,7 +104,7 @@ impl<S: SagaStore> Poller<S> {
                 }
                 Err(error) => {
                     self.on_poll_failure(&error);
-                    self.wait(backoff.next_pause()).await;
+                    self.wait(backoff.next_delay()).await;
                 }
             }
         }

@@ -47,7 +47,7 @@ impl Bench {
         dial(&*self.transport, true, None).await
     }
 
-    pub(super) async fn link_that_does_not_publish(&self) -> Arc<dyn Link> {
+    pub(super) async fn non_publishing_link(&self) -> Arc<dyn Link> {
         dial(&*self.transport, false, None).await
     }
 

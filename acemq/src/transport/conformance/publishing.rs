@@ -157,7 +157,7 @@ async fn ended_link_fails_without_writing(bench: Arc<Bench>) {
 
 async fn non_publishing_link_fails_without_writing(bench: Arc<Bench>) {
     let queue = bench.queue().await;
-    let link = bench.link_that_does_not_publish().await;
+    let link = bench.non_publishing_link().await;
     let verdict = publish(&link, message("", &queue, "")).await;
     assert!(matches!(verdict, Err(PublishFailure::Lost { written: false, .. })), "{verdict:?}");
     assert_eq!(link.inspect_queue(&queue).await.unwrap().unwrap().messages, 0);

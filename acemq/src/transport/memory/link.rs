@@ -71,7 +71,7 @@ impl State {
 
     pub(super) fn block(&mut self, reason: String) {
         self.blocked = Some(reason);
-        self.tell_publishers();
+        self.notify_publishers();
     }
 
     pub(super) fn unblock(&mut self) {
@@ -82,10 +82,10 @@ impl State {
             let verdict = self.publish(&message);
             self.effects.answers.push((answer, verdict));
         }
-        self.tell_publishers();
+        self.notify_publishers();
     }
 
-    fn tell_publishers(&mut self) {
+    fn notify_publishers(&mut self) {
         let publishers = self.links.iter().filter(|(_, link)| link.published);
         self.effects.changed.extend(publishers.map(|(&id, _)| id));
     }

@@ -20,7 +20,7 @@ async fn health(actuator: &Actuator) -> Value {
     get(actuator, "/acemq-health").await.1
 }
 
-async fn comes_to_say(actuator: &Actuator, words: &str) {
+async fn wait_for_health(actuator: &Actuator, words: &str) {
     eventually(words, SOON, async || {
         health(actuator).await["detail"].as_str().is_some_and(|detail| detail.contains(words))
     })
@@ -51,7 +51,7 @@ on_every_broker! {
         assert_eq!(well, expected);
 
         mq.delete_queue(&orders).await.unwrap();
-        comes_to_say(&actuator, &format!("consumer \"{orders}\" is down: not receiving")).await;
+        wait_for_health(&actuator, &format!("consumer \"{orders}\" is down: not receiving")).await;
         assert_eq!(codes(&actuator).await, [503, 503, 200]);
         mq.close().await.unwrap();
     }
@@ -84,7 +84,7 @@ async fn blocked_connection_is_up_with_reason() {
     tokio::select! {
         biased;
         sent = async { mq.send_to_queue("orders", "o-1").await } => panic!("not held: {sent:?}"),
-        () = comes_to_say(&actuator, "blocked") => {}
+        () = wait_for_health(&actuator, "blocked") => {}
     }
     let blocked = health(&actuator).await;
     assert_eq!(blocked["status"], "up");
@@ -113,9 +113,12 @@ async fn store_outage_and_relay_lag_are_degraded_with_200() {
     let _slow = OutboxRelay::builder(&mq, slow).name("billing").start();
 
     let actuator = serve(Actuator::builder(&mq)).await;
-    comes_to_say(&actuator, "outbox relay \"billing\" is degraded: behind").await;
-    comes_to_say(&actuator, "\"shop\" is degraded: failing to relay records: claim: the database")
-        .await;
+    wait_for_health(&actuator, "outbox relay \"billing\" is degraded: behind").await;
+    wait_for_health(
+        &actuator,
+        "\"shop\" is degraded: failing to relay records: claim: the database",
+    )
+    .await;
     assert_eq!(health(&actuator).await["status"], "degraded");
     assert_eq!(codes(&actuator).await, [200; 3]);
 }
@@ -128,5 +131,5 @@ async fn worst_of_several_clients_decides_status() {
     assert_eq!(codes(&actuator).await, [200; 3]);
     audit.close().await.unwrap();
     assert_eq!(codes(&actuator).await, [503, 503, 200]);
-    comes_to_say(&actuator, "connection \"audit (publishing)\" is down: closed").await;
+    wait_for_health(&actuator, "connection \"audit (publishing)\" is down: closed").await;
 }

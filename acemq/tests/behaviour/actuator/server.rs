@@ -32,7 +32,7 @@ async fn answer(mut stream: TcpStream) -> String {
 }
 
 /// An actuator with a client that is silent, one that stops halfway and one that does not read.
-async fn beset(mq: &Client) -> (Actuator, [TcpStream; 3]) {
+async fn with_stalled_clients(mq: &Client) -> (Actuator, [TcpStream; 3]) {
     // More than the buffers of sockets hold.
     let actuator = serve(Actuator::builder(mq).metrics_with(|| "#".repeat(32 << 20))).await;
     let (silent, halfway) = (sending(&actuator, b"").await, sending(&actuator, UNFINISHED).await);
@@ -42,7 +42,7 @@ async fn beset(mq: &Client) -> (Actuator, [TcpStream; 3]) {
 }
 
 /// A request whose check has begun, and goes on when the barrier is waited for.
-async fn under_way(mq: &Client, actuator: &Actuator) -> (TcpStream, Arc<Barrier>) {
+async fn pending_request(mq: &Client, actuator: &Actuator) -> (TcpStream, Arc<Barrier>) {
     let barrier = Arc::new(Barrier::new(2));
     let theirs = Arc::clone(&barrier);
     mq.health_check("database", move || {
@@ -68,7 +68,7 @@ async fn idle_clients_do_not_block_probes() {
     let mq = in_memory().await;
     let actuator = serve(Actuator::builder(&mq)).await;
     let before = tasks();
-    let (asking, barrier) = under_way(&mq, &actuator).await;
+    let (asking, barrier) = pending_request(&mq, &actuator).await;
     let mut silent = Vec::new();
     for _ in 0..100 {
         silent.push(sending(&actuator, UNFINISHED).await);
@@ -84,7 +84,7 @@ async fn idle_clients_do_not_block_probes() {
 async fn request_times_out_at_5s_and_response_at_30s() {
     let mq = in_memory().await;
     let server_alone = tasks() + 1;
-    let (_actuator, _clients) = beset(&mq).await;
+    let (_actuator, _clients) = with_stalled_clients(&mq).await;
     time::pause();
     for (seconds, left) in [(6, 1), (26, 0)] {
         let bound = Duration::from_secs(seconds);
@@ -97,8 +97,8 @@ async fn request_times_out_at_5s_and_response_at_30s() {
 async fn close_finishes_response_and_drops_slow_clients() {
     let mq = in_memory().await;
     let before = tasks();
-    let (actuator, _clients) = beset(&mq).await;
-    let (asking, barrier) = under_way(&mq, &actuator).await;
+    let (actuator, _clients) = with_stalled_clients(&mq).await;
+    let (asking, barrier) = pending_request(&mq, &actuator).await;
     time::pause();
     let (closed, _) =
         tokio::join!(timeout(Duration::from_secs(2), actuator.close()), barrier.wait());
@@ -112,7 +112,7 @@ async fn close_finishes_response_and_drops_slow_clients() {
 async fn dropping_actuator_leaves_no_task() {
     let mq = in_memory().await;
     let before = tasks();
-    let (actuator, _clients) = beset(&mq).await;
+    let (actuator, _clients) = with_stalled_clients(&mq).await;
     time::pause();
     drop(actuator);
     eventually("they have ended", Duration::from_secs(1), async || tasks() == before).await;

@@ -278,7 +278,7 @@ on_every_broker! {
 
     async fn claim_check_bypasses_largest_body(broker: Broker) {
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
-        goes_through_with_a_claim_check_only(&mq, 1_001, 900).await;
+        assert_claim_check_required(&mq, 1_001, 900).await;
         mq.close().await.unwrap();
     }
 }
@@ -287,11 +287,11 @@ on_every_broker! {
 async fn claim_check_bypasses_rabbitmq_4_size_limit() {
     let Some(url) = testkit::amqp4_url() else { return };
     let mq = acemq::connect(&*url).await.unwrap();
-    goes_through_with_a_claim_check_only(&mq, 17 * 1024 * 1024, 64 * 1024).await;
+    assert_claim_check_required(&mq, 17 * 1024 * 1024, 64 * 1024).await;
     mq.close().await.unwrap();
 }
 
-async fn goes_through_with_a_claim_check_only(mq: &Client, bytes: usize, threshold: usize) {
+async fn assert_claim_check_required(mq: &Client, bytes: usize, threshold: usize) {
     let queue = unique("scans");
     mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
     let scan = payload(bytes);

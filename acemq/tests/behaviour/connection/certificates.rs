@@ -109,7 +109,7 @@ async fn only_tls_1_3_rejects_tls_1_2_broker() {
     refused_by_tls(acemq::connect(broker.tls_url()).tls(newer), "only_tls_1_3").await;
 }
 
-async fn a_client_certificate_is_demanded(version: BrokerVersion) {
+async fn assert_client_certificate_required(version: BrokerVersion) {
     let authority = Authority::new("the authority");
     let config = "\
 ssl_options.verify = verify_peer
@@ -174,12 +174,12 @@ ssl_cert_login_from = common_name
 
 #[tokio::test]
 async fn rabbitmq_3_client_certificate_login() {
-    a_client_certificate_is_demanded(BrokerVersion::V3).await;
+    assert_client_certificate_required(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
 async fn rabbitmq_4_client_certificate_login() {
-    a_client_certificate_is_demanded(BrokerVersion::V4).await;
+    assert_client_certificate_required(BrokerVersion::V4).await;
 }
 
 #[cfg(feature = "dev-certificates")]

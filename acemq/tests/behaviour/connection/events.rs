@@ -35,7 +35,7 @@ fn states(events: &[ConnectionEvent], role: ConnectionRole) -> Vec<&ConnectionSt
 }
 
 /// Lost, then one attempt after the other, then connected.
-fn tells_of_a_loss(states: &[&ConnectionState]) {
+fn assert_reconnect_sequence(states: &[&ConnectionState]) {
     let [ConnectionState::Lost(lost), attempts @ .., ConnectionState::Connected] = states else {
         panic!("{states:?}")
     };
@@ -48,7 +48,7 @@ fn tells_of_a_loss(states: &[&ConnectionState]) {
     assert!(!attempts.is_empty());
 }
 
-async fn cut_and_mend(line: &mut Line, mq: &Client) {
+async fn cut_and_restore(line: &mut Line, mq: &Client) {
     match line {
         Line::Memory(memory) => memory.drop_connections(),
         Line::Proxy(proxy, _) => {
@@ -72,10 +72,10 @@ on_every_broker! {
         let mq = acemq::connect(line.url()).await.unwrap();
         let mut events = mq.events();
         for _ in 0..2 {
-            cut_and_mend(&mut line, &mq).await;
+            cut_and_restore(&mut line, &mq).await;
             let seen = until_connected(&mut events).await;
             for role in BOTH {
-                tells_of_a_loss(&states(&seen, role));
+                assert_reconnect_sequence(&states(&seen, role));
             }
             assert!(seen.is_sorted_by_key(|event| event.at), "{seen:?}");
             for event in &seen {
@@ -104,7 +104,7 @@ async fn brief_connection_loss_still_emits_events() {
     broker.drop_connections();
     let seen = until_connected(&mut events).await;
     for role in BOTH {
-        tells_of_a_loss(&states(&seen, role));
+        assert_reconnect_sequence(&states(&seen, role));
     }
     assert_eq!(mq.publishing().current(), ConnectionState::Connected);
     drop(mq);

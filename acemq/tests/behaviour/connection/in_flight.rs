@@ -26,7 +26,7 @@ const BODY: usize = 32 * 1024;
 /// machine is.
 const LINE: usize = 4 * 1024 * 1024;
 
-async fn nothing_in_flight_is_lost_track_of(version: BrokerVersion) {
+async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(mut broker) = OwnBroker::start_with(options).await else { return };
     let proxy = Proxy::in_front_of(&broker.url()).await;
@@ -117,10 +117,10 @@ async fn nothing_in_flight_is_lost_track_of(version: BrokerVersion) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_rabbitmq_3_resolves_all_in_flight_sends() {
-    nothing_in_flight_is_lost_track_of(BrokerVersion::V3).await;
+    assert_in_flight_publishes_accounted(BrokerVersion::V3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_rabbitmq_4_resolves_all_in_flight_sends() {
-    nothing_in_flight_is_lost_track_of(BrokerVersion::V4).await;
+    assert_in_flight_publishes_accounted(BrokerVersion::V4).await;
 }

@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(30);
 const HOSTS: &str = "ACEMQ_TEST_HOSTS";
 
 /// Runs this test again in a process that resolves names by a file of its own and nothing else.
-async fn again_with_own_hosts() {
+async fn rerun_with_hosts_file() {
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--mount"]).kill_on_drop(true);
@@ -42,7 +42,7 @@ async fn again_with_own_hosts() {
 #[tokio::test]
 async fn reconnect_retries_dns_until_name_resolves() {
     let Some(url) = amqp_url() else { return };
-    let Some(hosts) = env::var_os(HOSTS) else { return again_with_own_hosts().await };
+    let Some(hosts) = env::var_os(HOSTS) else { return rerun_with_hosts_file().await };
     let resolve = |name: &str| fs::write(&hosts, format!("127.0.0.1 localhost {name}\n")).unwrap();
     resolve("broker.test");
     let mut proxy = Proxy::in_front_of(&url).await;

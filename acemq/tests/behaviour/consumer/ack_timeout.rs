@@ -10,7 +10,7 @@ use testkit::{BrokerOptions, BrokerVersion, Node};
 
 use super::{
     bench::{Bench, next, recorder, settled},
-    losses::{consumes_again, is_recovering, reason},
+    losses::{is_recovering, reason, wait_for_resubscribe},
 };
 use crate::support::Broker;
 
@@ -25,7 +25,7 @@ pub(crate) async fn impatient(version: BrokerVersion) -> Option<Node> {
 }
 
 /// Whether this says that deliveries were not settled in time, and what to do about it.
-pub(crate) fn tells_of_the_timeout(text: &str) -> bool {
+pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
     ["timed out", "consumer_timeout", "handler_timeout", "prefetch"]
         .iter()
         .all(|part| text.contains(part))
@@ -66,7 +66,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     assert_eq!(next(&mut seen).await.payload(), "slow");
 
     // Each timeout cancels the handler and uses one attempt.
-    consumes_again(&consumer, 1).await;
+    wait_for_resubscribe(&consumer, 1).await;
     bench.eventually_ready(&bench.dead_letters(), 1).await;
     settled(&consumer, 30).await;
     let dead = bench.take(&bench.dead_letters()).await;
@@ -79,11 +79,11 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 
     let states = states.lock().unwrap().clone();
     assert!(
-        states.iter().any(|state| is_recovering(state) && tells_of_the_timeout(reason(state))),
+        states.iter().any(|state| is_recovering(state) && mentions_consumer_timeout(reason(state))),
         "{states:?}"
     );
     let logged = log.lines_with(&["WARN", "the consumer lost its channel"]);
-    assert!(logged.len() == 2 && tells_of_the_timeout(&logged[0]), "{logged:?}");
+    assert!(logged.len() == 2 && mentions_consumer_timeout(&logged[0]), "{logged:?}");
     // The connection was never lost.
     assert!(log.lines_with(&["connection lost"]).is_empty());
     bench.mq.close().await.unwrap();

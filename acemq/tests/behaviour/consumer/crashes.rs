@@ -46,7 +46,7 @@ async fn child(url: String, queue: String, limit: u32) {
 }
 
 /// Sends 30 orders, with a poison message before each of those in `poisoned`.
-async fn only_the_poison_is_dead_lettered(
+async fn assert_only_poison_dead_lettered(
     url: Option<String>,
     test: &str,
     poisoned: &[u32],
@@ -108,13 +108,13 @@ async fn only_the_poison_is_dead_lettered(
 
 #[tokio::test]
 async fn on_rabbitmq_3() {
-    only_the_poison_is_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], 5).await;
+    assert_only_poison_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], 5).await;
 }
 
 // promise: RT-6
 #[tokio::test]
 async fn on_rabbitmq_4() {
-    only_the_poison_is_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
+    assert_only_poison_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
 }
 
 /// With a limit of 3, one crash beside a suspect dead-letters it.
@@ -122,7 +122,7 @@ async fn on_rabbitmq_4() {
 #[tokio::test]
 async fn second_poison_is_not_blamed_on_suspects() {
     let test = "second_poison_is_not_blamed_on_suspects";
-    only_the_poison_is_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;
+    assert_only_poison_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;
 }
 
 /// A service on the in-memory broker. A crash drops its connections and consumers.

@@ -38,7 +38,7 @@ pub(crate) fn is_recovering(state: &ConsumerState) -> bool {
 }
 
 /// More than one attempt has failed.
-fn tries_again(state: &ConsumerState) -> bool {
+fn is_retrying(state: &ConsumerState) -> bool {
     matches!(state, ConsumerState::Recovering { attempt: 3.., .. })
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn reason(state: &ConsumerState) -> &str {
 }
 
 /// Waits until it has lost its channel so often and consumes again.
-pub(crate) async fn consumes_again(consumer: &Consumer, losses: u64) {
+pub(crate) async fn wait_for_resubscribe(consumer: &Consumer, losses: u64) {
     eventually("it consumes again", LATE, async || {
         consumer.counters().losses >= losses && consumer.state() == ConsumerState::Receiving
     })
@@ -83,7 +83,7 @@ on_every_rabbitmq! {
         assert!(matches!(event.state, ConnectionState::Lost(_)), "{event:?}");
         proxy.restore().await;
 
-        consumes_again(&consumer, 1).await;
+        wait_for_resubscribe(&consumer, 1).await;
         bench.send("o-1").await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         mq.close().await.unwrap();
@@ -102,7 +102,7 @@ on_every_rabbitmq! {
         for (losses, now) in [(1, 0), (2, 1)] {
             nodes[1 - now].restore().await;
             nodes[now].cut().await;
-            consumes_again(&consumer, losses).await;
+            wait_for_resubscribe(&consumer, losses).await;
             bench.send("o-1").await;
             assert_eq!(next(&mut seen).await.payload(), "o-1");
         }
@@ -121,7 +121,7 @@ on_every_rabbitmq! {
         state(&consumer, is_recovering).await;
         bench.mq.delete_queue(&bench.queue).await.unwrap();
         proxy.restore().await;
-        let missing = state(&consumer, |state| tries_again(state) && reason(state).contains("no queue"));
+        let missing = state(&consumer, |state| is_retrying(state) && reason(state).contains("no queue"));
         let missing = missing.await;
         assert!(reason(&missing).contains("declare it first"), "{missing:?}");
         // The connection is well, and the consumer says that it is not.
@@ -259,12 +259,12 @@ async fn waits_for_its_permission(version: BrokerVersion) {
     may("^$").await;
     broker.ctl(&["close_all_connections", "permissions were revoked"]).await;
     let refused =
-        |state: &ConsumerState| tries_again(state) && reason(state).contains("ACCESS_REFUSED");
+        |state: &ConsumerState| is_retrying(state) && reason(state).contains("ACCESS_REFUSED");
     state(&consumer, refused).await;
     assert_eq!(mq.consuming().current(), ConnectionState::Connected);
 
     may(".*").await;
-    consumes_again(&consumer, 1).await;
+    wait_for_resubscribe(&consumer, 1).await;
     eventually("it is sent", SOON, async || {
         bench.mq.send_to_queue(&bench.queue, "o-1").await.is_ok()
     })

@@ -8,7 +8,7 @@ use testkit::{BrokerVersion, eventually};
 
 use super::{
     bench::{SOON, next, recorder, settled},
-    losses::{consumes_again, own_broker},
+    losses::{own_broker, wait_for_resubscribe},
 };
 
 const QUEUES: usize = 20;
@@ -28,7 +28,7 @@ async fn many_consumers(mq: &Client, queues: &[String]) -> Vec<Consumer> {
     consumers
 }
 
-async fn two_hundred_consumers_come_back(version: BrokerVersion) {
+async fn assert_many_consumers_recover(version: BrokerVersion) {
     let Some(mut broker) = own_broker(version, "").await else { return };
     let mq = acemq::connect(broker.url()).await.unwrap();
     let queues: Vec<_> = (0..QUEUES).map(|number| format!("orders.{number}")).collect();
@@ -40,7 +40,7 @@ async fn two_hundred_consumers_come_back(version: BrokerVersion) {
         }
         broker.restart().await;
         for consumer in &consumers {
-            consumes_again(consumer, losses).await;
+            wait_for_resubscribe(consumer, losses).await;
         }
         for queue in &queues {
             eventually("each of them is there", SOON, async || {
@@ -63,13 +63,13 @@ async fn two_hundred_consumers_come_back(version: BrokerVersion) {
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_consumers_survive_rabbitmq_3_restart_and_kill() {
-    two_hundred_consumers_come_back(BrokerVersion::V3).await;
+    assert_many_consumers_recover(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_consumers_survive_rabbitmq_4_restart_and_kill() {
-    two_hundred_consumers_come_back(BrokerVersion::V4).await;
+    assert_many_consumers_recover(BrokerVersion::V4).await;
 }
 
 const CHILD: &str = "ACEMQ_TEST_IDLE_CHILD_URL";

@@ -82,7 +82,7 @@ async fn only_classic_delay_queues_log_warning() {
 }
 
 /// One queue on one Erlang scheduler would hide the loss that classic delay queues have here.
-async fn come_due_while_it_is_down(version: BrokerVersion) {
+async fn assert_retries_survive_downtime(version: BrokerVersion) {
     let options = BrokerOptions { version, all_schedulers: true, ..BrokerOptions::default() };
     let Some(mut server) = OwnBroker::start_with(options).await else { return };
     let mq = acemq::connect(server.url()).await.unwrap();
@@ -122,11 +122,11 @@ async fn come_due_while_it_is_down(version: BrokerVersion) {
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retries_due_while_rabbitmq_3_is_down_arrive() {
-    come_due_while_it_is_down(BrokerVersion::V3).await;
+    assert_retries_survive_downtime(BrokerVersion::V3).await;
 }
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retries_due_while_rabbitmq_4_is_down_arrive() {
-    come_due_while_it_is_down(BrokerVersion::V4).await;
+    assert_retries_survive_downtime(BrokerVersion::V4).await;
 }

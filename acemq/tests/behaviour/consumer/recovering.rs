@@ -62,7 +62,11 @@ async fn until(states: &mut watch::Receiver<ConsumerState>, is: fn(&ConsumerStat
 }
 
 /// A queue that the broker deletes with its last consumer or its connection comes back.
-async fn comes_back(broker: Broker, kind: fn(Queue) -> Queue, source: fn(Exchange) -> Exchange) {
+async fn assert_queue_redeclared(
+    broker: Broker,
+    kind: fn(Queue) -> Queue,
+    source: fn(Exchange) -> Exchange,
+) {
     let mut line = Line::to(&broker).await;
     let mq = acemq::connect(line.url()).await.unwrap();
     let publishing = acemq::connect(&*broker.url).await.unwrap();
@@ -230,17 +234,17 @@ on_every_broker! {
 
     // promise: BX-9
     async fn exclusive_queue_recovers_with_bindings(broker: Broker) {
-        comes_back(broker, Queue::exclusive, identity).await;
+        assert_queue_redeclared(broker, Queue::exclusive, identity).await;
     }
 
     // promise: BX-9
     async fn auto_delete_queue_recovers_with_bindings(broker: Broker) {
-        comes_back(broker, Queue::auto_delete, identity).await;
+        assert_queue_redeclared(broker, Queue::auto_delete, identity).await;
     }
 
     // promise: BX-9
     async fn auto_delete_exchange_recovers_with_its_queue(broker: Broker) {
-        comes_back(broker, Queue::exclusive, Exchange::auto_delete).await;
+        assert_queue_redeclared(broker, Queue::exclusive, Exchange::auto_delete).await;
     }
 
     // promise: BX-9

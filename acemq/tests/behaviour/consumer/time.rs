@@ -12,7 +12,7 @@ use crate::{
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// The whole test has to be done by then, on the clock that is not paused.
-fn in_no_time(begun: Instant) {
+fn assert_little_real_time(begun: Instant) {
     assert!(begun.elapsed() < Duration::from_secs(10), "it took {:?}", begun.elapsed());
 }
 
@@ -55,7 +55,7 @@ async fn hour_long_retries_are_exact_under_paused_clock() {
         .filter_map(|queue| queue.name.split_once(".retry.").map(|(_, wait)| wait.to_owned()))
         .collect();
     assert_eq!(rungs, ["quorum.1h", "quorum.2h", "quorum.4h", "quorum.6h"]);
-    in_no_time(real);
+    assert_little_real_time(real);
 }
 
 // promise: BX-10
@@ -78,7 +78,7 @@ async fn broker_restart_does_not_shorten_four_hour_retry() {
     broker.memory.unwrap().restart();
     assert_eq!(seen.recv().await.unwrap().attempt(), 2);
     assert_eq!(failed.elapsed().as_secs() / 60, 4 * 60);
-    in_no_time(real);
+    assert_little_real_time(real);
 }
 
 // promise: BX-10
@@ -112,7 +112,7 @@ async fn lease_and_retention_expire_under_paused_clock() {
     tokio::time::sleep(HOUR).await;
     send().await;
     seen.recv().await.unwrap();
-    in_no_time(real);
+    assert_little_real_time(real);
 }
 
 // promise: BX-10
@@ -130,5 +130,5 @@ async fn two_day_max_age_expires_under_paused_clock() {
         tokio::time::sleep(HOUR).await;
     }
     assert_eq!(bench.take(&bench.dead_letters()).await.attempt(), 49);
-    in_no_time(real);
+    assert_little_real_time(real);
 }

@@ -319,7 +319,7 @@ async fn relay_health_names_stuck_records_until_retried() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let outbox = MemoryOutboxStore::new().max_attempts(1);
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).name("shop").start();
-    let comes_to_say = async |start: &str| {
+    let wait_for_health = async |start: &str| {
         eventually(start, Duration::from_secs(62), async || {
             words(&mq, ComponentKind::OutboxRelay, "shop").await.starts_with(start)
         })
@@ -334,12 +334,12 @@ async fn relay_health_names_stuck_records_until_retried() {
         for number in numbers {
             outbox.add(&orders.record(&number).id(format!("o-{number}")).await.unwrap());
         }
-        comes_to_say(said).await;
+        wait_for_health(said).await;
     }
     assert!(mq.is_ready() && mq.is_live());
 
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     outbox.retry_all().await.unwrap();
-    comes_to_say("up").await;
+    wait_for_health("up").await;
     mq.close().await.unwrap();
 }

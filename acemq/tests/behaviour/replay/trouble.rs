@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Every number is in one of the two queues; says how many are in both.
-async fn nothing_is_lost(broker: &Broker, bench: &Bench, count: u32) -> usize {
+async fn assert_nothing_lost(broker: &Broker, bench: &Bench, count: u32) -> usize {
     let (moved, stayed) = async {
         eventually("everything is back or there", SOON, async || {
             let moved = bench.ready(&bench.queue).await;
@@ -127,7 +127,7 @@ on_every_broker! {
         assert!(outcome.moved <= 99, "{outcome}");
         bench.eventually_ready(&bench.queue, outcome.moved).await;
         bench.eventually_ready(&bench.dead_letters(), 400 - outcome.moved).await;
-        assert_eq!(nothing_is_lost(&broker, &bench, 400).await, 0, "in both queues");
+        assert_eq!(assert_nothing_lost(&broker, &bench, 400).await, 0, "in both queues");
         assert_eq!(replay.close().await.moved, outcome.moved);
         bench.mq.close().await.unwrap();
     }
@@ -162,7 +162,7 @@ on_every_broker! {
                 tokio::task::yield_now().await;
             }
         }
-        nothing_is_lost(&broker, &bench, 60).await;
+        assert_nothing_lost(&broker, &bench, 60).await;
         bench.mq.close().await.unwrap();
     }
 
@@ -244,7 +244,7 @@ async fn connection_loss_fails_replay_without_loss() {
         .unwrap();
     assert_eq!(outcome.reason, ReplayReason::Failed);
     assert!(outcome.error().unwrap().is_transient(), "{:?}", outcome.error());
-    nothing_is_lost(&broker, &bench, 500).await;
+    assert_nothing_lost(&broker, &bench, 500).await;
     bench.mq.close().await.unwrap();
 }
 

@@ -44,7 +44,7 @@ async fn some_arrive(arrivals: &mut Arrivals) -> HashSet<String> {
 }
 
 /// Waits until a scheduler has nothing in hand.
-async fn at_rest(scheduler: &Scheduler) {
+async fn wait_until_idle(scheduler: &Scheduler) {
     let mover = scheduler.consumer().unwrap();
     eventually("it has nothing in hand", SOON, async || mover.counters().in_flight == 0).await;
 }
@@ -60,7 +60,7 @@ on_every_broker! {
         let seen = some_arrive(&mut arrivals).await;
         second.close().await.unwrap();
         let twice = all_arrive(&mut arrivals, seen).await;
-        at_rest(&bench.scheduler).await;
+        wait_until_idle(&bench.scheduler).await;
         // On a shared broker others move them, too, and may end in any way.
         if broker.memory.is_some() {
             let (first, second) = (bench.scheduler.counters(), second.counters());

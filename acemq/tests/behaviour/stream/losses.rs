@@ -12,14 +12,14 @@ use tokio::sync::Semaphore;
 use super::{Log, handled_up_to, same, take};
 use crate::{
     consumer::{
-        ack_timeout::{impatient, tells_of_the_timeout},
+        ack_timeout::{impatient, mentions_consumer_timeout},
         bench::{SOON, recorder},
     },
     on_every_rabbitmq,
     support::Broker,
 };
 
-async fn reads_again(consumer: &StreamConsumer, losses: u64) {
+async fn wait_for_stream_resubscribe(consumer: &StreamConsumer, losses: u64) {
     eventually("it reads again", SOON, async || {
         consumer.counters().losses >= losses && consumer.state() == ConsumerState::Receiving
     })
@@ -45,7 +45,7 @@ on_every_rabbitmq! {
         tokio::time::timeout(SOON, lost).await.unwrap().unwrap();
         log.write(3..6).await;
         proxy.restore().await;
-        reads_again(&consumer, 1).await;
+        wait_for_stream_resubscribe(&consumer, 1).await;
         assert_eq!(take(&mut seen, 3).await, same(3..6));
         mq.close().await.unwrap();
         log.mq.close().await.unwrap();
@@ -65,7 +65,7 @@ on_every_rabbitmq! {
         assert_eq!(take(&mut seen, 3).await, same(0..3));
         handled_up_to(&consumer, 2).await;
         nodes[0].cut().await;
-        reads_again(&consumer, 1).await;
+        wait_for_stream_resubscribe(&consumer, 1).await;
         log.write(3..6).await;
         assert_eq!(take(&mut seen, 3).await, same(3..6));
         mq.close().await.unwrap();
@@ -96,14 +96,14 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     let reader = log.reader().from(StreamOffset::First);
     let consumer = reader.start(handler).await.unwrap();
     // It loses its channel as long as the handler runs, and has the message in hand all the while.
-    reads_again(&consumer, 2).await;
+    wait_for_stream_resubscribe(&consumer, 2).await;
     gate.add_permits(1);
     handled_up_to(&consumer, 4).await;
     log.write(5..8).await;
     handled_up_to(&consumer, 7).await;
     assert_eq!(*seen.lock().unwrap(), (0..8).collect::<Vec<_>>());
     let lines = logged.lines_with(&["WARN", "stream consumer lost its channel"]);
-    assert!(lines.iter().all(|line| tells_of_the_timeout(line)), "{lines:?}");
+    assert!(lines.iter().all(|line| mentions_consumer_timeout(line)), "{lines:?}");
     log.mq.close().await.unwrap();
 }
 

@@ -301,7 +301,7 @@ async fn offset_before_checkpoint_is_duplicate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locked_checkpoint_wait_is_bounded() {
     let Some(database) = Database::create().await else { return };
-    if !database.takes_two_writers() {
+    if !database.allows_concurrent_writers() {
         return;
     }
     let store = database.checkpoints().await;

@@ -14,7 +14,7 @@ const TWO_HOURS: i64 = 7_200;
 async fn lease_and_retention_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
         let Some(database) = Database::create().await else { return };
-        let Some(pool) = database.pool_with_a_clock_ahead_by(ahead).await else { return };
+        let Some(pool) = database.pool_with_clock_skew(ahead).await else { return };
         let minute = Duration::from_secs(60);
         database.idempotency().await;
         let store = Idempotency::new(pool.clone()).lease(minute).retention(minute);

@@ -62,7 +62,7 @@ async fn late_commit_is_not_skipped() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     let (early, late) = (record("early"), record("late"));
-    if database.takes_two_writers() {
+    if database.allows_concurrent_writers() {
         let mut open = database.pool.begin().await.unwrap();
         outbox.add(&mut open, &early).await.unwrap();
         add(&database, &outbox, &[late]).await;

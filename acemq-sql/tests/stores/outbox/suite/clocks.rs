@@ -16,7 +16,7 @@ const TWO_HOURS: i64 = 7_200;
 async fn outbox_leases_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
         let Some(database) = Database::create().await else { return };
-        let Some(pool) = database.pool_with_a_clock_ahead_by(ahead).await else { return };
+        let Some(pool) = database.pool_with_clock_skew(ahead).await else { return };
         database.outbox().await;
         let outbox = Outbox::new(pool.clone());
         add(&database, &outbox, &[record("a"), record("b")]).await;

@@ -72,7 +72,7 @@ async fn concurrent_adds_conflict_only_on_other_destination() {
         let write = async |key| {
             let record = event(&id, "shop", key, "placed").await;
             let mut transaction = database.pool.begin().await.unwrap();
-            if database.takes_two_writers() {
+            if database.allows_concurrent_writers() {
                 // On MySQL, this snapshot hides the row that wins.
                 let read = sqlx::query("SELECT count(*) FROM acemq_outbox");
                 read.execute(&mut *transaction).await.unwrap();

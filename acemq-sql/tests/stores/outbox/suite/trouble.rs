@@ -86,7 +86,7 @@ async fn open_transaction_blocks_no_relay_or_writer() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
     add(&database, &outbox, &["a", "b", "c", "d"].map(record)).await;
-    if !database.takes_two_writers() {
+    if !database.allows_concurrent_writers() {
         return;
     }
     // What waits for a lock here fails at once.

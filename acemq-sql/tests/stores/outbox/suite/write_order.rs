@@ -78,7 +78,7 @@ async fn add_uses_database_time_unless_explicit() {
     for statement in RAILS {
         database.execute(statement).await;
     }
-    let (pool, ahead) = match database.pool_with_a_clock_ahead_by(7_200).await {
+    let (pool, ahead) = match database.pool_with_clock_skew(7_200).await {
         Some(pool) => (pool, Duration::from_secs(7_200)),
         None => (database.pool.clone(), Duration::ZERO),
     };

@@ -106,7 +106,7 @@ async fn failed_transactional_step_rolls_back_without_doubt() {
 async fn step_with_lost_lease_commits_nothing() {
     let Some((database, store)) = shop().await else { return };
     // SQLite lets nobody write while a step's transaction is open.
-    if !database.takes_two_writers() {
+    if !database.allows_concurrent_writers() {
         return;
     }
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
@@ -163,7 +163,7 @@ async fn step_ending_its_transaction_fails_in_doubt() {
 #[tokio::test]
 async fn renew_waits_for_write_in_progress() {
     let Some((database, store)) = shop().await else { return };
-    if !database.takes_two_writers() {
+    if !database.allows_concurrent_writers() {
         return;
     }
     let held = insert(&store, "1", LEASE).await;

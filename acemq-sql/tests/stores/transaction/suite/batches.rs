@@ -65,7 +65,7 @@ async fn batch_commits_new_messages_and_skips_duplicates() {
     assert_eq!(calls.lock().unwrap().len(), 3);
     assert_eq!(shop.effects().await, 4);
     consumer.close().await.unwrap();
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
 // promise: BX-13, RT-9
@@ -84,7 +84,7 @@ async fn failed_batch_rolls_back_and_others_apply_once() {
 #[tokio::test]
 async fn batch_wait_for_other_transaction_is_bounded() {
     let Some(shop) = Shop::open().await else { return };
-    if !shop.database.takes_two_writers() {
+    if !shop.database.allows_concurrent_writers() {
         return;
     }
     let other = Idempotency::new(shop.database.another_pool().await);

@@ -52,7 +52,7 @@ async fn live_lease_defers_message_until_released() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_in_open_transaction_defers_until_it_ends() {
     let Some(shop) = Shop::open().await else { return };
-    if !shop.database.takes_two_writers() {
+    if !shop.database.allows_concurrent_writers() {
         return;
     }
     // Another process.
@@ -92,7 +92,7 @@ async fn begin_failure_is_error_not_claim_result() {
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
     let unseen = Idempotency::new(shop.database.pool.clone());
     assert!(!begin(&unseen).await.unwrap_err().is_transient());
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
     shop.database.pool.close().await;
     assert!(begin(&shop.store).await.unwrap_err().is_transient());
 }

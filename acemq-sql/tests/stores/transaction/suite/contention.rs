@@ -68,9 +68,9 @@ impl Shop {
 async fn handler_timeout_stops_running_statement() {
     let Some(shop) = Shop::open().await else { return };
     let pool = shop.database.another_pool().await;
-    if shop.database.takes_two_writers() {
+    if shop.database.allows_concurrent_writers() {
         shop.assert_timeouts_stop_statements(pool.clone()).await;
-        return shop.nothing_is_left_open(&pool).await;
+        return shop.assert_no_open_transaction(&pool).await;
     }
     // A single writer waits for no row, but keeps the write lock while its statement runs.
     const ENDLESS: &str =
@@ -88,7 +88,7 @@ async fn handler_timeout_stops_running_statement() {
     shop.send("later").await;
     settled(&consumer, 1).await;
     assert_eq!((consumer.counters().dead_lettered, shop.effects().await), (1, 1));
-    shop.nothing_is_left_open(&pool).await;
+    shop.assert_no_open_transaction(&pool).await;
 }
 
 // promise: ID-27
@@ -141,5 +141,5 @@ async fn small_pool_warns_and_spares_second_connection() {
     }
     settled(&consumer, 16).await;
     let warnings = log.lines_with(&["WARN", "pool is too small", "pool_size=4", "concurrency=8"]);
-    assert_eq!(warnings.len(), usize::from(shop.database.takes_two_writers()));
+    assert_eq!(warnings.len(), usize::from(shop.database.allows_concurrent_writers()));
 }

@@ -47,11 +47,11 @@ async fn handler_error_panic_or_timeout_rolls_back() {
     assert_eq!(shop.outbox.pending_count().await.unwrap(), 3);
 
     shop.send("fatal").await;
-    let reason = shop.reason_of_the_dead().await;
+    let reason = shop.dead_letter_reason().await;
     assert!(reason.contains("on purpose"), "{reason}");
     assert_eq!((shop.effects().await, shop.confirmed().await), (3, 3));
     consumer.close().await.unwrap();
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,7 +97,7 @@ async fn dropped_consumer_rolls_back_and_next_handles() {
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
     settled(&consumer, 1).await;
     assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
-    shop.nothing_is_left_open(&pool).await;
+    shop.assert_no_open_transaction(&pool).await;
 }
 
 #[tokio::test]
@@ -130,13 +130,13 @@ async fn leaked_transaction_is_logged_and_rolled_back() {
     kept.lock().unwrap().clear();
     settled(&consumer, 1).await;
     assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
-    shop.nothing_is_left_open(&pool).await;
+    shop.assert_no_open_transaction(&pool).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn swapped_transactions_fail_both_handlers() {
     let Some(shop) = Shop::open().await else { return };
-    if !shop.database.takes_two_writers() {
+    if !shop.database.allows_concurrent_writers() {
         return;
     }
     let (places, both) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Barrier::new(2)));
@@ -158,5 +158,5 @@ async fn swapped_transactions_fail_both_handlers() {
     eventually("both are set aside", SOON, async || consumer.counters().rejected == 2).await;
     assert_eq!((shop.effects().await, shop.confirmed().await), (0, 0));
     consumer.close().await.unwrap();
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }

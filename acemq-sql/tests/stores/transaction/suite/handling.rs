@@ -127,7 +127,7 @@ async fn more_handlers_than_connections_all_complete() {
         settled(&consumer, 30).await;
         assert_eq!((shop.effects().await, shop.confirmed().await), (30, 30));
         consumer.close().await.unwrap();
-        shop.nothing_is_left_open(&pool).await;
+        shop.assert_no_open_transaction(&pool).await;
     }
     assert_eq!(database::prepared_statements(&unprepared).await, 0);
 }
@@ -192,12 +192,12 @@ async fn handler_ending_its_transaction_is_rejected() {
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     for (id, fault) in [("o-1", "has ended the transaction"), ("savepoint", "a savepoint open")] {
         shop.send(id).await;
-        let reason = shop.reason_of_the_dead().await;
+        let reason = shop.dead_letter_reason().await;
         assert!(reason.contains(fault), "{reason}");
     }
     settled(&consumer, 0).await;
     assert_eq!(consumer.counters().rejected, 2);
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -103,7 +103,7 @@ impl Shop {
     }
 
     /// The reason on the one message that was set aside.
-    pub(super) async fn reason_of_the_dead(&self) -> String {
+    pub(super) async fn dead_letter_reason(&self) -> String {
         let (sender, mut reasons) = tokio::sync::mpsc::unbounded_channel();
         let look = move |message: Message<String>| {
             let reason = message.envelope().error().unwrap_or_default().to_owned();
@@ -126,7 +126,7 @@ impl Shop {
 
     /// Every connection of the pool is usable, and none is in a transaction: what it does next
     /// commits by itself.
-    pub(super) async fn nothing_is_left_open(&self, pool: &Pool) {
+    pub(super) async fn assert_no_open_transaction(&self, pool: &Pool) {
         let mut all = Vec::new();
         for _ in 0..pool.options().get_max_connections() {
             let mut connection = tokio::time::timeout(SOON, pool.acquire()).await.unwrap().unwrap();

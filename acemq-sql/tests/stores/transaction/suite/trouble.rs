@@ -48,7 +48,7 @@ async fn messages_wait_while_table_is_unavailable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deadlock_reruns_handler_without_using_attempt() {
     let Some(shop) = Shop::open().await else { return };
-    if !shop.database.takes_two_writers() {
+    if !shop.database.allows_concurrent_writers() {
         return;
     }
     shop.database.execute("CREATE TABLE stock (id INT PRIMARY KEY, n INT NOT NULL)").await;
@@ -119,13 +119,13 @@ async fn endless_conflict_becomes_handler_failure() {
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.send("o-1").await;
-    let reason = shop.reason_of_the_dead().await;
+    let reason = shop.dead_letter_reason().await;
     assert!(reason.contains("the connection went"), "{reason}");
     assert_eq!(runs.load(Ordering::SeqCst), 5);
     settled(&consumer, 0).await;
     assert_eq!(consumer.counters().dead_lettered, 1);
     assert_eq!((shop.effects().await, shop.confirmed().await), (0, 0));
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
 // promise: BX-8
@@ -165,7 +165,7 @@ async fn killed_session_uses_no_attempt_and_doubles_nothing() {
     let counters = consumer.counters();
     assert_eq!((counters.retried, counters.returned, counters.duplicates), (0, 0, 0));
     assert_eq!((shop.effects().await, shop.confirmed().await), (3, 3));
-    shop.nothing_is_left_open(&shop.database.pool).await;
+    shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
 /// A store that loses the database's answer to the first commit, before or after it took place.
@@ -247,7 +247,7 @@ async fn cancelled_begin_or_commit_keeps_connection_usable() {
         let patience = Duration::from_millis(step * 8 + 4);
         let _ = tokio::time::timeout(patience, work).await;
         // What comes next commits by itself, and both parts of what was dropped, or neither.
-        shop.nothing_is_left_open(&pool).await;
+        shop.assert_no_open_transaction(&pool).await;
         assert_eq!(shop.effects().await, shop.confirmed().await, "step {step}");
     }
 }

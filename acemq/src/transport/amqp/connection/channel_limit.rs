@@ -41,7 +41,7 @@ impl ChannelLimit {
         });
         refusal.open = open;
         if refusal.until <= now {
-            refusal.until = now + refusal.backoff.next_pause();
+            refusal.until = now + refusal.backoff.next_delay();
         }
     }
 

@@ -25,7 +25,9 @@ pub(crate) fn expiry(password: &str) -> Option<SystemTime> {
 }
 
 pub(crate) async fn load(provider: &CredentialsProvider, bound: Duration) -> Result<Credentials> {
-    timeout(bound, provider.ask()).await.map_err(|_| error::timed_out("load credentials", bound))?
+    timeout(bound, provider.load())
+        .await
+        .map_err(|_| error::timed_out("load credentials", bound))?
 }
 
 /// Calls `provider` whenever half of the token's remaining lifetime has passed, until the

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use crate::{
-    envelope::{HeaderTable, HeaderValue, Headers, Scalar, Usual, escaped},
+    envelope::{HeaderTable, HeaderValue, Headers, KnownHeader, Scalar, escaped},
     transport::Properties,
     util::sha256_hex,
 };
@@ -174,10 +174,10 @@ impl<'a> Reader<'a> {
         let mut items = Self(self.long()?);
         while !items.0.is_empty() {
             let mut ahead = Self(items.0);
-            if let Some(usual) = Usual::named(ahead.short_bytes()?)
+            if let Some(known) = KnownHeader::named(ahead.short_bytes()?)
                 && let Some(value) = ahead.scalar()
             {
-                headers.put(usual, value);
+                headers.put(known, value);
                 items = ahead;
             } else {
                 headers.insert(items.text()?, items.value(1)?);

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Room in bytes for the frames of most messages.
-const USUAL_SIZE: usize = 1024;
+const TYPICAL_SIZE: usize = 1024;
 /// Body frames of at least this many bytes are written from the message, without a copy.
 const MIN_SHARED: usize = 4000;
 
@@ -25,7 +25,7 @@ pub(crate) fn publish(
     frame_max: usize,
 ) {
     let out = &mut buffer.tail;
-    out.reserve(USUAL_SIZE);
+    out.reserve(TYPICAL_SIZE);
     method(out, channel, (BASIC, 40), |out| {
         out.put_u16(0);
         short(out, &*message.exchange);
@@ -238,7 +238,7 @@ pub(super) fn long(out: &mut BytesMut, bytes: &[u8]) {
 
 fn header_table(out: &mut BytesMut, headers: &HeaderTable) {
     sized(out, |out| {
-        for (name, scalar) in headers.usual() {
+        for (name, scalar) in headers.known() {
             short(out, name);
             match scalar {
                 Scalar::Text(text) => text_value(out, text.as_bytes()),

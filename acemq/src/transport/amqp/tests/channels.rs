@@ -35,7 +35,7 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, most: &str) {
 }
 
 /// Has all of the connection's channels used by consumers, and looks at what happens then.
-async fn one_more_than_there_are(url: &str, most: usize) {
+async fn exhaust_channels(url: &str, most: usize) {
     let link = dial_without_publishing(url).await;
     let publishing = dial(url).await;
     let queue = declare(&link, Headers::new()).await;
@@ -96,7 +96,7 @@ async fn one_more_than_there_are(url: &str, most: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn url_channel_max_rejects_only_extra_channel() {
     for (_, url) in testkit::brokers() {
-        one_more_than_there_are(&format!("{url}?channel_max=4"), 4).await;
+        exhaust_channels(&format!("{url}?channel_max=4"), 4).await;
     }
 }
 
@@ -109,11 +109,11 @@ async fn own(version: BrokerVersion, config: &str) -> Option<OwnBroker> {
 async fn broker_channel_max_rejects_only_extra_channel() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let Some(broker) = own(version, "channel_max = 8").await else { continue };
-        one_more_than_there_are(&broker.url(), 8).await;
+        exhaust_channels(&broker.url(), 8).await;
         // The lower of the two counts.
-        one_more_than_there_are(&format!("{}?channel_max=3", broker.url()), 3).await;
-        one_more_than_there_are(&format!("{}?channel_max=30", broker.url()), 8).await;
-        one_more_than_there_are(&format!("{}?channel_max=0", broker.url()), 8).await;
+        exhaust_channels(&format!("{}?channel_max=3", broker.url()), 3).await;
+        exhaust_channels(&format!("{}?channel_max=30", broker.url()), 8).await;
+        exhaust_channels(&format!("{}?channel_max=0", broker.url()), 8).await;
     }
 }
 

@@ -3,7 +3,7 @@ use crate::transport::{ConsumeEnd, Order};
 
 /// Acknowledges all but the `kept` oldest messages at full speed and closes. Returns how many are
 /// requeued. Behind a kept message, each ack has its own frame.
-async fn come_back_after_close(
+async fn requeued_after_close(
     url: &str,
     link: &Arc<dyn Link>,
     queue: &str,
@@ -49,7 +49,7 @@ async fn acked_messages_are_not_redelivered_after_close() {
         for cancel in [false, true] {
             let queue = declare(&link, quorum()).await;
             for kept in [0, 1, 2] {
-                let back = come_back_after_close(&url, &link, &queue, cancel, kept).await;
+                let back = requeued_after_close(&url, &link, &queue, cancel, kept).await;
                 assert_eq!(back, kept as u64, "cancelled first: {cancel}");
             }
             link.delete_queue(&queue).await.unwrap();

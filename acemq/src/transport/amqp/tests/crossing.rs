@@ -96,7 +96,7 @@ async fn exchange_check_keeps_order_across_channel_close() {
 
 /// What becomes of a message that was written before the channel was closed, and that the broker
 /// refuses for this reason when it is its turn.
-async fn refused_in_its_turn(code: u16, text: &str) -> Error {
+async fn refuse_after_channel_close(code: u16, text: &str) -> Error {
     let (link, mut peer) = Peer::dialled(true).await;
     let sent = send(&link, message("", "orders", "m-1"));
     for text in ["PRECONDITION_FAILED", text] {
@@ -118,7 +118,7 @@ async fn refusal_after_write_may_have_been_published() {
         (403, "ACCESS_REFUSED", true),
         (406, "PRECONDITION_FAILED - invalid expiration", false),
     ] {
-        let error = refused_in_its_turn(code, text).await;
+        let error = refuse_after_channel_close(code, text).await;
         assert_eq!(error.may_have_been_published(), maybe, "{error:?}");
     }
 

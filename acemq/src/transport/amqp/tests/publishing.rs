@@ -31,7 +31,11 @@ async fn published_message_arrives_unchanged() {
 }
 
 /// Every third of `COUNT` publishes in flight is unroutable; nothing may be said of another.
-async fn nobody_elses_return(link: &Arc<dyn Link>, queue: &str, id: impl Fn(usize) -> String) {
+async fn assert_returns_match_publishes(
+    link: &Arc<dyn Link>,
+    queue: &str,
+    id: impl Fn(usize) -> String,
+) {
     const COUNT: usize = 3000;
     let nowhere = testkit::unique("nowhere");
     let verdicts: Vec<_> = (0..COUNT)
@@ -61,7 +65,7 @@ async fn unroutable_return_is_never_misattributed() {
         for arguments in [Headers::new(), quorum()] {
             let queue = declare(&link, arguments).await;
             for run in 0..20 {
-                nobody_elses_return(&link, &queue, |number| match run % 2 {
+                assert_returns_match_publishes(&link, &queue, |number| match run % 2 {
                     0 => format!("m-{number}"),
                     // Repeated ids: ten of each.
                     _ => format!("m-{}", number % 300),
@@ -110,13 +114,13 @@ async fn exchange_deleted_mid_burst_spares_other_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
         for _ in 0..5 {
-            exchange_goes_away(&url, &link).await;
+            delete_exchange_while_publishing(&url, &link).await;
         }
         link.close().await;
     }
 }
 
-async fn exchange_goes_away(url: &str, link: &Arc<dyn Link>) {
+async fn delete_exchange_while_publishing(url: &str, link: &Arc<dyn Link>) {
     let queue = declare(link, Headers::new()).await;
     let exchange = fanout(link, &queue).await;
     let other = dial(url).await;

@@ -11,7 +11,7 @@ use crate::{
 
 /// Caches values forever, but not misses or errors. Concurrent lookups of one key share a single
 /// result, including an error.
-pub(super) struct Once<K, V>(Mutex<HashMap<K, State<V>>>);
+pub(super) struct SingleFlightCache<K, V>(Mutex<HashMap<K, State<V>>>);
 
 type Lookup<V> = BoxFuture<'static, Result<Option<V>, Arc<Error>>>;
 
@@ -21,7 +21,7 @@ enum State<V> {
     Pending(WeakShared<Lookup<V>>),
 }
 
-impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
+impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> SingleFlightCache<K, V> {
     pub(super) fn new() -> Self {
         Self(Mutex::new(HashMap::new()))
     }
@@ -41,7 +41,7 @@ impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
                 Ok(Some(value))
             }
             Ok(None) => Ok(None),
-            Err(error) => Err(error.again()),
+            Err(error) => Err(error.duplicate()),
         }
     }
 
@@ -74,7 +74,7 @@ impl<K: Eq + Hash + Clone, V: Clone + Send + 'static> Once<K, V> {
 
 /// Removes the pending entry on drop. Otherwise a flood of unknown keys would exhaust memory.
 struct Waiter<'a, K: Eq + Hash + Clone, V: Clone + Send + 'static> {
-    cache: &'a Once<K, V>,
+    cache: &'a SingleFlightCache<K, V>,
     key: K,
     lookup: Shared<Lookup<V>>,
 }
@@ -101,22 +101,22 @@ mod tests {
 
     #[tokio::test]
     async fn once_caches_hits_but_not_misses_or_errors() {
-        let once = Once::new();
+        let cache = SingleFlightCache::new();
         let failure = || Error::new(ErrorKind::Store, "away");
-        let failed = once.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
+        let failed = cache.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
         assert!(failed.unwrap_err().is_transient());
-        assert_eq!(once.get(1, || async { Ok(None) }).await.unwrap(), None);
-        assert!(once.0.lock().is_empty());
-        assert_eq!(once.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
-        let kept = once.get(1, || async { Ok(Some(8)) }).await.unwrap();
+        assert_eq!(cache.get(1, || async { Ok(None) }).await.unwrap(), None);
+        assert!(cache.0.lock().is_empty());
+        assert_eq!(cache.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
+        let kept = cache.get(1, || async { Ok(Some(8)) }).await.unwrap();
         assert_eq!(kept, Some(7));
     }
 
     #[tokio::test]
     async fn once_error_keeps_message_and_source() {
-        let once = Once::new();
+        let cache = SingleFlightCache::new();
         let failure = || Error::new(ErrorKind::Store, "away").with_source("pulled out");
-        let failed = once.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
+        let failed = cache.get(1, || async move { Err::<Option<u8>, _>(failure()) }).await;
         let error = failed.unwrap_err();
         let cause = std::error::Error::source(&error).unwrap();
         assert_eq!((error.to_string(), cause.to_string()), ("away".into(), "pulled out".into()));
@@ -124,18 +124,18 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_lookups_share_one_call() {
-        let once = Arc::new(Once::<u8, u32>::new());
+        let cache = Arc::new(SingleFlightCache::<u8, u32>::new());
         let (asked, answer) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
         let mut waiting = tokio::task::JoinSet::new();
         for _ in 0..20 {
-            let (once, asked, answer) =
-                (Arc::clone(&once), Arc::clone(&asked), Arc::clone(&answer));
+            let (cache, asked, answer) =
+                (Arc::clone(&cache), Arc::clone(&asked), Arc::clone(&answer));
             waiting.spawn(async move {
                 let load = || async move {
                     answer.notified().await;
                     Ok(Some(asked.fetch_add(1, Ordering::Relaxed)))
                 };
-                once.get(1, load).await.unwrap()
+                cache.get(1, load).await.unwrap()
             });
         }
         tokio::task::yield_now().await;
@@ -146,10 +146,10 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_lookup_is_dropped_and_restarted() {
-        let once = Once::new();
-        let forever = once.get(1, std::future::pending);
+        let cache = SingleFlightCache::new();
+        let forever = cache.get(1, std::future::pending);
         assert_eq!(forever.now_or_never().map(Result::unwrap), None);
-        assert!(once.0.lock().is_empty());
-        assert_eq!(once.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
+        assert!(cache.0.lock().is_empty());
+        assert_eq!(cache.get(1, || async { Ok(Some(7)) }).await.unwrap(), Some(7));
     }
 }
