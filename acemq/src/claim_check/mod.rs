@@ -86,7 +86,7 @@ const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 ///
 ///     async fn get(&self, key: &str) -> Result<Bytes> {
 ///         let row = self.select(key).await?; // a transient error here is retried
-///         row.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("find row {key}")))
+///         row.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("cannot find row {key}")))
 ///     }
 ///
 ///     async fn delete(&self, key: &str) -> Result<()> {

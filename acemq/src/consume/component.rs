@@ -25,8 +25,8 @@ pub(super) async fn shutdown(what: &str, consumers: &[&Shared], deadline: Instan
         return Ok(());
     }
     let text = format!(
-        "close the consumer of {queue:?}: the broker did not respond in time; handled messages may \
-         be redelivered"
+        "cannot close the consumer of {queue:?}: the broker did not respond in time; handled \
+         messages may be redelivered"
     );
     Err(Error::new(ErrorKind::Timeout, text).with_queue(queue))
 }

@@ -294,7 +294,7 @@ impl ConsumerGroup {
 
     fn error(&self, kind: ErrorKind, what: &str, why: &str) -> Error {
         let queue = self.queue();
-        Error::new(kind, format!("{what} the group of consumers of \"{queue}\": {why}"))
+        Error::new(kind, format!("cannot {what} the group of consumers of \"{queue}\": {why}"))
             .with_queue(queue)
     }
 

@@ -163,7 +163,7 @@ impl Settings {
     }
 
     pub(super) fn error(&self, kind: ErrorKind, action: &str, why: &str) -> Error {
-        Error::new(kind, format!("{action} the consumer of \"{}\": {why}", self.queue))
+        Error::new(kind, format!("cannot {action} the consumer of \"{}\": {why}", self.queue))
             .with_queue(&*self.queue)
     }
 }

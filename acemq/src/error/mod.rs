@@ -172,7 +172,7 @@ impl Error {
     /// use acemq::{Error, ErrorKind};
     ///
     /// let cause = std::io::Error::other("the disk is full");
-    /// let text = format!("put a payload into the store: {cause}");
+    /// let text = format!("cannot put a payload into the store: {cause}");
     /// let error = Error::new(ErrorKind::Store, text).with_quoted_source(cause);
     /// assert!(error.source().is_none());
     /// assert!(error.get_ref().unwrap().is::<std::io::Error>());

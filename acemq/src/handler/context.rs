@@ -119,8 +119,8 @@ impl HandlerContext {
             many => format!("{many} handlers were"),
         };
         let text = format!(
-            "close the {what} of \"{queue}\": {handlers} still running at the drain timeout and \
-             cancelled; their messages will be redelivered"
+            "cannot close the {what} of \"{queue}\": {handlers} still running at the drain timeout \
+             and cancelled; their messages will be redelivered"
         );
         Err(Error::new(ErrorKind::Timeout, text).with_queue(queue))
     }

@@ -113,8 +113,8 @@ fn invalid(why: &str) -> Error {
     Error::new(
         ErrorKind::Config,
         format!(
-            "parse the management URL: {why}; expected http://user:password@host:15672/vhost, \
-             with special characters percent-encoded"
+            "cannot parse the management URL: {why}; expected \
+             http://user:password@host:15672/vhost, with special characters percent-encoded"
         ),
     )
 }

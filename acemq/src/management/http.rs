@@ -72,7 +72,7 @@ impl Http {
             .no_proxy()
             .build()
             .map_err(|error| {
-                let text = format!("create a client for {target}: {error}");
+                let text = format!("cannot create a client for {target}: {error}");
                 Error::new(ErrorKind::Config, text).with_quoted_source(error)
             })?;
         Ok(Self {
@@ -252,7 +252,7 @@ impl Http {
     }
 
     pub(super) fn error(&self, kind: ErrorKind, operation: &str, why: &str) -> Error {
-        Error::new(kind, format!("{operation} at {self}: {why}"))
+        Error::new(kind, format!("cannot {operation} at {self}: {why}"))
     }
 }
 
@@ -303,7 +303,7 @@ fn is_of_tls(cause: &(dyn std::error::Error + 'static)) -> bool {
 /// The TLS configuration. For `http` it is unused, and trusts no CA.
 fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
     let refuse = |why: &str| {
-        let text = format!("create a client for {target}: {why}");
+        let text = format!("cannot create a client for {target}: {why}");
         Err(Error::new(ErrorKind::Config, text))
     };
     if target.tls.is_some() && set.is_some() {

@@ -270,8 +270,8 @@ impl ReplayBuilder {
         let into = self.into;
         let refuse = |kind, why: &str| {
             let text = match &into {
-                Some(into) => format!("replay from {from:?} to {into:?}: {why}"),
-                None => format!("discard from {from:?}: {why}"),
+                Some(into) => format!("cannot replay from {from:?} to {into:?}: {why}"),
+                None => format!("cannot discard from {from:?}: {why}"),
             };
             Err(Error::new(kind, text).with_queue(&*from))
         };

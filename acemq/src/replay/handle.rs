@@ -124,7 +124,8 @@ pub(super) fn spawn_peek(
     let task = async move {
         let read = core.run(Some(viewer)).await.and_then(|reason| match reason {
             ReplayReason::Cancelled => {
-                let text = format!("read queue {:?}: the client is closed", core.settings.from);
+                let text =
+                    format!("cannot read queue {:?}: the client is closed", core.settings.from);
                 Err(Error::new(ErrorKind::Closed, text))
             }
             _ => Ok(()),
@@ -153,8 +154,8 @@ impl Core {
     fn timed_out(&self) -> Error {
         let queue = &*self.settings.from;
         let text = format!(
-            "stop reading queue {queue:?}: the drain timeout passed; messages in flight may be \
-             duplicated"
+            "cannot stop reading queue {queue:?}: the drain timeout passed; messages in flight may \
+             be duplicated"
         );
         Error::new(ErrorKind::Timeout, text).with_queue(queue)
     }

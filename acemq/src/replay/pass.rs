@@ -460,7 +460,7 @@ async fn until_stopped<T>(
 
 fn matches(filter: impl Fn(&QueuedMessage) -> bool, message: &QueuedMessage) -> Result<bool> {
     catch_unwind(AssertUnwindSafe(|| filter(message))).map_err(|_| {
-        let text = format!("replay message {}: the filter panicked", message.id());
+        let text = format!("cannot replay message {}: the filter panicked", message.id());
         Error::new(ErrorKind::Config, text).with_message_id(message.id())
     })
 }
@@ -495,8 +495,8 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
 
 fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {
     let text = format!(
-        "read queue {queue:?}: the broker did not confirm the acknowledgements; up to {} counted as \
-         replayed or discarded may still be in it ({cause})",
+        "cannot read queue {queue:?}: the broker did not confirm the acknowledgements; up to {} \
+         counted as replayed or discarded may still be in it ({cause})",
         counted(moved, "message")
     );
     Error::new(ErrorKind::Lost, text).with_queue(queue).with_quoted_source(cause)

@@ -267,7 +267,7 @@ impl Peek {
         }
         drop(messages);
         let (total, read) = pass.await.map_err(|cause| {
-            let text = format!("read queue {:?}: the reading task ended", self.queue);
+            let text = format!("cannot read queue {:?}: the reading task ended", self.queue);
             Error::new(ErrorKind::Closed, text).with_source(cause)
         })?;
         match read {

@@ -97,7 +97,7 @@ enum Reading {
 /// Inspects a queue that must exist. `operation` is named in errors.
 pub(super) async fn inspect(link: &dyn Link, queue: &str, operation: &str) -> Result<QueueInfo> {
     link.inspect_queue(queue).await?.ok_or_else(|| {
-        let text = format!("{operation} queue {queue:?}: there is no such queue");
+        let text = format!("cannot {operation} queue {queue:?}: there is no such queue");
         Error::new(ErrorKind::NotFound, text).with_queue(queue)
     })
 }
@@ -262,7 +262,8 @@ impl Pull {
     }
 
     fn error(&self, kind: ErrorKind, why: &str) -> Error {
-        Error::new(kind, format!("read queue {:?}: {why}", self.queue)).with_queue(&*self.queue)
+        Error::new(kind, format!("cannot read queue {:?}: {why}", self.queue))
+            .with_queue(&*self.queue)
     }
 }
 

@@ -385,7 +385,7 @@ impl StartStreamConsumer {
         let cx = &consumer.reader.cx;
         if !cx.client.register(Phase::Consumers, &consumer.reader) {
             cx.lifecycle.stop();
-            let closed = format!("read stream \"{}\": the client is closed", cx.queue);
+            let closed = format!("cannot read stream \"{}\": the client is closed", cx.queue);
             return Err(Error::new(ErrorKind::Closed, closed).with_queue(&*cx.queue));
         }
         Ok(consumer)
@@ -393,7 +393,7 @@ impl StartStreamConsumer {
 
     fn refuse(&self, why: &str) -> Error {
         let stream = &self.settings.stream;
-        Error::new(ErrorKind::Config, format!("start consuming stream \"{stream}\": {why}"))
+        Error::new(ErrorKind::Config, format!("cannot start consuming stream \"{stream}\": {why}"))
             .with_queue(&**stream)
     }
 

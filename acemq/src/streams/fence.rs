@@ -25,7 +25,8 @@ impl<S: TransactionalCheckpointStore> TransactionalStore for Fenced<S> {
         wait: Duration,
     ) -> Result<TransactionClaim<S::Transaction, S::Hold>> {
         let offset = key.parse().map_err(|cause: std::num::ParseIntError| {
-            Error::new(ErrorKind::Config, format!("use {key:?} as an offset")).with_source(cause)
+            Error::new(ErrorKind::Config, format!("cannot use {key:?} as an offset"))
+                .with_source(cause)
         })?;
         self.store.begin(&self.stream, &self.reader, offset, wait).await
     }

@@ -92,7 +92,7 @@ impl<'a> Probe<'a> {
         quiet: Duration,
     ) -> Result<Option<Found>> {
         let failed = |why: &str| {
-            let what = format!("look up the offsets of stream \"{}\": {why}", self.stream);
+            let what = format!("cannot look up the offsets of stream \"{}\": {why}", self.stream);
             Error::new(ErrorKind::Lost, what).with_queue(self.stream)
         };
         match timeout(quiet, poll_fn(|context| channel.poll_next(context))).await {

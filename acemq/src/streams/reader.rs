@@ -44,7 +44,7 @@ impl Reader {
     pub(super) fn argument(&self, from: StreamOffset) -> Result<HeaderValue> {
         let stream = &*self.cx.queue;
         from.argument().map_err(|why| {
-            Error::new(ErrorKind::Config, format!("read stream \"{stream}\": {why}"))
+            Error::new(ErrorKind::Config, format!("cannot read stream \"{stream}\": {why}"))
                 .with_queue(stream)
         })
     }

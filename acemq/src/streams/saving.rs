@@ -129,8 +129,8 @@ impl Checkpoints {
             Err(_) => Error::new(ErrorKind::Timeout, "the drain timeout expired"),
         };
         let text = format!(
-            "save the final checkpoint of stream \"{}\": {cause}; messages after the previous \
-             checkpoint may be handled again",
+            "cannot save the final checkpoint of stream \"{}\": {cause}; messages after the \
+             previous checkpoint may be handled again",
             self.stream
         );
         tracing::warn!(stream = %self.stream, reader = %self.reader, "{text}");

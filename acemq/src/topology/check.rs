@@ -202,7 +202,7 @@ impl Queue {
 }
 
 fn refuse<T>(why: &str) -> Result<T> {
-    Err(Error::new(ErrorKind::Config, format!("check a topology: {why}")))
+    Err(Error::new(ErrorKind::Config, format!("cannot check a topology: {why}")))
 }
 
 #[cfg(test)]

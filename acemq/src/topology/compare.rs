@@ -203,8 +203,8 @@ async fn check_ends(
         };
         if !exists {
             let text = format!(
-                "bind {target} to exchange \"{exchange}\": {end} is neither in this topology nor \
-                 on the broker; add it"
+                "cannot bind {target} to exchange \"{exchange}\": {end} is neither in this \
+                 topology nor on the broker; add it"
             );
             return Err(binding.annotate(Error::new(ErrorKind::NotFound, text)));
         }
@@ -219,5 +219,5 @@ fn differs(doing: &str, plan: &TopologyPlan) -> Error {
 }
 
 fn refused(kind: ErrorKind, doing: &str, what: &str, plan: &TopologyPlan) -> Error {
-    Error::new(kind, format!("{doing}: {what}\n{plan}"))
+    Error::new(kind, format!("cannot {doing}: {what}\n{plan}"))
 }

@@ -189,7 +189,7 @@ fn elsewhere(
     Error::new(
         ErrorKind::Config,
         format!(
-            "plan a topology: the broker {broker} {object}, and the management interface at \
+            "cannot plan a topology: the broker {broker} {object}, and the management interface at \
              {management} {interface}; check that both use the same broker and virtual host, or \
              retry if it was just created or deleted"
         ),

@@ -52,7 +52,7 @@ impl Objects {
         let (mut before, mut after) = (Self::default(), Self::default());
         let name = &*queue.spec.name;
         let refuse = |why: &str| {
-            let text = format!("declare queue \"{name}\": {why}");
+            let text = format!("cannot declare queue \"{name}\": {why}");
             Err(Error::new(ErrorKind::Config, text).with_queue(name))
         };
         let is_nameless = name.is_empty();

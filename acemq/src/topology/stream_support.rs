@@ -24,6 +24,6 @@ pub(crate) fn require_streams(
         }
         (_, Streams::Known | Streams::Unknown) => "streams require RabbitMQ 3.9 or later",
     };
-    Err(Error::new(ErrorKind::Unsupported, format!("{doing} stream {stream:?}: {why}"))
+    Err(Error::new(ErrorKind::Unsupported, format!("cannot {doing} stream {stream:?}: {why}"))
         .with_queue(stream))
 }

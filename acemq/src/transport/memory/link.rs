@@ -199,7 +199,7 @@ impl MemoryLink {
             let reason = reason.as_deref().unwrap_or("it is closed");
             Err(Error::new(
                 ErrorKind::Lost,
-                format!("{}: the connection has ended: {reason}", what()),
+                format!("cannot {}: the connection has ended: {reason}", what()),
             ))
         })
     }
@@ -255,8 +255,8 @@ impl Link for MemoryLink {
     fn direct_replies(&self) -> BoxFuture<'_, Result<Box<dyn ReplyStream>>> {
         Box::pin(std::future::ready(Err(Error::new(
             ErrorKind::Unsupported,
-            "consume direct replies: the memory transport has no direct reply-to; use a reply \
-             queue",
+            "cannot consume direct replies: the memory transport has no direct reply-to; use a \
+             reply queue",
         ))))
     }
 

@@ -43,7 +43,7 @@ pub(super) fn invalid(why: &str) -> Error {
     Error::new(
         ErrorKind::Config,
         format!(
-            "parse the broker URL: {why}; expected amqp://user:password@host:5672/vhost with special characters percent-encoded"
+            "cannot parse the broker URL: {why}; expected amqp://user:password@host:5672/vhost with special characters percent-encoded"
         ),
     )
 }

@@ -37,7 +37,7 @@ pub(in super::super) fn of_tls(peer: &str, name: &str, error: &io::Error) -> Err
     };
     let quoted = why.contains(&error.to_string());
     let source = io::Error::new(error.kind(), error.to_string());
-    let failed = Error::new(kind, format!("{action}: {why}"));
+    let failed = Error::new(kind, format!("cannot {action}: {why}"));
     if quoted { failed.with_quoted_source(source) } else { failed.with_source(source) }
 }
 
