@@ -35,7 +35,7 @@ services:
     ports: ["127.0.0.1:3306:3306"]
     environment:
       MARIADB_RANDOM_ROOT_PASSWORD: "yes"
-    # The user may make databases of its own.
+    # The user may create databases.
     configs:
       - source: mariadb-user
         target: /docker-entrypoint-initdb.d/user.sql

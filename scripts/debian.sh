@@ -40,7 +40,7 @@ start_unit() { [ -d /run/systemd/system ] && as_root systemctl start "$1"; }
 start_rabbitmq() {
     say rabbitmq "starting"
     if ! start_unit rabbitmq-server; then
-        # A node is named after the host, which containers do not always know.
+        # A node is named after the host, which containers cannot always resolve.
         local node=()
         getent hosts "$(hostname -s)" >/dev/null || node=(RABBITMQ_NODENAME=rabbit@localhost)
         as_root env "${node[@]}" rabbitmq-server -detached >/dev/null 2>&1 || true
@@ -49,7 +49,7 @@ start_rabbitmq() {
 }
 
 start_postgres() {
-    # The first cluster, which may have another port than the usual.
+    # The first cluster, which may use a non-default port.
     local version cluster port status
     pg_lsclusters -h | grep -q . ||
         quietly as_root pg_createcluster "$(basename -a /usr/lib/postgresql/* | sort -n | tail -1)" main

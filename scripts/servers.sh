@@ -52,7 +52,7 @@ install_packages() {
     quietly "${apt[@]}" install --yes --no-install-recommends "$@"
 }
 
-# Runs a command and shows what it printed only if it fails.
+# Runs a command and shows its output only if it fails.
 quietly() {
     local output
     output=$("$@" 2>&1) || {
@@ -71,7 +71,7 @@ wait_for() {
     done
 }
 
-# Prints the version that a broker on a port greets with; fails if none does.
+# Prints the version of the broker on a port. Fails if none responds.
 broker_version() {
     timeout 5 bash -c '
         exec 3<>"/dev/tcp/127.0.0.1/$0" && printf "AMQP\0\0\x09\x01" >&3 &&
@@ -86,7 +86,7 @@ broker_answers() { [ -n "$(broker_version "$1")" ]; }
 
 port_is_open() { timeout 5 bash -c 'exec 3<>"/dev/tcp/127.0.0.1/$0"' "$1" 2>/dev/null; }
 
-# Whether the test's user gets in. Without a client, an open port has to do.
+# Whether the test user can log in. Without a client, only the port is checked.
 postgres_answers() {
     if command -v psql >/dev/null; then
         psql "$(postgres_url)" -qtc 'SELECT 1' >/dev/null 2>&1
@@ -131,7 +131,7 @@ start_shared_servers() {
 # Whether this is ./test --ci or --all. Only these run the checks and the console's browser tests.
 runs_checks() { [[ ${tier:-} == @(ci|all) ]]; }
 
-# The same, and what only the tests need.
+# The same, plus the tools that only the tests need.
 start_servers() {
     start_shared_servers
     prepare_python
@@ -142,7 +142,7 @@ start_servers() {
     require_servers
 }
 
-# Sets `missing` to the servers that are neither named nor answer.
+# Sets `missing` to the servers that are neither configured nor reachable.
 find_missing() {
     missing=()
     if [ -z "${ACEMQ_TEST_AMQP_URL:-}" ] && ! broker_answers "$rabbitmq_port"; then

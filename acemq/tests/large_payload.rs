@@ -1,5 +1,4 @@
-//! How much memory a large payload takes. In a test crate of its own, because the peak that is
-//! read is that of the whole process.
+//! The memory use of a large payload. A separate binary, because the peak covers the whole process.
 
 #![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "what goes wrong here is a failure of the test")]
@@ -15,7 +14,7 @@ const PAYLOAD: usize = 100 * 1024 * 1024;
 /// The payload and its JSON, or the JSON and the payload, and the rest of the process.
 const AT_MOST: u64 = 250_000_000;
 
-/// The most memory that this process has had at once, in bytes.
+/// The peak memory of this process, in bytes.
 fn peak() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -1,4 +1,4 @@
-//! The brokers that the program talks to.
+//! The brokers that the CLI connects to.
 
 use std::{process::Command, sync::Arc, time::Duration};
 
@@ -8,14 +8,14 @@ use crate::support::acemq;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A broker, and a queue on it that is the test's own.
+/// A broker and a unique queue on it.
 pub(crate) struct Broker {
     url: String,
     pub(crate) mq: Client,
     pub(crate) queue: String,
 }
 
-/// Runs a test on every RabbitMQ, with a queue of that name and 33 characters more.
+/// Runs a test on every RabbitMQ. The queue's name is the prefix plus 33 characters.
 pub(crate) async fn on_every_broker(prefix: &str, test: impl AsyncFn(Arc<Broker>)) {
     for (name, url) in testkit::brokers() {
         eprintln!("on {name}");
@@ -30,7 +30,7 @@ pub(crate) async fn on_every_broker(prefix: &str, test: impl AsyncFn(Arc<Broker>
 }
 
 impl Broker {
-    /// The program, with this broker's address in its environment.
+    /// The CLI, with this broker's URL in its environment.
     pub(crate) fn acemq<const N: usize>(&self, arguments: [&str; N]) -> Command {
         let mut command = acemq(arguments);
         command.env("ACEMQ_URL", &self.url);

@@ -1,16 +1,16 @@
-//! The databases that the program works on.
+//! The databases that the CLI connects to.
 
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
-/// The table as a service in another language makes it.
+/// The table as a service in another language creates it.
 const POSTGRES: &str = "CREATE TABLE acemq_outbox (id VARCHAR(64) PRIMARY KEY, \
     exchange_name VARCHAR(255) NOT NULL, routing_key VARCHAR(255) NOT NULL, body TEXT NOT NULL, \
     body_encoding VARCHAR(16) NOT NULL, content_type VARCHAR(255) NOT NULL, headers TEXT NOT NULL, \
     created_at TIMESTAMPTZ NOT NULL, published_at TIMESTAMPTZ, attempts INTEGER NOT NULL DEFAULT 0, \
     last_error VARCHAR(1000), locked_by VARCHAR(64), locked_until TIMESTAMPTZ)";
 
-/// A database of the test's own, written to by plain SQL.
+/// A private database, written to with plain SQL.
 pub(crate) struct Database {
     pub(crate) url: String,
     pub(crate) kind: Kind,
@@ -67,7 +67,7 @@ impl Database {
         }
     }
 
-    /// The table, in the family's shape.
+    /// Creates the table as the other AceMQ libraries do.
     pub(crate) async fn with_table(&self) {
         let time = match self.kind {
             Kind::Postgres(_) => "TIMESTAMPTZ",
@@ -77,7 +77,7 @@ impl Database {
         self.run(&POSTGRES.replace("TIMESTAMPTZ", time)).await;
     }
 
-    /// Adds records for a queue, with bodies 1 and on.
+    /// Adds records for a queue, with bodies numbered from 1.
     pub(crate) async fn add(&self, queue: &str, count: u32) {
         let now = match self.kind {
             Kind::Postgres(_) => "now()",

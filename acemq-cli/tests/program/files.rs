@@ -1,4 +1,5 @@
-//! Files as people save them: each gives the result of the clean file, or an error with its place.
+//! File encodings and line endings: each gives the result of the clean file, or an error with its
+//! position.
 
 use std::{
     fs::{self, File},

@@ -1,8 +1,8 @@
-//! The help of every command, kept as it is printed.
+//! Snapshots of every command's help.
 
 use crate::support::{Run as _, acemq};
 
-/// The commands in a help.
+/// The subcommands that a help text lists.
 fn commands(help: &str) -> Vec<String> {
     let Some((_, list)) = help.split_once("\nCommands:\n") else { return Vec::new() };
     list.lines()

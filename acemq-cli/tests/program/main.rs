@@ -1,4 +1,4 @@
-//! The program as its users meet it: run with arguments, fed, interrupted, and looked at from outside.
+//! End-to-end tests of the CLI: arguments, input, signals and output.
 
 #![expect(clippy::expect_used, reason = "what goes wrong here is a failure of the test")]
 

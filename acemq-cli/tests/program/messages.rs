@@ -1,4 +1,4 @@
-//! Messages that the program publishes, consumes and asks with.
+//! The `publish`, `consume` and `request` commands.
 
 use std::{fs, sync::Arc};
 
@@ -210,7 +210,7 @@ async fn consume_peek_leaves_messages_in_queue() {
         let two = broker.acemq(peek).args(["--count", "2"]).ended().done();
         assert_eq!(two.text(), "1\n2\n");
         broker.becomes_ready(3).await;
-        // What was given back may come in another order.
+        // Requeued messages may be reordered.
         let all = broker.acemq(peek).ended().done().text();
         let mut all: Vec<_> = all.lines().collect();
         all.sort_unstable();
@@ -260,7 +260,7 @@ async fn names_and_headers_are_escaped_for_terminal() {
             let text =
                 ended.text().replace("\x1b[1m", "").replace("\x1b[2m", "").replace("\x1b[0m", "");
             let acts = |c: char| (c.is_control() && c != '\n') || c == '\u{202e}';
-            // In colours the sequences are ours; what came from outside holds none of them.
+            // With colour, the only escape sequences are the CLI's own.
             let text = if form == "--color=always" { text.replace('\x1b', "") } else { text };
             assert!(!text.contains(acts), "{form}: {text:?}");
         }
@@ -320,7 +320,7 @@ async fn request_prints_reply_or_exits_6_on_timeout() {
     .await;
 }
 
-/// Not a message of ours: written by another client, with nothing of the family's in it.
+/// Published by another client, without an AceMQ envelope.
 #[tokio::test(flavor = "multi_thread")]
 async fn consume_shows_third_party_messages() {
     let Some(python) = testkit::python() else { return };
@@ -352,7 +352,7 @@ connection.close()
         let text = broker.acemq(["consume", queue, "--peek", "--force"]).ended().done().text();
         assert!(text.contains("text=a") && text.contains("ff fe"), "{text}");
         let mut messages = broker.acemq(["consume", queue, "--json"]).ended().done().objects();
-        // The broker's own, for having been looked at.
+        // The broker adds this header when a message is requeued.
         messages[0]["headers"].as_object_mut().unwrap().remove("x-delivery-count");
         assert_eq!(messages[0]["id"], "m-1");
         assert_eq!(messages[0]["body"], json!({ "id": 1 }));

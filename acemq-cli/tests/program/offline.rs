@@ -1,4 +1,4 @@
-//! What needs no server: bad command lines, files of settings, bodies that are inspected.
+//! Tests without a server: invalid arguments, config files and body inspection.
 
 use std::fs;
 

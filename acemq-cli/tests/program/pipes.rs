@@ -1,4 +1,4 @@
-//! The program between other programs: pipes that are closed, full or left open, and what they carry.
+//! The CLI in a pipeline: closed, full and idle pipes.
 
 use std::{
     fs,
@@ -77,7 +77,7 @@ async fn publish_exits_on_failure_with_stdin_open() {
 async fn second_signal_ends_consume_stuck_on_full_pipe() {
     on_every_broker("full", async |broker: Arc<Broker>| {
         let mut consume = stalled(&broker);
-        // Two of one kind may arrive as one.
+        // Two identical signals may be merged.
         consume.signal("INT");
         consume.signal("TERM");
         eventually("it ends", PATIENCE, async || has_ended(&mut consume)).await;

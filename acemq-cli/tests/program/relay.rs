@@ -1,4 +1,4 @@
-//! The relay as a program: outboxes that others write to, servers that are away, signals.
+//! `acemq relay`: outboxes of other writers, unavailable servers and signals.
 
 mod deployments;
 mod running;
@@ -26,10 +26,10 @@ fn relay<const N: usize>(broker: &Broker, database: &Database, arguments: [&str;
     command
 }
 
-/// Reads its log until an event comes.
+/// Reads the log up to an event.
 fn until(child: &mut Child, event: &str) -> Value {
     let stdout = child.stdout.as_mut().expect("its standard output");
-    // One byte at a time: what is read ahead would be gone.
+    // Unbuffered, because bytes that are read ahead would be lost.
     let mut lines = BufReader::with_capacity(1, stdout);
     loop {
         let mut line = String::new();
@@ -62,7 +62,7 @@ async fn relay_publishes_sql_rows_and_stops_on_sigterm() {
             assert_eq!(until(&mut running, "opened")["waiting"], 300);
             until(&mut running, "active");
             broker.becomes_ready(300).await;
-            // What commits while it runs goes out as well.
+            // Records committed while it runs are published too.
             database.add(&broker.queue, 20).await;
             broker.becomes_ready(320).await;
             running.signal("TERM");
@@ -122,7 +122,7 @@ async fn config_relays_several_databases_and_flags_override() {
         let drained = ended.objects().into_iter().filter(|it| it["event"] == "drained");
         assert_eq!(drained.count(), databases.len());
         assert_eq!(numbers(&broker).len(), 30 * databases.len());
-        // One that flags name is the only one.
+        // A database named by flags replaces the configured ones.
         let ended = broker
             .acemq(["relay", "--once", "--json", "--config", file])
             .args(["--database", &databases[0].url])

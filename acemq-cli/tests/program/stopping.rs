@@ -1,4 +1,4 @@
-//! Programs that are stopped: by Ctrl-C, by nobody reading what they print, by a bound of time.
+//! Stopping the CLI by Ctrl-C, a closed pipe or a timeout.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -15,7 +15,7 @@ use crate::{
 fn next_line(child: &mut Child) -> String {
     let stdout = child.stdout.as_mut().expect("its standard output");
     let mut line = String::new();
-    // One byte at a time: what is read ahead would be gone.
+    // Unbuffered, because bytes that are read ahead would be lost.
     BufReader::with_capacity(1, stdout).read_line(&mut line).expect("a line");
     line
 }
@@ -58,7 +58,7 @@ async fn closed_pipe_requeues_unprinted_messages() {
         let mut rest: Vec<_> =
             rest.iter().map(|message| message["body"]["number"].as_u64().unwrap()).collect();
         rest.sort_unstable();
-        // Gone is at most what the pipe held; everything else is there, once.
+        // At most the pipe's contents are gone. Every other message remains exactly once.
         assert!((1..100).contains(&rest[0]), "{rest:?}");
         assert_eq!(rest, (rest[0]..=500).collect::<Vec<_>>());
     })
@@ -101,7 +101,7 @@ async fn interrupted_publish_exits_130() {
 
 #[test]
 fn sigint_interrupts_connect() {
-    // It accepts, and says nothing.
+    // Accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("amqp://{}", silent.local_addr().unwrap());
     let consume =
@@ -136,7 +136,7 @@ async fn timeout_mid_consume_exits_0_and_leaves_unprinted() {
     on_every_broker("middle", async |broker: Arc<Broker>| {
         let (queue, mut left) = (&*broker.queue, 1000);
         broker.acemq(["publish", "--queue", queue, "--lines"]).fed("1\n".repeat(left)).done();
-        // About every other run has a message in hand when its time is up.
+        // About every second run has a message in flight at the timeout.
         for _ in 0..6 {
             let consume = ["consume", queue, "--body-only", "--timeout", "40ms"];
             left -= broker.acemq(consume).ended().done().text().lines().count();

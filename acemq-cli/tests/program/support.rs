@@ -1,4 +1,4 @@
-//! Running the program.
+//! Running the CLI.
 
 use std::{
     io::Write as _,
@@ -8,7 +8,7 @@ use std::{
 use serde_json::Value;
 use tokio::net::TcpSocket;
 
-/// The program, about to be run with nothing of this process's environment that it would read.
+/// The CLI, without any inherited variable that it would read.
 pub(crate) fn acemq<const N: usize>(arguments: [&str; N]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_acemq"));
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -37,7 +37,7 @@ pub(crate) fn closed_port() -> (u16, TcpSocket) {
     (socket.local_addr().expect("its address").port(), socket)
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) code: Option<i32>,
@@ -65,7 +65,7 @@ impl Ended {
 }
 
 pub(crate) trait Run {
-    /// Runs it to its end.
+    /// Runs it to completion.
     fn ended(&mut self) -> Ended;
 
     /// Runs it with that on standard input.
@@ -81,7 +81,7 @@ impl Run for Command {
         let mut child = self.stdin(Stdio::piped()).spawn().expect("run the program");
         let mut stdin = child.stdin.take().expect("its standard input");
         std::thread::scope(|scope| {
-            // It may end before it has read everything.
+            // It may exit before it has read everything.
             scope.spawn(move || stdin.write_all(input.as_ref()).ok());
             child.finish()
         })
@@ -89,7 +89,7 @@ impl Run for Command {
 }
 
 pub(crate) trait Finish {
-    /// Waits for the end of a program that runs.
+    /// Waits for a running process to exit.
     fn finish(self) -> Ended;
 
     /// Sends a signal, by its name.

@@ -1,4 +1,4 @@
-//! The program on a terminal, which it is given by Python.
+//! The CLI on a pseudo-terminal, which Python provides.
 
 use std::{process::Command, sync::Arc};
 
@@ -27,7 +27,7 @@ while True:
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 ";
 
-/// What a program prints on a terminal of so many columns, standard error among it.
+/// A command's output, including standard error, on a terminal of this width.
 pub(crate) fn on_terminal(python: &str, columns: u16, program: &Command) -> String {
     let mut command = Command::new(python);
     command.args(["-c", TERMINAL, &columns.to_string()]).arg(program.get_program());

@@ -1,4 +1,4 @@
-//! Topologies in files against brokers.
+//! The `topology` commands.
 
 use std::{fs, sync::Arc};
 
@@ -20,7 +20,7 @@ match = 'any'
 headers = { a = 1.0, b = true, c = [1, 'x'], d = { '$timestamp' = 60 } }
 ";
 
-/// A file in a folder of the test's own.
+/// A file in a temporary directory.
 fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join(name);
@@ -44,11 +44,11 @@ async fn topology_plan_apply_and_validate() {
         );
         let topology = |doing: &'static str| {
             let mut command = broker.acemq(["topology", doing]);
-            // A row is a line, however long the names are.
+            // Rows are not wrapped, however long the names are.
             command.arg(&file).env_remove("COLUMNS");
             command
         };
-        // Nothing is there, and planning makes nothing.
+        // Planning creates nothing.
         for _ in 0..2 {
             let ended = topology("plan").ended().done();
             let text = ended.text().replace(&broker.queue, "shop");
@@ -62,7 +62,7 @@ async fn topology_plan_apply_and_validate() {
         let plan = &topology("plan").arg("--json").ended().done().objects()[0];
         assert_eq!(plan["drift"], false, "{plan}");
         assert_eq!(plan["objects"][1]["status"], "present", "{plan}");
-        // What is there in another form is found, named, and left as it is.
+        // A conflicting queue is reported and left unchanged.
         broker.mq.delete_queue(&queue).await.unwrap();
         broker.mq.declare_queue(&Queue::new(&*queue).max_length(20)).await.unwrap();
         for doing in ["plan", "apply", "validate"] {
@@ -112,7 +112,7 @@ async fn plan_reads_bindings_from_management_api() {
         assert!(ended.code == Some(code) && ended.stderr.contains(said), "{ended:?}");
     }
     mq.close().await.unwrap();
-    // A broker takes what the documents show, and has it then as it was said.
+    // The documented example can be applied to a broker.
     let (_, example) = DOCUMENT.split_once("```toml\n[[exchanges]]").unwrap();
     let (example, _) = example.split_once("```").unwrap();
     let text = format!("[[exchanges]]{example}");

@@ -32,7 +32,7 @@ impl Shared {
             let unsettled = self.run_batch(batching, tasks).await;
             self.dispatcher.run_alone(unsettled);
             self.spawn(self.dispatcher.reserve_worker());
-            // The connection may be waiting for this thread to write the acks.
+            // The connection task may need this thread to write the acks.
             tokio::task::yield_now().await;
         }
     }
@@ -50,7 +50,7 @@ impl Shared {
         }
         let Some(limit) = &self.settings.rate_limit else { return size };
         let len = self.dispatcher.batch_len(size);
-        // A single task runs alone, and is charged then.
+        // A single task runs alone, and counts against the rate limit then.
         if len > 1 {
             self.cx.sleep(limit.reserve(u32::try_from(len).unwrap_or(u32::MAX))).await;
         }

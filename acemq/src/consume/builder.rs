@@ -61,7 +61,7 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
     codec: C,
 }
 
-/// What a builder becomes once its handler is known.
+/// The parts of a builder whose handler is known.
 pub(super) type Parts<T, C, S> = (Settings, Pipeline<T, C, S>);
 
 impl Client {

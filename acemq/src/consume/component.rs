@@ -67,7 +67,7 @@ impl Component for Shared {
 }
 
 impl Shared {
-    /// The trouble that the consumer's state does not show.
+    /// A degradation that the consumer's state does not show.
     fn degraded(&self) -> Option<Condition> {
         if let [first, others @ ..] = &*self.dispatcher.halted() {
             return Some(halted(first, others.len()));

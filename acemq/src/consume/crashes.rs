@@ -1,4 +1,4 @@
-//! Finding the message that crashes the process.
+//! Poison message detection: finding the message that crashes the process.
 //!
 //! A crash redelivers every prefetched message, and so does a deploy. The broker's delivery count
 //! therefore cannot tell which message was at fault, if any. One that nears the delivery limit
@@ -115,7 +115,7 @@ impl Crashes {
             true => recorded.saturating_add(returns).min(suspect_from),
             false => recorded.saturating_add(is_crash.into()),
         };
-        // By default, the redeliveries before it became a suspect are put down to deploys.
+        // By default, redeliveries from before it became a suspect are attributed to deploys.
         let blamed = crashes.saturating_sub(self.limit.map_or(suspect_from, |_| 0));
         if is_crash && blamed >= self.limit.unwrap_or(DEFAULT_LIMIT) {
             return Screening::DeadLetter(format!(

@@ -58,7 +58,7 @@ struct State {
     collector: Option<Arc<Notify>>,
 }
 
-/// What a batch consumer's worker does next.
+/// The next step of a batch consumer's worker.
 pub(super) enum BatchStep {
     /// Wait for the batch to fill, then call [`Dispatcher::take_batch`].
     Collect(Arc<Notify>),
@@ -260,7 +260,7 @@ impl Dispatcher {
     }
 
     /// Drops all waiting and halted deliveries, which the broker requeues. A running delivery keeps
-    /// its lane, so that its redelivery does not run beside it.
+    /// its lane, so that its redelivery does not run concurrently.
     pub(super) fn clear(&self) {
         // Declared first, so that it is dropped after the lock.
         let mut dropped = VecDeque::new();

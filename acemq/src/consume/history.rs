@@ -1,4 +1,4 @@
-//! What a consumer remembers about earlier deliveries.
+//! A consumer's recent outcomes and timed-out deliveries.
 
 use std::{
     collections::VecDeque,

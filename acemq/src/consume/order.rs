@@ -21,7 +21,7 @@ pub struct HaltedKey {
     pub held: usize,
 }
 
-/// Where a consumer finds a message's ordering key.
+/// The source of a message's ordering key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OrderedBy {
     Header(String),

@@ -1,4 +1,5 @@
-//! Where a failed message waits, so that it does not hold up healthy ones.
+//! Chooses between waiting in the consumer and in a delay queue, so that a retry does not block
+//! healthy messages.
 //!
 //! A message that waits in the consumer is unacknowledged and occupies the prefetch. A quarter of
 //! the prefetch may wait like that, and further retries overflow to delay queues.
@@ -18,7 +19,7 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The longest that a message occupies the prefetch outside the quarter.
+/// The longest that a retry beyond that quarter may occupy the prefetch.
 pub(super) const HOLD: Duration = Duration::from_secs(1);
 
 /// More failures in a row than this are an outage.
@@ -35,7 +36,7 @@ pub(super) struct RetryWaits {
 }
 
 impl RetryWaits {
-    /// Takes a place in the quarter of the prefetch until the token is dropped.
+    /// Reserves a slot in the retries' quarter of the prefetch until the token is dropped.
     pub(super) fn try_acquire(&self) -> Option<TaskTrackerToken> {
         let share = usize::from(self.prefetch.load(Ordering::Relaxed) / 4);
         Some(self.waiting.token()).filter(|_| self.waiting.len() <= share)

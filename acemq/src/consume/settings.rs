@@ -22,7 +22,7 @@ pub(crate) struct Settings {
     pub(super) client: Client,
     pub(crate) queue: Arc<str>,
     pub(super) prefetch: u16,
-    /// Whether the user chose the prefetch. A batch consumer has another default.
+    /// Whether the user set the prefetch. A batch consumer has a different default.
     pub(super) is_prefetch_set: bool,
     pub(super) concurrency: usize,
     pub(super) exclusive: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Settings {
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) middleware: Vec<Middleware>,
     pub(super) batching: Option<Batching>,
-    /// A mistake that the builder found, reported at start.
+    /// A configuration error found by the builder, reported at start.
     pub(crate) fault: Option<&'static str>,
 }
 

@@ -207,7 +207,7 @@ impl<'t> AckToken<'t> {
             .record(&mut copy.properties, cx.client.frame_max());
         let is_aborted = cx.lifecycle.abort.is_cancelled();
         let bound = if is_aborted { GRACE } else { REQUEUE_COPY_TIMEOUT };
-        // During a resource alarm the copy would wait, and might arrive beside the original.
+        // During a resource alarm the copy would block, and might duplicate the requeued original.
         let is_copied = self.settler.is_open()
             && !cx.client.is_blocked()
             && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));

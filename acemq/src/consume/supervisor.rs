@@ -244,7 +244,7 @@ impl Supervisor {
         let _recovering = cx.client.recovering();
         let mut backoff = ResubscribeBackoff::new(&cx.client);
         if let Some(Cancelled { ack_timeout }) = cancelled {
-            // Asking RabbitMQ 4.0.5 for a quorum queue during its deletion closes the whole
+            // On RabbitMQ 4.0.5, accessing a quorum queue during its deletion closes the whole
             // connection (541).
             backoff.pause().await;
             // The broker also cancels the consumers of a queue that is deleted or down.
@@ -278,7 +278,7 @@ impl Supervisor {
         let cx = &self.shared.cx;
         match cx.client.inspect_queue(&cx.queue).await {
             Ok(queue) => queue.is_some(),
-            // RabbitMQ 4.3.0 tells only users with the configure permission.
+            // RabbitMQ 4.3.0 refuses the check without the configure permission.
             Err(error) => error.kind() == ErrorKind::Refused,
         }
     }
@@ -367,7 +367,7 @@ impl Supervisor {
             let close = subscribed.channel.close_ordered(settings.order());
             match timeout_at(cx.lifecycle.cleanup_deadline(), close).await {
                 Ok(Ok(())) => {}
-                // Redelivery after a lost connection is ordinary, and no failure of the close.
+                // Redelivery after a lost connection is expected, so the close does not fail.
                 Ok(Err(error)) if error.kind() != ErrorKind::Timeout => {
                     tracing::warn!(queue = %cx.queue, %error, "handled messages may be redelivered");
                 }

@@ -1,4 +1,4 @@
-//! What needs messages that no publisher of ours would send, or a look at every property.
+//! Tests that publish raw messages or inspect every property.
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
@@ -43,7 +43,7 @@ impl Bench {
         self.mq.publish(Arc::new(message)).await.unwrap();
     }
 
-    /// Takes the first message out of a queue, whole.
+    /// Takes the first message from a queue, with all its properties.
     async fn take(&self, queue: &str) -> Delivery {
         let link = self.mq.consuming_link().await.unwrap();
         let subscription = Subscription {

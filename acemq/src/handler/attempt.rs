@@ -83,7 +83,7 @@ impl<'a> Attempt<'a> {
         })
     }
 
-    /// Records that something other than the message keeps this attempt from finishing.
+    /// Records a deferral: the attempt could not finish, but the message is not at fault.
     pub(super) fn record_deferral(&self) {
         let cx = self.job.cx;
         cx.deferrals.record(

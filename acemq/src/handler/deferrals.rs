@@ -26,7 +26,7 @@ const CAUSES: &str = "check for a frozen or crashed consumer that holds the key,
 pub(super) struct Deferrals {
     /// By message id.
     messages: Mutex<HashMap<String, Deferred>>,
-    /// Whether `messages` has entries. It spares the usual path the lock.
+    /// Whether `messages` has entries. Lets the fast path skip the lock.
     is_tracking: AtomicBool,
     latest: Mutex<Option<Instant>>,
 }

@@ -16,7 +16,7 @@ pub(crate) struct Destination<'a> {
 
 impl<'a> Destination<'a> {
     /// The original destination, if the delivery is a retry, dead letter or replay. The headers are
-    /// stale on a message that another client has published to an exchange of its own since.
+    /// stale if another client has since republished the message to an exchange.
     pub(crate) fn of_copy(delivery: &'a Delivery) -> Option<Self> {
         Self::recorded(delivery.properties.headers.others()).filter(|_| is_routed_by_name(delivery))
     }

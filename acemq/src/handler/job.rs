@@ -1,4 +1,4 @@
-//! One delivery on its way through the pipeline.
+//! A delivery in the pipeline, and its source.
 
 use super::{context::HandlerContext, message::Received, on_failure::OnFailure, verdict::Verdict};
 use crate::{interceptor::Settlement, util::BoxFuture};

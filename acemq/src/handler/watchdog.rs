@@ -1,4 +1,4 @@
-//! Noticing and cancelling a handler that does not return.
+//! Detecting and cancelling stalled handlers.
 
 use std::{future::pending, sync::atomic::Ordering, time::Duration};
 
@@ -62,7 +62,7 @@ impl HandlerContext {
         self.broker_timeouts.send_replace(timeout);
     }
 
-    /// The health that the consumer's state, its stalled handlers and its deferred messages give.
+    /// The consumer's health, from its state, stalled handlers and deferred messages.
     pub(crate) fn condition(&self) -> Condition {
         match (self.state.borrow().condition(), self.stalled.load(Ordering::Relaxed)) {
             (Condition::Up(_), stalled @ 1..) => Condition::Degraded(format!(

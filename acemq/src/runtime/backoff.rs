@@ -1,9 +1,9 @@
-//! The pauses between attempts at what has to succeed at last.
+//! Exponential backoff.
 
 use std::time::Duration;
 
-/// Pauses that double up to a limit, with jitter, so that those who failed together do not come
-/// back together.
+/// Delays that double up to a limit. Jitter keeps clients that failed together from retrying
+/// together.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
@@ -16,7 +16,7 @@ impl Backoff {
         Self { next: first, first, max }
     }
 
-    /// Without a pause before the first attempt.
+    /// Like [`new`](Self::new), but the first delay is zero.
     pub(crate) fn at_once(first: Duration, max: Duration) -> Self {
         Self { next: Duration::ZERO, first, max }
     }
@@ -28,7 +28,7 @@ impl Backoff {
         }
     }
 
-    /// The next pause, for whoever waits for other things beside it: from half of it to the whole.
+    /// Returns the next delay without sleeping. Jitter shortens it by up to half.
     pub(crate) fn next_delay(&mut self) -> Duration {
         let pause = self.next.mul_f64(0.5 + fastrand::f64() / 2.0);
         self.next = (self.next * 2).clamp(self.first, self.max);

@@ -1,4 +1,4 @@
-//! What the background components share: lifecycle, health reports, backoff and bounded store calls.
+//! Shared parts of the background components: lifecycle, health, backoff and bounded store calls.
 
 mod backoff;
 mod component;

@@ -1,4 +1,4 @@
-//! Where a reader's place is kept.
+//! Checkpoint stores.
 
 use std::{collections::HashMap, fmt, future::Future, sync::Arc, time::Duration};
 
@@ -192,7 +192,7 @@ impl fmt::Debug for MemoryStreamCheckpoints {
 mod tests {
     use testkit::logs;
 
-    // Not its boxed twin.
+    // Only this trait, so that calls are not ambiguous with the erased one.
     use super::{MemoryStreamCheckpoints, StreamCheckpointStore as _};
 
     #[tokio::test]

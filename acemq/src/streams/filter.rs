@@ -1,4 +1,4 @@
-//! Reading a part of a stream.
+//! Stream filtering.
 
 use crate::envelope::{HeaderValue, Headers};
 
@@ -13,7 +13,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// As the broker is told.
+    /// The subscription arguments for this filter.
     pub(super) fn arguments(&self) -> Headers {
         let values = self.values.iter().map(|value| HeaderValue::from(value.as_str()));
         Headers::from([
@@ -22,8 +22,8 @@ impl Filter {
         ])
     }
 
-    /// Whether a message is asked for. The broker leaves out whole chunks in which nothing is; what
-    /// it sends may still be something else.
+    /// Whether a message matches. The broker skips only chunks without a match, so it may deliver
+    /// other messages too.
     pub(super) fn matches(&self, headers: &Headers) -> bool {
         match headers.get(STREAM_FILTER_VALUE) {
             None => self.unfiltered,

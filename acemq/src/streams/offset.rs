@@ -1,4 +1,4 @@
-//! Where in a stream to begin.
+//! Start positions in a stream.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -27,7 +27,7 @@ pub enum StreamOffset {
 }
 
 impl StreamOffset {
-    /// As the broker is told, or what is wrong with it.
+    /// The `x-stream-offset` value, or why the position is invalid.
     pub(super) fn argument(self) -> Result<HeaderValue, &'static str> {
         Ok(match self {
             Self::First => "first".into(),
@@ -44,7 +44,7 @@ impl StreamOffset {
         })
     }
 
-    /// The offset that is asked for, where one is.
+    /// The numeric offset, if the position has one.
     pub(super) fn number(self) -> Option<u64> {
         match self {
             Self::Offset(offset) => Some(offset),
@@ -68,7 +68,7 @@ mod tests {
             (StreamOffset::default(), HeaderValue::Text("next".to_owned())),
             (StreamOffset::Offset(0), HeaderValue::I64(0)),
             (StreamOffset::Offset(i64::MAX as u64), HeaderValue::I64(i64::MAX)),
-            // Rounded down: what is missed does not come again.
+            // Rounded down, so that no message is skipped.
             (StreamOffset::Time(late), HeaderValue::Timestamp(1_767_323_045)),
         ] {
             assert_eq!(from.argument(), Ok(argument));

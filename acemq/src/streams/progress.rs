@@ -19,7 +19,7 @@ pub(super) struct Progress {
 
 struct Entry {
     stage: Stage,
-    /// How to acknowledge it, while its channel lives.
+    /// The channel and delivery tag for the ack, while the channel is open.
     receipt: Option<(Arc<dyn Settler>, u64)>,
     id: Option<String>,
 }
@@ -59,7 +59,7 @@ impl Progress {
         self.next
     }
 
-    /// Everything up to it is handled.
+    /// The offset up to which every message is finished.
     pub(super) fn handled(&self) -> Option<u64> {
         self.next.and_then(|next| next.checked_sub(1))
     }
@@ -74,7 +74,7 @@ impl Progress {
         self.handled().or_else(|| self.open.keys().next().copied())
     }
 
-    /// The id of the message at an offset, where it is known.
+    /// The id of the message at an offset, if known.
     pub(super) fn id_at(&self, offset: u64) -> Option<&str> {
         if self.handled() == Some(offset) {
             return self.last_id.as_deref();
@@ -228,7 +228,7 @@ mod tests {
             assert!(!progress.contradicts(offset, Some(id)), "{offset}");
         }
 
-        // Nothing was handled yet: the one that is being handled tells.
+        // Nothing is finished yet, so the running message is the anchor.
         let mut progress = Progress::default();
         assert_eq!(progress.anchor(), None);
         deliver(&mut progress, 7, 0);
@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(finish(&mut progress, 0), Some(200));
         assert_eq!(progress.handled(), Some(1));
 
-        // Once more, with nothing that runs.
+        // A second loss, with no handler running.
         progress.lose();
         assert_eq!(progress.resume(), Some(2));
         assert_eq!(deliver(&mut progress, 1, 301), Delivered::Finished);

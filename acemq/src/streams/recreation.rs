@@ -13,7 +13,7 @@ const CONFIRMATIONS: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct Recreation {
-    /// The offset of a known message, until it has shown that the stream is the same.
+    /// The offset of a known message, until it has confirmed that the stream is unchanged.
     anchor: Option<u64>,
     pub(super) checked: Instant,
     early_end: EarlyEnd,
@@ -34,7 +34,7 @@ impl EarlyEnd {
     }
 }
 
-/// What the stream holds at the anchor.
+/// The result of probing the stream at the anchor.
 enum Finding {
     Same,
     Different,

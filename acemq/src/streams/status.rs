@@ -1,4 +1,4 @@
-//! Why a stream consumer halted, and what it missed.
+//! Halt reasons and retention gaps of a stream consumer.
 
 use std::fmt;
 

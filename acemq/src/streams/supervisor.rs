@@ -19,7 +19,7 @@ use crate::{
     transport::{ConsumeEnd, ConsumeEvent, Delivery},
 };
 
-/// Why a channel was given up.
+/// Why a channel was abandoned.
 enum Lost {
     Channel(ConsumeEnd),
     Recreated,
@@ -77,7 +77,7 @@ impl Supervisor {
         cx.state.send_replace(ConsumerState::Recovering { attempt: 1, reason });
     }
 
-    /// Starts handlers until shutdown begins or the channel has to be given up.
+    /// Starts handlers until shutdown begins or the channel has to be abandoned.
     async fn pump(&self, subscribed: &mut Subscribed) -> Result<(), Lost> {
         let (reader, cx) = (&*self.reader, &self.reader.cx);
         let mut waiting = VecDeque::new();

@@ -1,4 +1,4 @@
-//! What cannot work is a typed error that names the thing, in bounded time, and harms nobody else.
+//! Invalid input gives a prompt, typed error that names the object, and affects no other operation.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::on_every_broker;
 const PASSWORD: &str = "s3cret-Passw0rd";
 const BOUND: Duration = Duration::from_secs(15);
 
-/// An error says its text and its causes, each once, and its debug form without the password.
+/// Asserts that an error shows each cause once, and that its debug form omits the password.
 fn assert_discreet(error: &Error) {
     let text = format!("{} {error:?}", said_once(error));
     assert!(!text.contains(PASSWORD), "{text}");
@@ -87,7 +87,7 @@ async fn untrusted_certificate_is_tls_error() {
     let error = refused(&broker.tls_url(), BOUND).await;
     assert_eq!(error.kind(), ErrorKind::Tls, "{error}");
     assert!(error.to_string().contains("localhost"), "{error}");
-    // TLS where the broker speaks none.
+    // TLS on a plain port.
     let error = refused(&broker.url().replace("amqp:", "amqps:"), BOUND).await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error}");
 }
@@ -123,7 +123,7 @@ async fn silent_or_closing_peer_fails_within_timeout() {
     assert!(error.to_string().contains(&address.to_string()), "{error}");
 }
 
-/// Publishes `count` messages to a queue of its own, with `meanwhile` in the middle of them.
+/// Publishes `count` messages to a new queue, and runs `meanwhile` halfway through.
 async fn with_neighbours<T>(mq: &Client, count: u32, meanwhile: impl Future<Output = T>) -> T {
     let queue = unique("neighbours");
     mq.declare_queue(&Queue::new(&*queue).classic()).await.unwrap();
@@ -137,7 +137,7 @@ async fn with_neighbours<T>(mq: &Client, count: u32, meanwhile: impl Future<Outp
     }
     let arrived = mq.inspect_queue(&queue).await.unwrap().unwrap().messages;
     mq.delete_queue(&queue).await.unwrap();
-    // Where the broker closed the channel, what it had not confirmed was sent once more.
+    // If the broker closed the channel, unconfirmed messages were resent.
     assert!(arrived >= u64::from(count), "{arrived}");
     found
 }
@@ -176,7 +176,7 @@ on_every_broker! {
         assert_eq!((error.exchange(), error.message_id()), (Some(&*missing), Some("m-1")));
         assert!(!error.may_have_been_published());
 
-        // One that was there when it was used first, and then was not.
+        // An exchange that is deleted after its first use.
         mq.declare(&Topology::new().exchange(Exchange::fanout(&*exchange))).await.unwrap();
         let gone = mq.publisher::<String>(&*exchange, "key").allow_unroutable();
         gone.send(&payload).await.unwrap();
@@ -185,7 +185,7 @@ on_every_broker! {
         let error = with_neighbours(&mq, 1_000, send).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
 
-        // And that is back.
+        // Publishing resumes once it is redeclared.
         mq.declare(&Topology::new().exchange(Exchange::fanout(&*exchange))).await.unwrap();
         gone.send(&payload).await.unwrap();
         mq.delete_exchange(&exchange).await.unwrap();
@@ -275,7 +275,7 @@ on_every_broker! {
 async fn body_over_rabbitmq_4_limit_fails_only_its_send() {
     let Some(url) = testkit::amqp4_url() else { return };
     let body = "b".repeat(17 * 1024 * 1024);
-    // With the limit known, and with one that was set too high: then the broker refuses it.
+    // With the correct limit, and with one set too high, so that the broker refuses the message.
     for largest in [None, Some(64 * 1024 * 1024)] {
         let mut connect = acemq::connect(&*url);
         if let Some(bytes) = largest {

@@ -1,5 +1,4 @@
-//! What errors say: each cause once, however they are printed. Those of connecting are among the bad
-//! input.
+//! Errors show each cause once, however they are printed. See `bad_input` for connection errors.
 
 use acemq::{
     BoxError, ClaimCheckStore as _, ErrorKind, FileClaimCheckStore, HandlerError, Message,

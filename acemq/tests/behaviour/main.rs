@@ -1,4 +1,4 @@
-//! What the library promises, on every broker. One binary, because each costs a link.
+//! The library's behaviour on every broker. One binary, to save link time.
 
 #![expect(
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Purges on a schedule, in milliseconds.
+//! Scheduled purges, with a paused clock.
 
 use std::{
     sync::{
@@ -48,7 +48,7 @@ async fn maintenance_purges_only_after_retention() {
         .every(HOUR)
         .start();
     sleep(Duration::from_secs(61)).await;
-    // The first purge was too early for all of it.
+    // Nothing had expired at the first purge.
     assert_eq!((maintenance.purged(), keys.size().await.unwrap()), (0, 20));
     sleep(2 * HOUR).await;
     assert_eq!((maintenance.purged(), keys.size().await.unwrap()), (20, 0));
@@ -101,7 +101,7 @@ async fn failed_purge_is_reported_and_schedule_continues() {
         })
         .start();
     sleep(Duration::from_secs(61)).await;
-    // One store's trouble is not the other's.
+    // One store's failure does not affect the other.
     assert_eq!((told.load(Ordering::SeqCst), maintenance.purged()), (1, 30));
     sleep(5 * HOUR).await;
     assert_eq!(told.load(Ordering::SeqCst), 3);
@@ -144,7 +144,7 @@ async fn maintenance_stops_mid_purge_with_handle_or_client() {
         assert!(closing.elapsed() < Duration::from_secs(1));
         sleep(10 * HOUR).await;
         assert_eq!(store.0.load(Ordering::SeqCst), 3);
-        // One that is started on a closed client does nothing.
+        // Maintenance started on a closed client does nothing.
         if by_client {
             let late = Maintenance::builder(&mq).outbox(store.clone(), HOUR).start();
             sleep(10 * HOUR).await;

@@ -1,4 +1,4 @@
-//! Logins, permissions and virtual hosts that are taken away, and given again.
+//! Revoking and restoring credentials, permissions and virtual hosts.
 
 use std::{future::IntoFuture as _, time::Duration};
 
@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{line::line, load::impatient, network::back, node::SOON, on_both};
 
-/// A user with a virtual host of its own.
+/// A user with a private virtual host.
 struct Tenant<'a> {
     broker: &'a Node,
     name: String,
@@ -51,7 +51,7 @@ impl<'a> Tenant<'a> {
     }
 }
 
-/// Waits for the state that says why there is no connection.
+/// Waits for a disconnected state with this reason.
 async fn away(mut states: StateWatch, why: &str) {
     let said = |state: &ConnectionState| match state {
         ConnectionState::Recovering { reason, .. } => reason.contains(why),
@@ -61,7 +61,7 @@ async fn away(mut states: StateWatch, why: &str) {
     waited.unwrap_or_else(|_| panic!("not {why}: {:?}", states.current()));
 }
 
-/// Waits until a consumer is in such a state.
+/// Waits until a consumer's state matches.
 pub(crate) async fn is(consumer: &Consumer, wanted: impl Fn(&ConsumerState) -> bool) {
     let mut states = consumer.states();
     let waited = timeout(SOON, states.wait_for(wanted)).await.map(drop);
@@ -73,7 +73,7 @@ pub(crate) async fn receives(consumer: &Consumer) {
     is(consumer, |state| *state == ConsumerState::Receiving).await;
 }
 
-/// Waits until a consumer has tried in vain to consume again, for this reason.
+/// Waits until a consumer has failed to resubscribe for this reason.
 pub(crate) async fn wait_for_recovery_error(consumer: &Consumer, why: &str) {
     is(consumer, |state| {
         matches!(state, ConsumerState::Recovering { attempt: 3.., reason } if reason.contains(why))
@@ -86,7 +86,7 @@ pub(crate) async fn next(seen: &mut UnboundedReceiver<String>) -> String {
     timeout(SOON, seen.recv()).await.expect("nothing came").unwrap()
 }
 
-/// A consumer, and what it sees.
+/// A consumer and the messages that it receives.
 pub(crate) async fn receiving(mq: &Client, queue: &str) -> (Consumer, UnboundedReceiver<String>) {
     let (sender, seen) = unbounded_channel();
     let handler = move |message: Message<String>| {
@@ -156,7 +156,7 @@ on_both! {
         }
         assert!(timeout(Duration::ZERO, states.changed()).await.is_err(), "a connection was lost");
 
-        // Taken away from a consumer that runs, it shows at the next connection.
+        // Revoking it affects a running consumer only at its next connection.
         tenant.may_read(".*").await;
         let (secret, mut secrets) = receiving(&mq, "secret").await;
         tenant.may_read("^(open|acemq[.]).*").await;
@@ -191,10 +191,10 @@ on_both! {
         let refused = refused.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::Refused, "{refused}");
         assert!(!refused.is_transient() && refused.to_string().contains("closed"), "{refused}");
-        // It was written before anybody knew, and what was allowed then is not known.
+        // It was written before the refusal, and the permissions at that time are unknown.
         assert!(refused.may_have_been_published());
         assert_eq!(sent.unwrap().len(), 200);
-        // In flight when the channel was closed for the forbidden one, some may be there twice.
+        // Messages in flight when the channel closed may be duplicated.
         let there = mq.inspect_queue("open").await.unwrap().unwrap().messages;
         assert!(there >= 200, "{there}");
         mq.close().await.unwrap();
@@ -222,7 +222,7 @@ on_both! {
 
         tenant.add_vhost().await;
         tenant.may_read(".*").await;
-        // The queue went with it, and whoever declared it has to do so again.
+        // The queue was deleted with the virtual host, and has to be redeclared.
         wait_for_recovery_error(&consumer, "no queue 'orders'").await;
         back(mq.publishing()).await;
         let error = mq.send_to_queue("orders", "o-3").await.unwrap_err();

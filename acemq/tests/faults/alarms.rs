@@ -1,4 +1,4 @@
-//! Nodes that are short of memory or disk.
+//! Memory and disk alarms.
 
 use acemq::{
     ConnectionState, Envelope, ErrorKind, HandlerError, MemoryOutboxStore, Message, OutboxRecord,
@@ -12,7 +12,7 @@ use crate::{
     on_both,
 };
 
-/// What a node is short of.
+/// The type of a resource alarm.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Alarm {
     Memory,
@@ -20,7 +20,7 @@ pub(crate) enum Alarm {
 }
 
 impl Alarm {
-    /// Has the node find that it has too little, where it looks for that.
+    /// Changes the node's limit so that its monitor raises the alarm.
     async fn provoke(self, broker: &OwnBroker) {
         match (self, self.is_monitored(broker).await) {
             (Self::Memory, true) => {
@@ -33,7 +33,7 @@ impl Alarm {
         }
     }
 
-    /// Has it find that it has enough.
+    /// Changes the limit so that the monitor clears it.
     async fn appease(self, broker: &OwnBroker) {
         match (self, self.is_monitored(broker).await) {
             (Self::Memory, true) => {
@@ -46,7 +46,7 @@ impl Alarm {
         }
     }
 
-    /// Whether the node's own monitor runs, which needs a `/proc` and a `df` to look at.
+    /// Whether the node's resource monitor runs, which needs `/proc` and `df`.
     async fn is_monitored(self, broker: &OwnBroker) -> bool {
         let question = match self {
             Self::Memory => "is_pid(whereis(vm_memory_monitor)).",
@@ -55,13 +55,13 @@ impl Alarm {
         broker.ctl(&["eval", question]).await.trim() == "true"
     }
 
-    /// Says what the monitor would say.
+    /// Raises the alarm directly.
     pub(crate) async fn raise(self, broker: &OwnBroker) {
         let call = format!("rabbit_alarm:set_alarm({{{}, []}}).", self.resource());
         broker.ctl(&["eval", &call]).await;
     }
 
-    /// Says what it would say at the end of it.
+    /// Clears the alarm directly.
     pub(crate) async fn clear(self, broker: &OwnBroker) {
         let call = format!("rabbit_alarm:clear_alarm({}).", self.resource());
         broker.ctl(&["eval", &call]).await;
@@ -83,7 +83,7 @@ on_both! {
         declare(&broker, "orders").await;
         declare(&broker, "backlog").await;
         for alarm in [Alarm::Memory, Alarm::Disk] {
-            // It outwaits the alarm, even on a busy machine.
+            // This timeout outlasts the alarm, even on a busy machine.
             let patient = acemq::connect(broker.url()).blocked_timeout(5 * SOON).await.unwrap();
             for _ in 0..20 {
                 patient.send_to_queue("backlog", "o-1").await.unwrap();
@@ -97,7 +97,7 @@ on_both! {
             alarm.provoke(&broker).await;
             let mut publishing = load.nth(0).client().publishing();
             publishing.wait_for(|state| matches!(state, ConnectionState::Blocked(_))).await;
-            // Its bound is two seconds.
+            // Its blocked timeout is two seconds.
             let error = load.nth(0).client().send_to_queue("orders", "o-1").await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Blocked, "{error}");
             assert!(error.is_transient() && !error.may_have_been_published());
@@ -121,7 +121,7 @@ on_both! {
                 consumer.counters().acknowledged == 20
             })
             .await;
-            // A message that has time waits for the end of it.
+            // With a longer timeout, a publish waits until the alarm clears.
             let waits = async { patient.send_to_queue("backlog", "o-2").await };
             let (sent, ()) = tokio::join!(waits, alarm.appease(&broker));
             assert!(sent.unwrap().confirmed());
@@ -129,7 +129,7 @@ on_both! {
             eventually("the relay has published", SOON, async || relay.published() == 10).await;
             assert_eq!(relay.failed(), 0, "an alarm costs a record an attempt");
             relaying.close().await.unwrap();
-            // A record that was written before its connection heard of the alarm is there twice.
+            // A record written before its connection was notified of the alarm is duplicated.
             eventually("what was relayed is consumed", SOON, async || {
                 let left = patient.inspect_queue("backlog").await.unwrap().unwrap().messages;
                 let counters = consumer.counters();

@@ -1,18 +1,18 @@
-//! Whether the accounts add up, and their sums.
+//! Checks the ledger's invariants and computes its totals.
 
 use std::fmt;
 
 use crate::ledger::{Account, Ledger, Told};
 
-/// How many broken rules are named.
+/// The maximum number of violations reported.
 const NAMED: usize = 10;
 
-/// The sums of a ledger whose accounts add up.
+/// The totals of a consistent ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Books {
     pub(crate) confirmed: u64,
     pub(crate) ambiguous: u64,
-    /// Of the ambiguous, those that were published.
+    /// Ambiguous messages that were in fact published.
     pub(crate) arrived: u64,
     pub(crate) refused: u64,
     pub(crate) handled: u64,
@@ -22,10 +22,10 @@ pub(crate) struct Books {
 }
 
 impl Ledger {
-    /// Closes the books once everything has come to its end.
+    /// Checks the ledger once all work has finished.
     ///
     /// # Errors
-    /// The messages whose accounts do not add up, and why.
+    /// Lists the messages that violate an invariant.
     pub(crate) fn close(&self) -> Result<Books, String> {
         let accounts = self.accounts();
         let mut books = Books::default();
@@ -36,7 +36,7 @@ impl Ledger {
                 broken.push(format!("{key}: {why} ({account:?})"));
             }
         }
-        // Each account by itself is right then, so that their sums are too, unless one was missed.
+        // A cross-check: if every account is consistent, the totals must be too.
         if books.confirmed + books.arrived != books.effects {
             broken.push(format!("what came in is not what went out: {books:?}"));
         }
@@ -50,7 +50,7 @@ impl Ledger {
 }
 
 impl Account {
-    /// Which rule it breaks.
+    /// The invariant that this account violates.
     fn fault(&self) -> Option<&'static str> {
         match (self.told, self.effects) {
             (Told::Nothing, _) => Some("its publisher was told nothing"),
@@ -99,7 +99,7 @@ impl fmt::Display for Books {
     }
 }
 
-/// A ledger that cannot fail would show nothing.
+/// Checks that the ledger detects faulty handlers.
 mod tests {
     use std::time::Duration;
 
@@ -109,19 +109,19 @@ mod tests {
 
     use super::*;
 
-    /// What is wrong with a handler of orders 1 to 9.
+    /// The bug in a handler of orders 1 to 9.
     #[derive(Clone, Copy, PartialEq)]
     enum Broken {
         Nothing,
-        /// It accepts order 4 without doing what it asks for.
+        /// It accepts order 4 without applying its effect.
         Skips,
-        /// It does twice what order 4 asks for.
+        /// It applies the effect of order 4 twice.
         Doubles,
-        /// It has its effect, then fails, and does not remember: the retry has it again.
+        /// It fails after applying the effect, so the retry applies it again.
         Forgets,
     }
 
-    /// Sends nine orders to such a handler, closes the books.
+    /// Sends nine orders to such a handler and checks the ledger.
     async fn books_of(broken: Broken) -> Result<Books, String> {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
@@ -182,7 +182,7 @@ mod tests {
         }
     }
 
-    /// Without idempotency a delivery whose acknowledgement was lost has its effect again.
+    /// Without idempotency, a delivery whose ack was lost takes effect twice.
     #[tokio::test]
     async fn ledger_detects_duplicate_after_lost_ack() {
         let broker = MemoryBroker::new();

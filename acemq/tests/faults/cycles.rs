@@ -40,7 +40,7 @@ async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
     cycles(BrokerVersion::V3, Fault::ALL.len()).await;
 }
 
-/// Goes through so many cycles, unless the environment says how many.
+/// Runs `count` fault cycles, unless the environment overrides the count.
 async fn cycles(version: BrokerVersion, count: usize) {
     let before = alive_tasks();
     let Some(broker) = node::own(version).await else { return };
@@ -96,7 +96,7 @@ fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
 }
 
-/// How long it took, for each kind of fault, until everything went on.
+/// The recovery times, by kind of fault.
 #[derive(Default)]
 struct Summary(BTreeMap<String, Vec<Duration>>);
 

@@ -1,4 +1,4 @@
-//! Everything that is done to a node and to the lines to it.
+//! The faults injected into a node and its network connections.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use testkit::{Direction, OwnBroker, Proxy};
 
 use crate::{alarms::Alarm, line::Connections, load::Load, node::SOON};
 
-/// What breaks.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    // A line.
+    // Network faults.
     Cut,
     Stall,
     Delay,
@@ -19,7 +19,7 @@ pub(crate) enum Fault {
     Truncate(Direction),
     HalfClose(Direction),
     Lose(Direction),
-    // The node.
+    // Node faults.
     CloseConnections,
     Pause,
     LongPause,
@@ -51,7 +51,8 @@ impl Fault {
         Self::Alarm(Alarm::Disk),
     ];
 
-    /// Happens, lasts a moment, and is over; of a connection that it ends, the end has been seen.
+    /// Injects the fault and clears it. If it closes a connection, waits until the client has
+    /// noticed.
     pub(crate) async fn happen(self, site: &mut Site, load: &Load, random: &mut fastrand::Rng) {
         let Site { broker, lines } = site;
         let number = random.usize(..lines.len());
@@ -129,7 +130,7 @@ impl Fault {
     }
 }
 
-/// A node, and the lines to it.
+/// A node and its proxies.
 pub(crate) struct Site {
     pub(crate) broker: OwnBroker,
     pub(crate) lines: Vec<Proxy>,

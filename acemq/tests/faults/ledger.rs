@@ -1,5 +1,4 @@
-//! What is known of each message from outside of the library: what its publisher was told, and what
-//! was seen of it.
+//! An external record of each message: its publish result and its deliveries.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +7,7 @@ use std::{
 
 use acemq::Error;
 
-/// What a publisher was told about a message, over all its attempts.
+/// A message's publish result, over all its attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Told {
     /// Nothing yet.
@@ -36,23 +35,22 @@ impl Told {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Account {
     pub(crate) told: Told,
-    /// How often a handler was given it.
+    /// How often it was passed to a handler.
     pub(crate) handled: u64,
     /// How often the broker had delivered it before.
     pub(crate) redelivered: u64,
     /// How often a handler failed on purpose, before its effect.
     pub(crate) failed: u64,
-    /// How often it had its effect.
+    /// How often it took effect.
     pub(crate) effects: u64,
 }
 
-/// The accounts of all messages. Clones keep the same.
+/// The accounts of all messages, shared by clones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger(Arc<Mutex<BTreeMap<String, Account>>>);
 
 impl Ledger {
-    /// What its publisher was told. What was true of an earlier attempt stays true: a message that
-    /// may have been published may still have been after a refusal.
+    /// Records a publish result. A later refusal does not override an earlier ambiguous result.
     pub(crate) fn told(&self, key: &str, told: Told) {
         let mut accounts = self.accounts();
         let account = accounts.entry(key.to_owned()).or_default();

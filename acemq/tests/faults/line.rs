@@ -1,4 +1,4 @@
-//! A client behind a line of its own.
+//! A client behind its own proxy.
 
 use std::{sync::Mutex, time::Duration};
 
@@ -24,7 +24,7 @@ impl Connections {
         &self.client
     }
 
-    /// Forgets what has changed so far.
+    /// Resets the record of state changes.
     pub(crate) fn watch(&self) {
         *self.watched.lock().unwrap() = [self.client.publishing(), self.client.consuming()];
     }
@@ -38,7 +38,7 @@ impl Connections {
     pub(crate) async fn are_lost(&self) {
         let watched = self.watched.lock().unwrap().clone();
         for mut watch in watched {
-            // It may be back before anybody can look.
+            // It may reconnect too quickly for the state to be observed.
             timeout(SOON, watch.changed()).await.expect("the loss of a connection is noticed");
         }
     }
@@ -55,7 +55,7 @@ impl Connections {
     }
 }
 
-/// A line to a broker, and the address of its near end.
+/// A proxy to a broker, and its URL.
 pub(crate) async fn line(url: &str) -> (Proxy, String) {
     let proxy = Proxy::in_front_of(url).await;
     let near = proxy.url_for(url);

@@ -1,4 +1,4 @@
-//! Publishers and consumers at work, and the accounts that are kept of it.
+//! A workload of publishers and consumers, recorded in a ledger.
 
 use std::{
     sync::{
@@ -27,28 +27,28 @@ use crate::{
 
 /// How often each publisher of single messages sends one.
 const PACE: Duration = Duration::from_millis(5);
-/// How many messages a batch has; one is sent in the time of so many single ones.
+/// The batch size. Batches are paced to the same message rate as single publishes.
 const BATCH: usize = 20;
-/// Of so many messages one fails at its first attempt.
+/// One in this many messages fails its first attempt.
 const FAILS: usize = 10;
-/// Short, so that a message that was written into a dead line is answered soon.
+/// Short, so that a publish on a dead connection fails soon.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// So short that some messages outlast an alarm and others do not.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Three publishers at each address that publishes, and an idempotent consumer at each other one.
+/// Three publishers per publishing URL, and one idempotent consumer per consuming URL.
 pub(crate) struct Load {
     ledger: Ledger,
     stop: Arc<AtomicBool>,
     publishers: JoinSet<()>,
-    /// What each publisher has had confirmed.
+    /// The number of confirmed messages per publisher.
     confirmed: Vec<Arc<AtomicU64>>,
     publishing: Vec<Connections>,
     consuming: Vec<(Connections, Consumer)>,
 }
 
-/// A client that does not wait long.
+/// A client with short timeouts.
 pub(crate) fn impatient(url: &str) -> Connect {
     acemq::connect(url)
         .confirm_timeout(CONFIRM_TIMEOUT)
@@ -58,7 +58,7 @@ pub(crate) fn impatient(url: &str) -> Connect {
 }
 
 impl Load {
-    /// Begins to publish to a queue and to consume it.
+    /// Starts publishing to a queue and consuming it.
     pub(crate) async fn start(queue: &str, publishing: &[String], consuming: &[String]) -> Self {
         let mut load = Self {
             ledger: Ledger::default(),
@@ -94,7 +94,7 @@ impl Load {
             async move {
                 let key = message.payload().split(' ').next().unwrap_or_default();
                 ledger.handled(key, message.redelivered());
-                // As long as a small statement of SQL: what breaks meanwhile finds it running.
+                // About as long as a small SQL statement, so that faults hit running handlers.
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 let number = key.rsplit('-').next().and_then(|number| number.parse::<usize>().ok());
                 if message.attempt() == 1 && number.is_some_and(|number| number % FAILS == 0) {
@@ -142,12 +142,12 @@ impl Load {
         self.publishing.iter().chain(self.consuming.iter().map(|(connections, _)| connections))
     }
 
-    /// Forgets what became of the connections so far.
+    /// Resets the record of connection state changes.
     pub(crate) fn watch(&self) {
         self.connections().for_each(Connections::watch);
     }
 
-    /// Waits until every connection was lost since it was watched, or made.
+    /// Waits until every connection has been lost since it was last watched or opened.
     pub(crate) async fn is_lost(&self) {
         for connections in self.connections() {
             connections.are_lost().await;
@@ -164,15 +164,15 @@ impl Load {
         false
     }
 
-    /// Waits until every connection is up, every publisher has had something confirmed that it began
-    /// after this was called, and every consumer receives and has acknowledged something.
+    /// Waits until every connection is up, every publisher has a confirm for a publish started
+    /// after this call, and every consumer is receiving and has acknowledged a message.
     pub(crate) async fn flows(&self) {
         let read = |count: &Arc<AtomicU64>| count.load(Ordering::Relaxed);
         let confirmed: Vec<u64> = self.confirmed.iter().map(read).collect();
         let acknowledged = |(_, consumer): &(_, Consumer)| consumer.counters().acknowledged;
         let handled: Vec<u64> = self.consuming.iter().map(acknowledged).collect();
         let flows = || {
-            // The first of a publisher's confirms may be of what it had begun before.
+            // A publisher's first confirm may belong to an earlier publish.
             let confirms =
                 self.confirmed.iter().zip(&confirmed).all(|(now, before)| read(now) >= before + 2);
             let handles = self.consuming.iter().zip(&handled).all(|(consumer, before)| {
@@ -183,11 +183,12 @@ impl Load {
         eventually("everything is published and received again", SOON, async || flows()).await;
     }
 
-    /// Ends the publishers, waits until everything is handled and nothing is left at the broker,
-    /// closes the clients and the books.
+    /// Stops the publishers, waits until the queues are drained, closes the clients and checks the
+    /// ledger.
     ///
     /// # Panics
-    /// Where the books do not add up, something is left in a queue, or a consumer does not receive.
+    /// If the ledger is inconsistent, a queue is not empty, or a consumer is not
+    /// receiving.
     pub(crate) async fn end(mut self, broker: &(impl Remains + ?Sized)) -> Books {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.publishers.join_next().await {
@@ -226,7 +227,7 @@ impl Load {
     }
 }
 
-/// A test that waited in vain shows who stood still.
+/// Prints the state of each participant after a timeout.
 impl Drop for Load {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -241,13 +242,13 @@ impl Drop for Load {
     }
 }
 
-/// Who knows what is left in a queue, and beside it.
+/// Reports the messages left in a queue and its auxiliary queues.
 pub(crate) trait Remains {
     /// The queues that are not empty.
     async fn remains(&self, queue: &str) -> Vec<String>;
 }
 
-/// A broker that others use too, by its address. It shows what is ready.
+/// A shared broker, by URL. It reports only ready messages.
 impl Remains for str {
     async fn remains(&self, queue: &str) -> Vec<String> {
         let mq = acemq::connect(self).await.unwrap();
@@ -264,7 +265,7 @@ impl Remains for str {
     }
 }
 
-/// A node of the test's own. It shows what is ready and what is not acknowledged, in all its queues.
+/// A private node. It reports ready and unacknowledged messages in all its queues.
 impl Remains for OwnBroker {
     async fn remains(&self, queue: &str) -> Vec<String> {
         // The node's statistics for a quorum queue lag by seconds, but AMQP's count does not.
@@ -278,14 +279,14 @@ impl Remains for OwnBroker {
     }
 }
 
-/// How a publisher goes about it.
+/// A publisher's strategy.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// Each message once, whatever comes of it.
+    /// Sends each message once, regardless of the result.
     Once,
-    /// Each message under its id again and again, until it is confirmed.
+    /// Resends each message with the same id until it is confirmed.
     UntilConfirmed,
-    /// Many at a time.
+    /// Sends batches.
     Batches,
 }
 
@@ -367,7 +368,7 @@ impl Publisher {
     }
 }
 
-/// What a broker or a network that fails may lead to, and nothing else.
+/// Asserts that an error is one that a broker or network fault can cause.
 fn expected(error: Option<&acemq::Error>) {
     let Some(error) = error else { return };
     let kind = error.kind();

@@ -1,5 +1,5 @@
-//! What the library promises when something breaks, on servers that are broken for it and through
-//! lines that are cut. `docs/contributing/failure-tests.md` says the same in tables, and names these tests.
+//! Fault injection against private brokers and through proxies.
+//! `docs/contributing/failure-tests.md` lists the expected results and names these tests.
 //!
 //! ```sh
 //! cargo test -p acemq --all-features --test faults -- --nocapture

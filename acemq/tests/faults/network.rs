@@ -1,4 +1,4 @@
-//! Lines that are cut, slow, deaf and half closed.
+//! Connections that are cut, slow, stalled or half closed.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::{
     node::{HEARTBEAT, SOON, with_heartbeat},
 };
 
-/// A body that a line cannot hold back unseen.
+/// A body large enough that a network fault interrupts its transfer.
 fn large() -> String {
     "x".repeat(200_000)
 }
@@ -24,7 +24,7 @@ pub(crate) async fn back(mut states: StateWatch) {
     timeout(SOON, up).await.expect("the connection comes back");
 }
 
-/// A queue on a shared broker, gone when this is dropped by [`delete`](Self::delete).
+/// A queue on a shared broker. Remove it with [`delete`](Self::delete).
 struct Shared {
     url: String,
     queue: String,
@@ -87,7 +87,7 @@ async fn resend_after_lost_confirm_is_deduplicated() {
         let mq = impatient(&near).await.unwrap();
         mq.send_to_queue(&shared.queue, "o-1").id("o-1").await.unwrap();
 
-        // The first bytes of the confirm, which is shorter than a heartbeat and its head.
+        // Passes only the first bytes of the confirm frame.
         proxy.truncate(Direction::ToClient, 3);
         let error = mq.send_to_queue(&shared.queue, "o-2").id("o-2").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
@@ -121,7 +121,7 @@ async fn resend_after_lost_confirm_is_deduplicated() {
 async fn half_close_or_reset_is_detected_and_reconnects() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
-        // No heartbeat comes in this test's time.
+        // The heartbeat interval is longer than the test.
         let mq = impatient(&format!("{near}?heartbeat=600")).await.unwrap();
         let faults: [&dyn Fn(); 3] = [
             &|| proxy.half_close(Direction::ToServer),
@@ -169,7 +169,7 @@ async fn one_way_blackhole_is_detected_by_heartbeats() {
             load.flows().await;
         }
         let books = load.end(&*shared.url).await;
-        // What was written into the silence, and acknowledgements that never arrived.
+        // The stall must have swallowed both publishes and acks.
         assert!(books.ambiguous > 0 && books.redelivered > 0, "{books}");
         shared.delete().await;
     }
@@ -185,7 +185,7 @@ async fn slow_network_keeps_messages_and_connection() {
         proxy.delay(Duration::from_millis(50));
         proxy.slow(100_000);
         let began = Instant::now();
-        // Longer on the line than the silence that would end the connection.
+        // Their transfer takes longer than the heartbeat timeout.
         let messages = [large(), large()];
         let sent = mq.publisher::<String>("", &*shared.queue).send_all(&messages).await.unwrap();
         assert_eq!(sent.len(), 2);

@@ -1,4 +1,4 @@
-//! Nodes of RabbitMQ that a test may do anything to, and what one does to a node.
+//! RabbitMQ nodes for fault tests, and tests that kill, restart or pause them.
 
 use std::{
     slice::from_ref,
@@ -12,10 +12,10 @@ use crate::load::Load;
 
 /// Generous, for a machine whose cores are all busy.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
-/// A peer that says nothing for twice as long is lost.
+/// A peer that is silent for two intervals counts as lost.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// A node of the test's own.
+/// A private node.
 pub(crate) async fn own(version: BrokerVersion) -> Option<OwnBroker> {
     OwnBroker::start_with(BrokerOptions { version, ..BrokerOptions::default() }).await
 }
@@ -30,8 +30,8 @@ pub(crate) fn with_heartbeat(url: &str) -> String {
     format!("{url}?heartbeat={}", HEARTBEAT.as_secs())
 }
 
-/// Declares a quorum queue with its dead letters, and has the node remember that whatever comes:
-/// a killed one forgets what it has declared a moment before.
+/// Declares a quorum queue with its dead-letter queues, and makes the node persist them. A killed
+/// node may lose its latest declarations.
 pub(crate) async fn declare(broker: &OwnBroker, queue: &str) {
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
@@ -39,8 +39,8 @@ pub(crate) async fn declare(broker: &OwnBroker, queue: &str) {
     broker.sync_declarations().await;
 }
 
-/// Stamps a test for RabbitMQ 3.x and RabbitMQ 4.x, each on a node of its own, or on one that it
-/// shares with tests that harm nobody else.
+/// Generates a test for RabbitMQ 3.x and 4.x, on a private node or on one shared by non-destructive
+/// tests.
 #[macro_export]
 macro_rules! on_both {
     ($($(#[$attribute:meta])* async fn $name:ident($broker:ident: $kind:ty) from $node:ident $body:block)*) => {$(

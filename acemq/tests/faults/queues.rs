@@ -1,4 +1,4 @@
-//! Queues that are deleted or down, and queues that somebody else has for himself.
+//! Queues that are deleted, down or exclusive to another client.
 
 use std::{
     future::IntoFuture as _,
@@ -25,7 +25,7 @@ use crate::{
 const STOP: &str = "{dictionary, Entries} = process_info(Process, dictionary),
     proc_lib:stop(hd(proplists:get_value('$ancestors', Entries)), shutdown, infinity)";
 
-/// Runs Erlang in the node, in which `Process` is that classic queue's.
+/// Evaluates Erlang in the node, with `Process` bound to the classic queue's process.
 async fn do_to(broker: &Node, queue: &str, erlang: &str) {
     let code = format!(
         r#"{{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"{queue}">>)),
@@ -109,7 +109,7 @@ on_both! {
         mq.send_to_queue(&goes, "o-1").await.unwrap();
         assert_eq!(next(&mut gone).await, "o-1");
 
-        // Somebody else does, so that the client is not told.
+        // Deleted externally, so that the client does not know.
         broker.ctl(&["delete_queue", &goes]).await;
         let error = mq.send_to_queue(&goes, "o-2").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");

@@ -1,4 +1,4 @@
-//! One body of a test, run on every broker.
+//! Runs one test body on every broker.
 
 #![allow(dead_code, reason = "each test crate uses its own part of this")]
 
@@ -15,12 +15,12 @@ use futures_util::FutureExt as _;
 pub(crate) struct Broker {
     /// Its address.
     pub(crate) url: String,
-    /// For the broker inside the process: the operator's side of it, which keeps it alive.
+    /// The handle of an in-memory broker, which keeps it alive.
     pub(crate) memory: Option<MemoryBroker>,
     leftovers: Arc<Mutex<Leftovers>>,
 }
 
-/// What is deleted after a test.
+/// The objects to delete after a test.
 #[derive(Debug, Default)]
 struct Leftovers {
     queues: Vec<String>,
@@ -28,14 +28,14 @@ struct Leftovers {
 }
 
 impl Broker {
-    /// A broker of this test's own, inside the process.
+    /// A private in-memory broker.
     #[must_use]
     pub(crate) fn memory() -> Self {
         let broker = MemoryBroker::new();
         Self { url: broker.url(), memory: Some(broker), leftovers: Arc::default() }
     }
 
-    /// A shared RabbitMQ: `None`, said in plain sight, where there is none.
+    /// A shared RabbitMQ, or `None` if it is unavailable and the test is skipped.
     #[must_use]
     pub(crate) fn rabbitmq(url: Option<String>) -> Option<Self> {
         url.map(|url| Self { url, memory: None, leftovers: Arc::default() })
@@ -46,8 +46,7 @@ impl Broker {
         acemq::connect(&*self.url).await.unwrap()
     }
 
-    /// A queue name of the test's own. What is there under it, and under those that a consumer
-    /// makes of it, is deleted after the test.
+    /// A unique queue name. The queue and its auxiliary queues are deleted after the test.
     pub(crate) fn name(&self, prefix: &str) -> String {
         let name = testkit::unique(prefix);
         for suffix in ["", ".dlq", ".parked"] {
@@ -56,20 +55,20 @@ impl Broker {
         name
     }
 
-    /// Has a queue deleted after the test.
+    /// Deletes a queue after the test.
     pub(crate) fn leaves(&self, queue: impl Into<String>) {
         self.leftovers.lock().unwrap().queues.push(queue.into());
     }
 
-    /// An exchange name of the test's own. What is there under it is deleted after the test.
+    /// A unique exchange name. The exchange is deleted after the test.
     pub(crate) fn exchange(&self, prefix: &str) -> String {
         let name = testkit::unique(prefix);
         self.leftovers.lock().unwrap().exchanges.push(name.clone());
         name
     }
 
-    /// The name of a pipeline of the test's own. Its exchange and the queues of these steps, and
-    /// what consumers make of those, are deleted after the test.
+    /// A unique pipeline name. Its exchange, the queues of these steps and their auxiliary queues
+    /// are deleted after the test.
     pub(crate) fn pipeline(&self, steps: &[&str]) -> String {
         let name = testkit::unique("line");
         self.leftovers.lock().unwrap().exchanges.push(name.clone());
@@ -81,7 +80,7 @@ impl Broker {
         name
     }
 
-    /// Runs a test's body and cleans up after it, also where it failed.
+    /// Runs a test body and cleans up, even if it fails.
     pub(crate) async fn run<F: Future<Output = ()>>(self, behaviour: impl FnOnce(Self) -> F) {
         let outcome = AssertUnwindSafe(behaviour(self.clone())).catch_unwind().await;
         let leftovers = std::mem::take(&mut *self.leftovers.lock().unwrap());
@@ -102,7 +101,8 @@ impl Broker {
     }
 }
 
-/// Stamps a test for `memory://`, RabbitMQ 3.x and RabbitMQ 4.x each. Names the body's broker.
+/// Generates a test each for `memory://`, RabbitMQ 3.x and RabbitMQ 4.x. The body receives the
+/// broker.
 #[macro_export]
 macro_rules! on_every_broker {
     ($($(#[$attribute:meta])* async fn $name:ident($broker:ident: Broker) $body:block)*) => {$(
@@ -134,8 +134,8 @@ macro_rules! on_every_broker {
     )*};
 }
 
-/// Stamps a test for RabbitMQ 3.x and RabbitMQ 4.x, where memory has no such thing. Names the body's
-/// broker.
+/// Generates a test each for RabbitMQ 3.x and 4.x, for features that the memory broker lacks. The
+/// body receives the broker.
 #[macro_export]
 macro_rules! on_every_rabbitmq {
     ($($(#[$attribute:meta])* async fn $name:ident($broker:ident: Broker) $body:block)*) => {$(

@@ -1,4 +1,4 @@
-//! What the tests of several areas stand on.
+//! Shared test helpers.
 
 #![allow(dead_code, unused_macros, reason = "each test file uses its own part of this")]
 

@@ -1,4 +1,4 @@
-//! Outbox stores that misbehave, and one that does the least.
+//! A minimal outbox store, and one with injected faults.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,7 @@ use acemq::{
     OutboxStore, RecordClaim, Result, StuckRecord,
 };
 
-/// A store of a user's own, with the three methods that have to be there.
+/// A custom store with only the three required methods.
 #[derive(Clone, Default)]
 pub(crate) struct Minimal(Arc<Mutex<Lists>>);
 
@@ -53,7 +53,7 @@ impl OutboxStore for Minimal {
         let mut lists = self.lists();
         for failure in failures {
             lists.failed.push(failure.reason.clone());
-            // At once, whatever the relay asked for: it must not spin on it.
+            // Ignores the retry delay, on which the relay must not spin.
             let again = lists.claimed.iter().find(|r| r.id() == failure.claim.id()).cloned();
             lists.waiting.extend(again);
         }
@@ -61,7 +61,7 @@ impl OutboxStore for Minimal {
     }
 }
 
-/// What goes wrong at a store, counted down to zero.
+/// The faults to inject, each counted down to zero.
 #[derive(Default)]
 pub(crate) struct Faults {
     pub(crate) claims_that_fail: AtomicU32,
@@ -71,11 +71,11 @@ pub(crate) struct Faults {
     pub(crate) failures_that_fail: AtomicU32,
     pub(crate) returns_that_fail: AtomicU32,
     pub(crate) no_renewals: AtomicU32,
-    /// How often the relay asked for records.
+    /// The number of claims.
     pub(crate) claims: AtomicU32,
-    /// The most records that were in the relay's hands at once.
+    /// The peak number of records that the relay held.
     pub(crate) most_in_hand: AtomicUsize,
-    /// How many were in its hands each time that it asked for stuck records.
+    /// The number of records that it held at each check for stuck records.
     pub(crate) in_hand_at_checks: Mutex<Vec<usize>>,
     in_hand: AtomicUsize,
 }

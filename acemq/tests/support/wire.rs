@@ -1,4 +1,4 @@
-//! Messages as they stand on the wire, read without the library.
+//! Messages in their wire format, read with an independent client.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use lapin::{
 
 use super::Broker;
 
-/// A message with its types written out, to be compared with another of the same broker.
+/// A message with explicit header types, for comparison with another from the same broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OnTheWire {
     pub(crate) exchange: String,
@@ -19,7 +19,7 @@ pub(crate) struct OnTheWire {
     pub(crate) body: Vec<u8>,
 }
 
-/// Takes what is ready in a queue; on the memory broker it stays there.
+/// Takes the ready messages of a queue. The memory broker keeps them.
 pub(crate) async fn take(broker: &Broker, queue: &str) -> Vec<OnTheWire> {
     match &broker.memory {
         Some(memory) => memory.queue(queue).unwrap().iter().map(in_memory).collect(),

@@ -1,5 +1,4 @@
-//! Runs the example as a user does, kills it at every step in turn and anywhere else, and runs it
-//! again.
+//! Kills the example at each step and at arbitrary points, then runs it again.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -11,7 +10,7 @@ use std::{
 
 use crate::support::example;
 
-/// Every point before and after what a step or a compensation does.
+/// The points before and after each step and compensation.
 const POINTS: [&str; 10] = [
     "flight",
     "flight is booked",

@@ -1,4 +1,4 @@
-//! Runs the example as a user does: as a program, on embedded parts and on real servers.
+//! Runs the example on the memory broker with SQLite, and on real servers.
 
 use std::{
     path::PathBuf,
@@ -33,7 +33,7 @@ fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// The numbers of a run that has succeeded.
+/// The JSON report of a successful run.
 fn numbers(output: &Output) -> Value {
     assert!(output.status.success(), "{}: {}", output.status, errors(output));
     serde_json::from_slice(&output.stdout).expect("JSON on stdout")

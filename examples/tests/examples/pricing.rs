@@ -1,4 +1,4 @@
-//! Runs the example of requests as a user does.
+//! Runs the request/reply example.
 
 use std::process::Command;
 

@@ -13,7 +13,7 @@ const ALL: u8 = 0b111;
 /// The only message that can fail a handler.
 const FLAKY: u8 = 0b100;
 
-/// The protocol as it is, or with a flaw.
+/// The protocol, optionally with a flaw.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch(pub Option<Flaw>);
 
@@ -60,7 +60,7 @@ struct Consumer {
     acks: u8,
 }
 
-/// What a consumer does next.
+/// A consumer's next step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Stage {
     #[default]

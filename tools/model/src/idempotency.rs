@@ -9,28 +9,28 @@ use crate::{
     lease::{Lease, TASKS, Tenure, Tenures},
 };
 
-/// The protocol as it is, or with a flaw.
+/// The protocol, optionally with a flaw.
 #[derive(Clone, Copy, Debug)]
 pub struct Idempotency(pub Option<Flaw>);
 
 /// A known-bad variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// The take-over trusts the look before it.
+    /// The takeover does not recheck the row that it read.
     UncheckedTakeOver,
-    /// A lease is judged by a host's clock, which is ahead on one host.
+    /// Lease expiry uses the hosts' clocks, one of which is ahead.
     HostClock,
-    /// Whoever finds the row gone after its insert failed answers "in progress".
+    /// A consumer that finds the row deleted after its insert failed reports "in progress".
     NoSecondTry,
-    /// A release does not ask for the token.
+    /// A release does not check the fencing token.
     UnfencedRelease,
-    /// A renewal does not ask for the token.
+    /// A renewal does not check the fencing token.
     UnfencedRenewal,
-    /// A confirmation asks for the token.
+    /// A confirmation checks the fencing token.
     FencedConfirmation,
 }
 
-/// The row, the consumers, and what an observer has seen.
+/// The row, the consumers and the history variables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     key: Key,
@@ -38,11 +38,11 @@ pub struct State {
     tenures: Tenures,
     /// A confirmation was acknowledged, and its retention has not passed.
     remembered: bool,
-    /// Somebody was sent away while the key was free.
+    /// A claim was refused while the key was free.
     turned_away: bool,
 }
 
-/// What a consumer does next.
+/// A consumer's next step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Stage {
     #[default]
@@ -90,7 +90,7 @@ impl Idempotency {
             Stage::Select if state.key == Key::Absent && !self.has(Flaw::NoSecondTry) => false,
             Stage::Select if state.key.is_expired() || is_ahead => return Stage::TakeOver,
             Stage::Select => {
-                // A duplicate, or in progress. The next delivery starts anew.
+                // A duplicate, or in progress. The next delivery starts over.
                 state.turned_away |= state.key == Key::Absent;
                 false
             }
@@ -117,13 +117,13 @@ impl Idempotency {
             .all(|next| next.key == state.key)
     }
 
-    /// Whether all consumers, asking in lockstep for a key that is free, leave one owner.
+    /// Whether a free key gets one owner when all consumers claim it in lockstep.
     fn race_has_one_owner(self, state: &State) -> bool {
         let is_free = state.key == Key::Absent || state.key.is_expired();
         if !is_free || !state.stages.iter().all(|stage| stage.is_claiming()) {
             return true;
         }
-        // Insert, look, take over: three statements each.
+        // Three statements each: insert, select and takeover.
         let race = (0..3).flat_map(|_| 0..TASKS).map(Action::Claim);
         let end = race.fold(*state, |state, step| self.next_state(&state, step).unwrap_or(state));
         end.count(Stage::Handle) == 1

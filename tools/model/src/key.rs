@@ -31,7 +31,7 @@ impl Key {
         self.set_if(self.is_claimed_by(task), Self::Absent)
     }
 
-    /// `INSERT … ON CONFLICT DO UPDATE`, whoever holds the key.
+    /// `INSERT … ON CONFLICT DO UPDATE`, regardless of the holder.
     pub(crate) fn confirm(&mut self) {
         *self = Self::Confirmed(Lease::UNHELD);
     }

@@ -1,4 +1,4 @@
-//! Tokens and time, reduced to what a statement can ask about them.
+//! An abstraction of fencing tokens and lease deadlines.
 
 /// The token and the deadline in a row.
 ///
@@ -7,13 +7,13 @@
 /// the states finite without a bound on claims, crashes or time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Lease {
-    /// `None` for no token, and for one that no task knows any more.
+    /// `None` if there is no token, or no task knows it any more.
     pub(crate) holder: Option<u8>,
     pub(crate) expired: bool,
 }
 
 impl Lease {
-    /// A deadline ahead and no token: the wait for a retry, the retention of a confirmation.
+    /// A future deadline without a token: a retry delay, or the retention of a confirmation.
     pub(crate) const UNHELD: Self = Self { holder: None, expired: false };
 
     pub(crate) fn of(task: u8) -> Self {
@@ -24,24 +24,23 @@ impl Lease {
         self.holder == Some(task)
     }
 
-    /// The task has ended. The next one of its number has another token.
+    /// The task has ended. Its successor with the same number gets a new token.
     pub(crate) fn orphan(&mut self, task: u8) {
         self.holder.take_if(|holder| *holder == task);
     }
 }
 
-/// What a task is entitled to, as an observer of the whole history sees it. Only properties depend
-/// on this, never the protocol.
+/// A task's true lease status, as a history variable. Only properties read it, never the protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Tenure {
     /// It has no claim.
     #[default]
     None,
-    /// It was granted a lease that has not run out.
+    /// It holds an unexpired lease.
     Held,
-    /// Its lease has ended, and nobody has claimed since.
+    /// Its lease has ended, and no task has claimed since.
     Lapsed,
-    /// Its lease has ended, and somebody has claimed since.
+    /// Its lease has ended, and another task has claimed since.
     Superseded,
 }
 
@@ -62,7 +61,8 @@ impl Tenures {
         self.0[usize::from(task)] = tenure;
     }
 
-    /// A claim was granted. Whoever still holds one keeps it: two holders are what is looked for.
+    /// Records a granted claim. Other holders keep theirs, so that a property can detect two
+    /// holders.
     pub(crate) fn grant(&mut self, task: u8) {
         self.replace(Tenure::Lapsed, Tenure::Superseded);
         self.set(task, Tenure::Held);

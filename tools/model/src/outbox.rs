@@ -9,39 +9,39 @@ use crate::lease::{Lease, TASKS, Tenure, Tenures};
 
 const MAX_ATTEMPTS: u8 = 2;
 
-/// The protocol as it is, or with a flaw.
+/// The protocol, optionally with a flaw.
 #[derive(Clone, Copy, Debug)]
 pub struct Outbox(pub Option<Flaw>);
 
 /// A known-bad variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// The update trusts the select before it.
+    /// The update does not recheck the row that it selected.
     UncheckedTake,
-    /// A lease is judged by a host's clock, which is ahead on one host.
+    /// Lease expiry uses the hosts' clocks, one of which is ahead.
     HostClock,
-    /// A claim never runs out.
+    /// A lease never expires.
     EndlessLease,
     /// The row is marked before the broker has the message.
     MarkBeforePublish,
-    /// A confirm that does not come counts as one that came.
+    /// A missing confirm counts as success.
     MarkWithoutConfirm,
-    /// Marking as published asks for the token.
+    /// Marking as published checks the fencing token.
     FencedMark,
-    /// Counting a failure does not ask for the token.
+    /// Recording a failure does not check the fencing token.
     UnfencedFailure,
-    /// Giving back does not ask for the token.
+    /// A release does not check the fencing token.
     UnfencedGiveBack,
-    /// A renewal does not ask for the token.
+    /// A renewal does not check the fencing token.
     UnfencedRenewal,
 }
 
-/// The row, the passes, the broker, and what an observer has seen.
+/// The row, the passes, the broker and the history variables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     row: Row,
     stages: [Stage; TASKS as usize],
-    /// Messages in the queue; 2 stands for more as well.
+    /// Messages in the queue, counted up to 2.
     queued: u8,
     tenures: Tenures,
     /// The store has acknowledged `mark_published`.
@@ -67,7 +67,7 @@ enum Stage {
     Marking(Mark),
 }
 
-/// What a pass has to write down.
+/// The mark that a pass has to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Mark {
     Published,
@@ -75,16 +75,16 @@ enum Mark {
     GivenBack,
 }
 
-/// What becomes of a publish.
+/// The outcome of a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Queued and confirmed.
     Confirmed,
     /// Queued, and the confirm is lost.
     Unconfirmed,
-    /// Lost on its way, or never sent.
+    /// Lost in transit, or never sent.
     Lost,
-    /// The record's own fault: unroutable, rejected, too large.
+    /// The record is at fault: unroutable, rejected or too large.
     Refused,
 }
 
@@ -93,13 +93,13 @@ pub enum Fate {
 pub enum Action {
     /// The select finds the row free.
     Pick(u8),
-    /// The update claims it, if it still is.
+    /// The update claims the row if it is still free.
     Take(u8),
     /// The record is published, whether or not the lease still holds.
     Publish(u8, Fate),
-    /// A renewal reaches the database, even after the note.
+    /// A renewal reaches the database, even after the mark.
     Renew(u8),
-    /// The note reaches the database, perhaps not for the first time.
+    /// The mark reaches the database, possibly as a retry.
     Write(u8),
     /// The pass is done, gives up, or is killed.
     Stop(u8),
@@ -156,7 +156,7 @@ impl Outbox {
         }
     }
 
-    /// Whether one new pass gets the record out if every relay is killed now and a lease goes by.
+    /// Whether one new pass publishes the record after all relays are killed and the lease expires.
     fn recovers(self, state: &State) -> bool {
         use Action::*;
         let pass = [ClockAhead, Pick(0), Take(0), Publish(0, Fate::Confirmed), Write(0)];
@@ -165,7 +165,7 @@ impl Outbox {
         end.row.published && end.queued > 0
     }
 
-    /// Whether superseded passes leave the row alone, but for recording that it was published.
+    /// Whether superseded passes leave the row unchanged, except for marking it published.
     fn is_fenced(self, state: &State) -> bool {
         let is_void = |step| self.next_state(state, step).is_none_or(|next| next.row == state.row);
         state.superseded().all(|(task, stage)| {
@@ -246,7 +246,7 @@ impl Model for Outbox {
                 state.row = self.write(last.row, task, mark);
                 state.marked |= mark == Mark::Published;
                 if last.row.has_token_of(task) {
-                    // It may write again, when somebody else has claimed.
+                    // It may repeat the write after another pass has claimed the row.
                     state.tenures.set(task, Tenure::Lapsed);
                 }
             }

@@ -11,21 +11,21 @@ const CONSUMERS: u8 = 2;
 const MAX_ATTEMPTS: u8 = 2;
 /// Every lost confirm can add a copy; states with more than this many are not visited.
 const MAX_COPIES: u8 = 3;
-/// More turns than the consumers need for that many copies when nothing goes wrong.
+/// More rounds than the consumers need for that many copies without faults.
 const MAX_ROUNDS: usize = 32;
 
-/// The protocol as it is, or with a flaw.
+/// The protocol, optionally with a flaw.
 #[derive(Clone, Copy, Debug)]
 pub struct Settlement(pub Option<Flaw>);
 
 /// A known-bad variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// A claim in progress is taken for a duplicate.
+    /// A claim in progress is treated as a duplicate.
     InProgressIsDuplicate,
-    /// A claim in progress is taken for a failure.
+    /// A claim in progress is treated as a failure.
     InProgressIsFailure,
-    /// A claim never runs out.
+    /// A lease never expires.
     EndlessLease,
     /// The key is confirmed before the handler runs.
     ConfirmBeforeHandler,
@@ -37,7 +37,7 @@ pub enum Flaw {
     AckWithoutConfirm,
 }
 
-/// The broker, the row, the consumers, and what an observer has seen.
+/// The broker, the row, the consumers and the history variables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     /// Copies in the queue or waiting for a retry, by how many attempts they have used.
@@ -47,15 +47,15 @@ pub struct State {
     dead_lettered: bool,
     key: Key,
     stages: [Stage; CONSUMERS as usize],
-    /// How often the handler succeeded; 2 stands for more as well.
+    /// Handler successes, counted up to 2.
     successes: u8,
-    /// How often it failed, up to the most attempts.
+    /// Handler failures, counted up to the attempt limit.
     failures: u8,
-    /// A lease has run out.
+    /// A lease has expired.
     lapsed: bool,
 }
 
-/// What a consumer does next. A number is the attempts that the message has used.
+/// A consumer's next step. A number is the attempts that the message has used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Stage {
     #[default]
@@ -72,15 +72,15 @@ enum Stage {
 /// One atomic step; the first number names a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// The broker delivers a copy that has used so many attempts.
+    /// The broker delivers a copy that has used this many attempts.
     Deliver(u8, u8),
     /// The consumer's next step succeeds.
     Proceed(u8),
-    /// The handler or the release fails, the copy is lost, or the answer to the claim is.
+    /// The handler or the release fails, or the copy or the claim's response is lost.
     Fail(u8),
     /// The copy is queued, and its confirm is lost.
     LoseConfirm(u8),
-    /// The channel ends: the broker takes the delivery back, and the consumer works on.
+    /// The channel closes: the broker requeues the delivery, and the consumer continues.
     Disconnect(u8),
     /// The consumer is closed or killed.
     Stop(u8),
@@ -137,7 +137,7 @@ impl Settlement {
                 state.enqueue(used);
                 Stage::Idle
             }
-            // The broker has taken the original back: a copy would double it.
+            // The broker has requeued the original, so a copy would duplicate it.
             Stage::Copy(_) if state.unacked[me].is_none() => Stage::Idle,
             Stage::Copy(used) => {
                 state.enqueue(used);
@@ -152,7 +152,7 @@ impl Settlement {
 
     fn fail(self, state: &mut State, task: u8) -> Option<Stage> {
         Some(match state.stages[usize::from(task)] {
-            // It asks again under a new token, and meets its own claim.
+            // It retries with a new token, and finds its own claim.
             Stage::Claim(used) => {
                 self.claim(state, task, used);
                 Stage::Claim(used)
@@ -171,8 +171,8 @@ impl Settlement {
         })
     }
 
-    /// Whether every copy is settled if nothing goes wrong from now on: the consumers take turns,
-    /// and only a claim that nobody renews runs out.
+    /// Whether every copy is settled if no more faults occur: the consumers alternate, and only a
+    /// lease that is not renewed expires.
     fn eventually_settles(self, mut state: State) -> bool {
         for _ in 0..MAX_ROUNDS {
             if state.copies() == 0 {

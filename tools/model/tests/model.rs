@@ -21,7 +21,7 @@ trait Checked:
     + Sync
     + 'static
 {
-    /// Every property holds, in as many states as the documentation says.
+    /// Every property holds, and the state count matches the documentation.
     fn verify(self) {
         let checker = self.checker().spawn_bfs().join();
         checker.assert_properties();
@@ -34,7 +34,7 @@ trait Checked:
         );
     }
 
-    /// Each variant breaks its property, and no promise is without a variant that breaks it.
+    /// Each flaw violates its property, and every promise has such a flaw.
     fn refute<F>(with: fn(Option<F>) -> Self, flaws: impl IntoIterator<Item = (F, &'static str)>) {
         let mut unbroken = with(None).properties();
         unbroken.retain(|property| property.expectation == Expectation::Always);
@@ -43,7 +43,7 @@ trait Checked:
             let found = HasDiscoveries::AnyOf(BTreeSet::from([name]));
             let checker = model.checker().finish_when(found).spawn_bfs().join();
             let path = checker.discovery(name).unwrap_or_else(|| panic!("{model:?} keeps {name}"));
-            // The checker's path may go on after the first state that breaks it.
+            // The checker's path may continue past the first violating state.
             let holds = model.property(name).condition;
             let sound = path.into_vec().into_iter().take_while(|(state, _)| holds(&model, state));
             let steps: Vec<_> = sound.filter_map(|(_, action)| action).collect();

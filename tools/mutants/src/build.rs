@@ -19,7 +19,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// The test program that a message of cargo announces, if it does.
+    /// The test binary that a cargo message reports, if any.
     fn announced(message: &Value) -> Option<Self> {
         let target = &message["target"];
         let program = Self {

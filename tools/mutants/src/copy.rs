@@ -1,4 +1,4 @@
-//! The copy of the working tree that has the mutants in it.
+//! The mutated copy of the working tree.
 
 use std::{
     collections::HashSet,
@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 
 use crate::{command::output, list::Mutant, switch};
 
-/// Makes `tree` the working tree plus switches. Files that are right already are left alone, so
-/// that cargo does not compile them again.
+/// Updates `tree` to the working tree plus switches. Unchanged files are not rewritten, so that
+/// cargo does not recompile them.
 pub(crate) fn update(tree: &Path, mutants: &[Mutant]) -> Result<()> {
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let files = output(Command::new("git").args(list))?;

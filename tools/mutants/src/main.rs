@@ -60,7 +60,7 @@ async fn run(Arguments { only, check, jobs, timeout, folder }: Arguments) -> Res
     fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
     let lock = fs::File::create(folder.join("lock"))?;
     lock.try_lock().context("another run uses the folder; wait for it, or give --folder")?;
-    // Also those that are not chosen, so that another choice needs no other build.
+    // Includes unselected mutants, so that a different selection needs no rebuild.
     copy::update(&tree, &mutants)?;
     let programs = build::test_programs(&tree, &folder.join("target"), &chosen)?;
 

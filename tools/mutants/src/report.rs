@@ -1,4 +1,4 @@
-//! The page that a whole run leaves.
+//! The report of a full run.
 
 use std::collections::HashSet;
 

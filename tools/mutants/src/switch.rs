@@ -36,7 +36,7 @@ impl Switch {
     }
 }
 
-/// Inserts switches into the source that they were made for.
+/// Inserts switches into their source file.
 pub(crate) fn insert(source: &mut Vec<u8>, mut switches: Vec<&Switch>) {
     switches.sort_by_key(|switch| Reverse(switch.offset));
     for switch in switches {
@@ -44,7 +44,7 @@ pub(crate) fn insert(source: &mut Vec<u8>, mut switches: Vec<&Switch>) {
     }
 }
 
-/// The one place of an anchor. White space is ignored, so that it survives reformatting.
+/// The unique position of an anchor. White space is ignored, so that it survives reformatting.
 fn locate(source: &str, find: &str) -> Result<Range<usize>> {
     let anchor: Vec<u8> = find.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     ensure!(!anchor.is_empty(), "the anchor is empty");

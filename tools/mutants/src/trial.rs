@@ -9,11 +9,11 @@ use crate::{build::Program, command::output, list::Mutant, switch::VARIABLE};
 
 const DATABASES: [&str; 3] = ["sqlite", "postgres", "mariadb"];
 
-/// What became of a mutant. The text is the full name of a test.
+/// A mutant's result. The string is the full name of a test.
 pub(crate) enum Verdict {
     /// The test fails with the mutant and passes without.
     Caught(String),
-    /// The test does not end with the mutant, and passes in half the time allowed without.
+    /// The test hangs with the mutant, and passes in half the timeout without.
     Hung(String),
     /// The test does not pass without the mutant either, so its failure shows nothing.
     Undecided(String),
@@ -83,8 +83,8 @@ impl Trials {
     }
 }
 
-/// The full names of a test, one for each broker or database. First comes the database whose code
-/// is changed, then what needs no server.
+/// The full names of a test, one per broker or database. The database whose code is mutated comes
+/// first, then variants that need no server.
 fn variants(program: &Program, mutant: &Mutant) -> Result<Vec<String>> {
     let function = &mutant.test.function;
     let has = |test: &str, part: &str| test.split("::").any(|it| it == part);

@@ -100,7 +100,7 @@ pub(crate) struct Consume {
     pub(crate) queue: String,
     pub(crate) handle: String,
     pub(crate) prefetch: u16,
-    /// Of a consumer group.
+    /// The number of members of a consumer group.
     pub(crate) size: Option<usize>,
     pub(crate) retry: Option<Retry>,
     #[serde(default)]

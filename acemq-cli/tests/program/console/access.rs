@@ -1,4 +1,4 @@
-//! Who gets in, and what stops the console from starting. The demo needs no servers.
+//! Authentication and startup errors of the console. The demo needs no servers.
 
 use super::{
     http::send,

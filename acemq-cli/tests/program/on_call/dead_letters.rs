@@ -1,4 +1,5 @@
-//! Dead letters of other clients and of the broker, odd ones, and queues that reading would harm.
+//! Dead letters from other clients and the broker, malformed ones, and queues that are unsafe to
+//! read.
 
 use acemq::{Queue, RawBytes};
 use bytes::Bytes;
@@ -9,7 +10,8 @@ use super::{column, on_every_site};
 use crate::support::closed_port;
 use crate::{support::Finish as _, terminal::on_terminal};
 
-/// Two that a consumer of the family set aside, a bare one, and two that the broker dead-letters.
+/// Two messages dead-lettered by another AceMQ library, a bare one, and two that the broker
+/// dead-letters.
 const MIXED: &str = "
 def failed(id, reason, hours, **headers):
     send(queue + '.dlq', '{\"total\": 1.50}', content_type='application/json', headers={
@@ -251,7 +253,7 @@ async fn dlq_output_is_escaped_and_fits_40_columns() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_dead_letter_is_truncated_only_for_display() {
     on_every_site(async |site| {
-        // RabbitMQ 4 takes 16 MiB.
+        // RabbitMQ 4 accepts up to 16 MiB.
         let megabytes = if site.mq.broker_version().unwrap().starts_with("3.") { 20 } else { 16 };
         let body = Bytes::from(Vec::from_iter(0..250_u8).repeat(megabytes * 4_000));
         let publisher = site.mq.publisher::<Bytes>("", &*site.dlq).codec(RawBytes::default());

@@ -1,4 +1,4 @@
-//! The doctor without a management interface, on every database, and with servers that are away.
+//! `acemq doctor` without the management API, on every database, and with unavailable servers.
 
 use std::net::TcpListener;
 

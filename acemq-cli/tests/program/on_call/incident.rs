@@ -1,4 +1,5 @@
-//! An incident from its discovery to its end. The README and docs/operations/on-call.md quote what is printed.
+//! An incident from discovery to resolution. The README and docs/operations/on-call.md quote the
+//! output.
 
 use std::{
     collections::BTreeSet,
@@ -20,14 +21,14 @@ use crate::database::Database;
 const DOCUMENTS: [&str; 2] =
     [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
 
-/// Orders of a service in Python, an hour apart from `FIRST` on. The last is no JSON.
+/// Orders of a Python service, an hour apart from `FIRST` on. The last is not JSON.
 const ORDERS: &str = r#"
 for hour, body in enumerate(['{"total": 42.50}', '{"total": 7}', '{"total": -1}', '{"total": 19}', '{"tot']):
     send(queue, body, content_type='application/json', headers={
         'x-acemq-id': f'o-{hour + 1}', 'x-acemq-type': 'order.placed', 'x-acemq-origin': 'shop@web-1',
         'x-acemq-first-seen': (FIRST + hour * 3600) * 1000, 'tenant': 'acme'})"#;
 
-/// Commands with what they printed.
+/// Commands and their output.
 struct Transcript<'a> {
     site: &'a Site,
     text: String,
@@ -40,7 +41,8 @@ impl Transcript<'_> {
         ended.text()
     }
 
-    /// Compares it with the snapshot and the documents, but for what differs from run to run.
+    /// Compares the transcript with the snapshot and the docs, ignoring values that vary between
+    /// runs.
     fn check(self, first_seen: SystemTime) {
         let mq = &self.site.mq;
         let text = self
@@ -137,7 +139,7 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
     site.ends(0, "saga resolve booking/trip-7 --note 'refunded by hand' --yes");
     let all_handled = async || handled.lock().expect("the lock").len() == 5;
     testkit::eventually("three orders and two records are handled", PATIENCE, all_handled).await;
-    // No consumer can read it, so it has come back.
+    // No consumer can decode it, so it is parked again.
     site.holds(&site.parked, 1).await;
     transcript.run(0, "dlq discard orders.parked --yes --json");
     transcript.run(0, "doctor --strict");

@@ -24,7 +24,8 @@ impl Site {
         messages.iter().map(|it| serde_json::from_slice(it.body()).expect("a number")).collect()
     }
 
-    /// Runs a command over a slow line, and signals it once it has been handed so many messages.
+    /// Runs a command over a slow connection, and signals it after it has received this many
+    /// messages.
     async fn stopped(&self, line: &str, signal: &str, handed: u64) -> Ended {
         let proxy = Proxy::in_front_of(&self.url).await;
         proxy.slow(200_000);

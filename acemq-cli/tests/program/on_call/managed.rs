@@ -1,5 +1,4 @@
-//! Brokers of the test's own, with the management interface. One is slow to start, so it serves for
-//! all that needs it.
+//! Private brokers with the management API. They are slow to start, so each runs several checks.
 
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ async fn doctor_advice_fixes_stuck_messages_on_rabbitmq_4() {
     on(BrokerVersion::V4, |queue| queue.argument("x-delivery-limit", -1)).await;
 }
 
-/// `unlimited` makes a quorum queue one without a delivery limit.
+/// `unlimited` removes a quorum queue's delivery limit.
 async fn on(version: BrokerVersion, unlimited: fn(Queue) -> Queue) {
     let Some(python) = testkit::python() else { return };
     let options = BrokerOptions {
@@ -134,6 +133,6 @@ async fn assert_alarm_reported(site: &Site, broker: &OwnBroker) {
         })
         .await;
     }
-    // Which is a way to end an alarm.
+    // Discarding works during an alarm, because it is a way to clear one.
     assert_eq!(site.json(0, "dlq discard orders --yes")[0]["discarded"], 2);
 }

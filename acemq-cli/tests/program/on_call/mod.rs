@@ -1,4 +1,4 @@
-//! What the person on call runs: `acemq doctor` and `acemq dlq`.
+//! The on-call commands: `acemq doctor` and `acemq dlq`.
 
 mod dead_letters;
 mod doctor;
@@ -17,7 +17,7 @@ use crate::support::{Ended, Run as _, acemq};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A queue with its `.dlq` and `.parked`, and the environment in which the program finds them.
+/// A queue with its `.dlq` and `.parked`, and the CLI's environment.
 struct Site {
     mq: Client,
     url: String,
@@ -50,12 +50,12 @@ impl Site {
         Self { mq, url, queue, dlq, parked, management: String::new(), database: String::new() }
     }
 
-    /// The program with its arguments as a shell would split them; `QUEUE` stands for the queue.
+    /// The CLI with its arguments as a shell would split them. `QUEUE` stands for the queue.
     fn command(&self, line: &str) -> Command {
         let mut command = acemq([]);
         let words = shlex::split(line).expect(line);
         command.args(words.iter().map(|word| word.replace("QUEUE", &self.queue)));
-        // A shared broker may have one or not.
+        // A shared broker may or may not have a management API.
         if self.management.is_empty() && matches!(&*words[0], "consume" | "dlq" | "doctor") {
             command.arg("--no-management");
         }
@@ -91,7 +91,7 @@ impl Site {
         testkit::eventually(&what, PATIENCE, async || self.ready(queue).await == count).await;
     }
 
-    /// Makes the dead-letter queue anew in another form, with two messages.
+    /// Recreates the dead-letter queue with other arguments, and adds two messages.
     async fn with_dlq(&self, form: impl FnOnce(Queue) -> Queue) {
         self.mq.delete_queue(&self.dlq).await.expect("the queue deleted");
         self.mq.declare_queue(&form(Queue::new(&*self.dlq))).await.expect("the queue");

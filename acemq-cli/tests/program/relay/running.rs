@@ -1,4 +1,4 @@
-//! A relay that runs, seen from outside: its metrics and health, and how soon it wakes.
+//! A running relay's metrics, health and wake-up latency.
 
 use std::{fs, net::SocketAddr, process::Child, sync::Arc};
 

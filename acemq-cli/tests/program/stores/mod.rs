@@ -26,7 +26,7 @@ const RAILS: &str = "CREATE TABLE acemq_outbox (id varchar(64) NOT NULL PRIMARY 
     created_at datetime(6) NOT NULL, published_at datetime(6), attempts integer DEFAULT 0 NOT NULL, \
     last_error varchar(1000), locked_by varchar(64), locked_until datetime(6))";
 
-/// A time in SQL, so many hours and a half ago: its age in days and hours outlasts a test.
+/// An SQL time `hours` and a half hours ago, so that its displayed age is stable during a test.
 fn hours_ago(hours: u64) -> String {
     let at = SystemTime::now() - Duration::from_secs(hours * 3600 + 1800);
     format!("'{}'", humantime::format_rfc3339_micros(at)).replace('T', " ").replace('Z', "")
@@ -35,7 +35,7 @@ fn hours_ago(hours: u64) -> String {
 const FUTURE: &str = "'2099-01-01 00:00:00.000000'";
 
 impl Database {
-    /// The program on this database, with its arguments as a shell would split them.
+    /// The CLI on this database, with its arguments as a shell would split them.
     fn command(&self, line: &str) -> Command {
         let mut command = acemq([]);
         command.args(shlex::split(line).expect(line)).env("ACEMQ_DATABASE_URL", &self.url);
@@ -47,7 +47,7 @@ impl Database {
         self.command(line).arg("--json").ended().done().objects()
     }
 
-    /// Commands, one after the other, with all that they print and their exit codes.
+    /// Runs commands in order, and returns their output and exit codes.
     fn transcript(&self, lines: &[&str]) -> String {
         let mut text = String::new();
         for line in lines {
@@ -61,7 +61,7 @@ impl Database {
         text
     }
 
-    /// Makes a store's table by the SQL that the program prints.
+    /// Creates a store's table with the SQL that the CLI prints.
     async fn migrate(&self, group: &str) {
         self.run(&self.command(group).arg("schema").ended().done().text()).await;
     }

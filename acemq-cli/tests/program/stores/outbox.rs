@@ -9,7 +9,7 @@ use crate::{
     support::Run as _,
 };
 
-/// An outbox that Rails made, with a record in every state.
+/// A Rails outbox table with a record in every state.
 async fn outbox_with_every_state(database: &Database) {
     database.with_rails_outbox().await;
     let failed = |attempts, why| format!("attempts = {attempts}, last_error = '{why}'");

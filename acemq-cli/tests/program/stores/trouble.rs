@@ -1,4 +1,4 @@
-//! Wrong flags, tables and servers that are not as they should be, narrow terminals, signals.
+//! Invalid flags, broken tables and servers, narrow terminals and signals.
 
 use std::{process::Command, time::Duration};
 
@@ -19,7 +19,7 @@ const BLOCKED: &str =
 const READING: [(&str, &str); 4] =
     [("outbox", "status"), ("idempotency", "status"), ("schemas", "list"), ("saga", "list")];
 
-/// What it says on standard error.
+/// Asserts the exit code and the text on standard error.
 #[track_caller]
 fn fails(command: &mut Command, code: i32, saying: &str) -> String {
     let ended = command.ended();
@@ -28,7 +28,7 @@ fn fails(command: &mut Command, code: i32, saying: &str) -> String {
     ended.stderr
 }
 
-/// An outbox on PostgreSQL, and a connection of the test's to it.
+/// An outbox on PostgreSQL, and a connection to it.
 async fn postgres() -> Option<(Database, PgConnection)> {
     let made = PostgresDatabase::create().await?;
     let connection = PgConnection::connect(made.url()).await.expect("a connection");
@@ -92,7 +92,7 @@ async fn missing_grant_exits_4_with_advice() {
         database.with_table().await;
         let mut command = database.command("outbox add --queue orders 1");
         match database.kind {
-            // Also an owner needs the privileges on its table, unless it is a superuser.
+            // Even the owner needs privileges on its table, unless it is a superuser.
             Kind::Postgres(_) => {
                 database.run("REVOKE ALL ON acemq_outbox FROM CURRENT_USER").await;
                 let mut connection = PgConnection::connect(&database.url).await.unwrap();
@@ -233,7 +233,7 @@ async fn interrupted_purge_reports_progress() {
     fails(&mut database.command("outbox purge --older-than 1d"), 2, "delete 500 published");
 }
 
-/// Waits until a statement of the program waits for a lock of that connection.
+/// Waits until that connection blocks a statement of the CLI.
 async fn is_blocking(connection: &mut PgConnection) {
     testkit::eventually("a statement waits", PATIENCE, async || {
         sqlx::query(BLOCKED).fetch_optional(&mut *connection).await.expect("the locks").is_some()

@@ -1,4 +1,4 @@
-//! The places of streams' readers on every database, one suite.
+//! Runs the checkpoint suite on every database.
 
 #[path = "."]
 mod mariadb {

@@ -1,4 +1,4 @@
-//! What only PostgreSQL does.
+//! Behaviour specific to PostgreSQL.
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 

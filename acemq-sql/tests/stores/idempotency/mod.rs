@@ -1,4 +1,4 @@
-//! The idempotency store on every database, one suite.
+//! Runs the idempotency suite on every database.
 
 #[path = "."]
 mod mariadb {

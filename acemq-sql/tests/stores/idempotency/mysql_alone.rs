@@ -1,4 +1,4 @@
-//! What only MySQL and MariaDB do.
+//! Behaviour specific to MySQL and MariaDB.
 
 use acemq::{Claim, ErrorKind, IdempotencyStore};
 
@@ -23,7 +23,7 @@ async fn key_table_with_loose_collation_is_rejected() {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains(collation), "{error}");
 
-        // What has to be done about it.
+        // The error includes the fix.
         let key = format!("message_id VARCHAR(255) COLLATE {COLLATION} NOT NULL");
         database.execute(&format!("ALTER TABLE {table} MODIFY {key}")).await;
         assert!(matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)));

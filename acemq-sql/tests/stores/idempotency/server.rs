@@ -1,4 +1,4 @@
-//! What needs a server, with a clock and a network of its own.
+//! Tests that need a database server, for its clock or its network connection.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ async fn only_database_clock_counts_despite_skew() {
     database.idempotency().await;
     for years in [-5, 5] {
         let ahead = years * 365 * 24 * 3_600;
-        // A time of this host's, written or compared anywhere, would end at once what is to last an
-        // hour, or have what is over last for years.
+        // Any use of the host's clock would expire a one-hour lease immediately, or extend an
+        // expired one by years.
         let hour = Duration::from_secs(3_600);
         let pool = database.pool_with_clock_skew(ahead).await.unwrap();
         let store = Idempotency::new(pool).lease(hour).retention(hour);
@@ -43,7 +43,7 @@ async fn only_database_clock_counts_despite_skew() {
         }
         assert_eq!(store.purge_expired().await.unwrap(), 0);
 
-        // Two hours later on that clock all of it is over.
+        // Two hours later on the database's clock, everything has expired.
         let later = database.pool_with_clock_skew(ahead + 2 * 3_600).await;
         let later = Idempotency::new(later.unwrap());
         own(&later, "held").await;
@@ -67,7 +67,7 @@ async fn connection_loss_at_any_claim_step_is_error() {
     proxy.delay(Duration::from_millis(8));
     let store = Idempotency::new(pool);
     let mut lost = 0;
-    // Each way to the database and back takes two steps, and a claim has up to six of them.
+    // Each round trip takes two steps, and a claim has up to six round trips.
     for step in 0..14 {
         let (done, dead) = (format!("done{step}"), format!("dead{step}"));
         let lease = own(&near, &done).await;
@@ -75,7 +75,7 @@ async fn connection_loss_at_any_claim_step_is_error() {
         own(&near, &dead).await;
         expire(&database, &dead).await;
         for key in [&done, &dead] {
-            // A connection is there.
+            // Opens a connection.
             assert!(!store.is_confirmed("never").await.unwrap());
             let claiming = tokio::spawn({
                 let (store, key) = (store.clone(), key.clone());

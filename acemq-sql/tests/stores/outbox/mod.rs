@@ -1,4 +1,4 @@
-//! The outbox on every database, one suite.
+//! Runs the outbox suite on every database.
 
 mod deployments;
 mod servers;

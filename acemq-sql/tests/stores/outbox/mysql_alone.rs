@@ -1,4 +1,4 @@
-//! What only MySQL and MariaDB do.
+//! Behaviour specific to MySQL and MariaDB.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ async fn body_over_column_size_fails_and_keeps_transaction() {
     let binary = record_with_body("binary", &[0xff; 50_000]);
     let fits = record_with_body("fits", &[b'x'; 65_535]);
     let mut transaction = database.pool.begin().await.unwrap();
-    // Where the server would cut it without an error, too.
+    // Also in a mode in which the server would truncate it silently.
     sqlx::query("SET sql_mode = ''").execute(&mut *transaction).await.unwrap();
     for refused in [
         outbox.add(&mut transaction, &large).await,
@@ -57,7 +57,7 @@ async fn body_over_max_allowed_packet_keeps_connection() {
     let text = error.to_string();
     assert!(text.contains(&most) && text.contains("max_allowed_packet"), "{text}");
     outbox.add(&mut transaction, &record("small")).await.unwrap();
-    // As large as it may be.
+    // The largest body that fits.
     let fits = record_with_body("fits", &vec![b'x'; most.parse::<usize>().unwrap() - 8_192]);
     outbox.add(&mut transaction, &fits).await.unwrap();
     transaction.commit().await.unwrap();
@@ -73,7 +73,7 @@ async fn id_colliding_by_collation_is_rejected() {
     let outbox = rails(&database).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let mut transaction = database.pool.begin().await.unwrap();
-    // A snapshot from before the other one commits.
+    // Takes a snapshot before the other transaction commits.
     sqlx::query("SELECT * FROM acemq_outbox").execute(&mut *transaction).await.unwrap();
     let mut other = database.pool.begin().await.unwrap();
     outbox.add(&mut other, &record("A1")).await.unwrap();
@@ -87,7 +87,7 @@ async fn id_colliding_by_collation_is_rejected() {
     }
     let clashes: Vec<OutboxRecord> = ["b1", "B1"].map(record).into();
     assert!(outbox.add_all(&mut transaction, &clashes).await.is_err());
-    // The very same record is one that was added before, also where the snapshot is older.
+    // An identical record counts as already added, even if the snapshot is older.
     outbox.add(&mut transaction, &record("A1")).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(log.lines_with(&["WARN"]).len(), 1);
@@ -128,7 +128,7 @@ async fn waiting_mark_holds_no_gap_lock() {
     let look = "SELECT id FROM acemq_outbox WHERE id = 'z' FOR UPDATE";
     sqlx::query(look).fetch_one(&mut *open).await.unwrap();
 
-    // One of its records is gone, and the gap is where that was; for the other it waits.
+    // The mark has one deleted record, whose gap it could lock, and waits for the other.
     let marking = tokio::spawn({
         let (outbox, gone) = (outbox.clone(), RecordClaim::new("m", "t"));
         async move { outbox.mark_published(&[gone, held]).await }
@@ -220,7 +220,7 @@ async fn statement_settings_do_not_leak_into_session() {
     let after: String = sqlx::query_scalar(settings).fetch_one(&pool).await.unwrap();
     assert_eq!(after, before);
 
-    // A statement that is refused before it has begun.
+    // A statement that fails before it starts.
     database.execute("DROP TABLE acemq_outbox").await;
     assert!(outbox.mark_published(&[claimed[0].claim().clone()]).await.is_err());
     assert!(reads_are_repeatable(&database, &pool).await);
@@ -262,7 +262,7 @@ async fn permanent_connect_errors_are_not_transient() {
     let Some(database) = Database::create().await else { return };
     let there: MySqlConnectOptions = database.url().parse().unwrap();
     for (kind, said, options) in [
-        // It does not tell a login without rights to everything which databases there are.
+        // The server does not reveal to an unprivileged user which databases exist.
         (ErrorKind::Refused, "nowhere", there.clone().database("nowhere")),
         (ErrorKind::Authentication, "Access denied", there.clone().password("secret")),
         // MySQL picks a random login plugin for an unknown user, and each has its own error text.

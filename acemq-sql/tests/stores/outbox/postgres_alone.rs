@@ -1,4 +1,4 @@
-//! What only PostgreSQL does, above all `NOTIFY`, or only there has to be looked after.
+//! Behaviour specific to PostgreSQL, mainly `NOTIFY`.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use super::database::{Database, Outbox, nowhere};
 use crate::support::{changed, claim, record, record_to};
 
 const SOON: Duration = Duration::from_secs(20);
-/// So long that only a notification can be the reason.
+/// So long that only a notification can wake the relay.
 const NEVER: Duration = Duration::from_secs(3_600);
 
 async fn broker() -> Client {
@@ -23,7 +23,7 @@ async fn broker() -> Client {
     mq
 }
 
-/// Another process's way in: a pool of its own, and no wire to the relay.
+/// An outbox as in another process: a separate pool, and no in-process signal to the relay.
 async fn writer(database: &Database) -> Outbox {
     Outbox::new(database.another_pool().await).notify(true)
 }
@@ -91,7 +91,7 @@ async fn notify_fires_only_on_commit_when_enabled() {
     let mut rolled_back = database.pool.begin().await.unwrap();
     told.add(&mut rolled_back, &record_to("rolled back", "placed")).await.unwrap();
     rolled_back.rollback().await.unwrap();
-    // Many records, and one again: one announcement each, and no second row.
+    // Several records and a repeat: one notification each, and no duplicate row.
     let mut transaction = database.pool.begin().await.unwrap();
     let records: Vec<_> = (0..20).map(|n| record_to(&format!("r{n}"), "placed")).collect();
     told.add_all(&mut transaction, &records).await.unwrap();
@@ -166,7 +166,7 @@ async fn permanent_connect_errors_are_not_transient() {
     assert_eq!((away.kind(), away.is_transient()), (ErrorKind::Store, true), "{away}");
 }
 
-// A row is found again by its place, and each part of a partitioned table has places of its own.
+// Rows are located by `ctid`, which is unique only within a partition.
 #[tokio::test]
 async fn partitioned_table_claim_locks_only_returned_rows() {
     let Some(database) = Database::create().await else { return };

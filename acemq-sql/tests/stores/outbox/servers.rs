@@ -1,4 +1,4 @@
-//! A relay on PostgreSQL while its servers go down and come back.
+//! A relay on PostgreSQL during broker and database restarts.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -42,8 +42,7 @@ async fn is_empty(outbox: &PostgresOutbox) -> bool {
     outbox.pending_count().await.is_ok_and(|pending| pending == 0)
 }
 
-/// A database that is away for a moment costs no second publish: what went out is marked when it is
-/// back.
+/// A brief database outage causes no duplicate: published records are marked after it.
 // promise: OB-22
 // promise: OB-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,12 +72,12 @@ async fn database_restart_mid_batch_causes_no_duplicate() {
     mq.close().await.unwrap();
 }
 
-/// What each queue hands out, in order, without what came a second time.
+/// Each queue's deliveries in order, without duplicates.
 type Firsts = Arc<Mutex<HashMap<String, Vec<String>>>>;
 
 async fn collect(mq: &Client, queue: &str, firsts: &Firsts, seen: &Arc<Mutex<HashSet<String>>>) {
     let waiting = async || mq.inspect_queue(queue).await.unwrap().unwrap().messages;
-    // Closing a consumer hands back what it had not begun.
+    // Closing a consumer requeues its unstarted messages.
     while waiting().await > 0 {
         let (firsts, seen, name) = (Arc::clone(firsts), Arc::clone(seen), queue.to_owned());
         let consumer = mq
@@ -118,7 +117,7 @@ async fn broker_kill_mid_batch_keeps_attempts_and_order() {
             .poll(Duration::from_millis(50))
             .order(order)
             .start();
-        // Killed, so that what it had not written down yet is lost, and not only its answer.
+        // A kill loses unflushed writes, not just their responses.
         for goal in [300, 900, 1_500] {
             eventually("some is out", SOON, async || relay.published() >= goal).await;
             broker.kill();
@@ -157,7 +156,7 @@ async fn listener_reconnects_after_database_outage() {
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     let outbox = PostgresOutbox::new(pool.clone()).notify(true);
     outbox.create_table_if_absent().await.unwrap();
-    // So seldom that only a notification can be the reason.
+    // So long that only a notification can wake the relay.
     let never = Duration::from_secs(3_600);
     let relay = OutboxRelay::builder(&mq, outbox).poll(never).start();
     let writer = PostgresOutbox::new(pool.clone()).notify(true);
@@ -170,7 +169,7 @@ async fn listener_reconnects_after_database_outage() {
         eventually("it is out", SOON, async || relay.published() == published).await;
         if published == 1 {
             server.stop().await;
-            // Longer than sqlx tries to connect by itself.
+            // Longer than sqlx's own connection retries.
             tokio::time::sleep(Duration::from_secs(7)).await;
             server.restart().await;
         }

@@ -1,4 +1,4 @@
-//! What only SQLite does: the lock of the active relay is a file.
+//! Behaviour specific to SQLite, where the leader lock is a file.
 
 use std::{process::Command, time::Duration};
 
@@ -21,7 +21,7 @@ async fn other_process_holds_leader_lock_until_exit() {
     let mut other =
         Command::new("flock").arg("--no-fork").arg(&file).args(["sleep", "600"]).spawn().unwrap();
     testkit::eventually("the other one leads", SOON, async || {
-        // Given up at once, so that it is not this one that is met next time.
+        // Released immediately, so that it does not block the next attempt.
         match outbox.lead(NOW).await.unwrap() {
             Some(lock) => lock.release().await,
             None => return true,

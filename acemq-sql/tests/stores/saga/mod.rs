@@ -1,4 +1,4 @@
-//! The store of durable sagas on every database, one suite.
+//! Runs the saga store suite on every database.
 
 #[path = "."]
 mod mariadb {

@@ -1,4 +1,4 @@
-//! What only MySQL and MariaDB tell: how many statements a session was sent.
+//! Statement counts per session, which only MySQL and MariaDB report.
 
 use super::{database::Database, database::Sagas, suite::three_steps};
 
@@ -9,7 +9,7 @@ async fn three_local_steps_cost_at_most_six_statements() {
     database.sagas().await;
     let pool = database.pool_of_one().await;
     let saga = three_steps(Sagas::new(pool.clone()));
-    // The table is looked at once.
+    // The first call inspects the table.
     assert!(saga.run("o-0", &1).await.unwrap().is_complete());
     let sent = async || {
         let status = sqlx::raw_sql("SHOW SESSION STATUS LIKE 'Questions'");

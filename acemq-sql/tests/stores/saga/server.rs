@@ -1,4 +1,4 @@
-//! What needs a server, with a clock of its own.
+//! Tests that need a database server, for its clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The schema registry on every database, one suite.
+//! Runs the schema registry suite on every database.
 
 #[path = "."]
 mod mariadb {

@@ -1,4 +1,4 @@
-//! What only MySQL and MariaDB do.
+//! Behaviour specific to MySQL and MariaDB.
 
 use acemq::{ErrorKind, SchemaFormat, SchemaRegistry};
 

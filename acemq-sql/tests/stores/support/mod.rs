@@ -1,10 +1,10 @@
-//! A database of each kind for a test, empty and its own.
+//! An empty, private database of each kind.
 
 #![allow(dead_code, reason = "not every suite runs on every database")]
 
 use acemq::{ClaimedRecord, Envelope, OutboxRecord, OutboxStore, StoredRecord};
 
-/// What one kind of database is called and how a test writes to it by hand.
+/// The type aliases and raw SQL helpers for one kind of database.
 macro_rules! database {
     (
         $name:ident, $outbox:ident, $idempotency:ident, $schemas:ident, $checkpoints:ident, $sagas:ident,
@@ -55,7 +55,7 @@ macro_rules! database {
                 registry
             }
 
-            /// A store of checkpoints whose table exists.
+            /// A checkpoint store whose table exists.
             pub(crate) async fn checkpoints(&self) -> Checkpoints {
                 let store = Checkpoints::new(self.pool.clone());
                 store.create_table_if_absent().await.unwrap();
@@ -109,7 +109,7 @@ pub(crate) mod mysql {
 pub(crate) mod postgres;
 pub(crate) mod sqlite;
 
-/// The statement that makes a table, which is the first, with one thing changed.
+/// The `CREATE TABLE` statement, which comes first, with one change.
 pub(crate) fn changed(mut statements: Vec<String>, ours: &str, other: &str) -> String {
     let create = statements.swap_remove(0);
     assert!(create.contains(ours), "{create}");
@@ -120,12 +120,12 @@ pub(crate) fn record(id: &str) -> OutboxRecord {
     record_with_body(id, id.as_bytes())
 }
 
-/// A record that goes where the test wants.
+/// A record with this routing key.
 pub(crate) fn record_to(id: &str, routing_key: &str) -> OutboxRecord {
     stored(id, routing_key, id.as_bytes())
 }
 
-/// A record with an id of the test's choice.
+/// A record with this id and body.
 pub(crate) fn record_with_body(id: &str, body: &[u8]) -> OutboxRecord {
     stored(id, "order.placed", body)
 }

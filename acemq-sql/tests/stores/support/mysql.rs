@@ -15,7 +15,7 @@ database!(
     text: "CHAR"
 );
 
-/// What ends the session that asks for it.
+/// A statement that kills its own session.
 pub(crate) const KILL: Option<&str> = Some("KILL CONNECTION_ID()");
 
 /// An hour ago and an hour ahead, in a column's type.
@@ -28,7 +28,7 @@ pub(crate) const RAILS_FUTURE: &str = FUTURE;
 pub(crate) const BYTES: &str = "LONGBLOB";
 pub(crate) const ZONED: &str = "DATETIME(6)";
 
-/// What Rails 7.1 makes of the family's migration.
+/// The table that Rails 7.1 creates from the Ruby library's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE `acemq_outbox` (\
      `id` varchar(64) NOT NULL PRIMARY KEY, \
@@ -51,17 +51,17 @@ pub(crate) const RAILS: [&str; 2] = [
 pub(crate) const OUR_COLLATION: &str =
     "/*M! COLLATE=utf8mb4_nopad_bin */ /*!80000 COLLATE=utf8mb4_0900_bin */";
 
-/// A column's name that is a word of SQL's own.
+/// The reserved word `key`, quoted as a column name.
 pub(crate) const KEY: &str = "`key`";
 
-/// Whether the database keeps to the lengths of columns.
+/// Whether the database enforces column lengths.
 pub(crate) const LENGTHS_COUNT: bool = true;
 
 pub(crate) struct Database {
     pub(crate) pool: Pool,
     options: MySqlConnectOptions,
     database: ServerDatabase,
-    /// Another one on the same server, once it is asked for.
+    /// A second database on the same server, created on demand.
     other: OnceLock<ServerDatabase>,
 }
 
@@ -79,7 +79,7 @@ impl Database {
         self.options.clone()
     }
 
-    /// Where it is, for another process.
+    /// The URL, for another process.
     pub(crate) fn url(&self) -> String {
         self.database.url().to_owned()
     }
@@ -92,7 +92,7 @@ impl Database {
         pool(1, 10, self.options.clone()).await
     }
 
-    /// Ends every session but one, where there are any.
+    /// Kills all other sessions.
     pub(crate) async fn end_other_sessions(&self) -> bool {
         let others = "SELECT group_concat(concat('KILL ', id) SEPARATOR '; ') \
                       FROM information_schema.processlist \
@@ -125,18 +125,18 @@ impl Database {
             .unwrap()
     }
 
-    /// Whose sessions do not wait for a lock for long.
+    /// A pool with a short lock timeout.
     pub(crate) async fn impatient_pool(&self) -> Pool {
         pool(2, 1, self.options.clone()).await
     }
 
-    /// Whose connections keep no statement prepared.
+    /// A pool without a statement cache.
     pub(crate) async fn pool_without_prepared_statements(&self) -> Pool {
         pool(2, 10, self.options.clone().statement_cache_capacity(0)).await
     }
 
-    /// Whose session sees the database's clock so many seconds ahead of this host's. It stands
-    /// still there, and so there is only one.
+    /// A pool whose database clock is ahead of the host's by this many seconds. That clock is
+    /// frozen per session, so the pool has one connection.
     pub(crate) async fn pool_with_clock_skew(&self, seconds: i64) -> Option<Pool> {
         let set = format!("SET timestamp = UNIX_TIMESTAMP(SYSDATE(6)) + {seconds}");
         let pool = MySqlPoolOptions::new()
@@ -151,7 +151,7 @@ impl Database {
         Some(pool)
     }
 
-    /// What the database says about a table: its columns and its indexes.
+    /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let show = sqlx::AssertSqlSafe(format!("SHOW CREATE TABLE {table}"));
         let (_, create): (String, String) =
@@ -176,7 +176,7 @@ impl Database {
     }
 }
 
-/// A pool whose sessions wait for a lock for so many seconds, no test being held up for long.
+/// A pool with a lock timeout in seconds, so that no test blocks for long.
 async fn pool(size: u32, lock_wait: u8, options: MySqlConnectOptions) -> Pool {
     MySqlPoolOptions::new()
         .max_connections(size)
@@ -189,12 +189,12 @@ async fn pool(size: u32, lock_wait: u8, options: MySqlConnectOptions) -> Pool {
         .unwrap()
 }
 
-/// The question makes no sense here.
+/// Not applicable to this database.
 pub(crate) async fn prepared_statements(_: &Pool) -> i64 {
     0
 }
 
-/// A pool for what needs no connection.
+/// A pool for tests that never connect.
 pub(crate) fn nowhere() -> Pool {
     MySqlPoolOptions::new().connect_lazy("mysql://nowhere").unwrap()
 }

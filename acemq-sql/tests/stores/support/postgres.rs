@@ -11,13 +11,13 @@ database!(
     text: "TEXT"
 );
 
-/// What ends the session that asks for it.
+/// A statement that kills its own session.
 pub(crate) const KILL: Option<&str> = Some("SELECT pg_terminate_backend(pg_backend_pid())");
 
 /// An hour ago and an hour ahead, in a column's type.
 pub(crate) const PAST: &str = "clock_timestamp() - INTERVAL '1 hour'";
 pub(crate) const FUTURE: &str = "clock_timestamp() + INTERVAL '1 hour'";
-/// The same where the column has no zone.
+/// The same for a column without a time zone.
 pub(crate) const RAILS_PAST: &str = "(clock_timestamp() AT TIME ZONE 'UTC') - INTERVAL '1 hour'";
 pub(crate) const RAILS_FUTURE: &str = "(clock_timestamp() AT TIME ZONE 'UTC') + INTERVAL '1 hour'";
 
@@ -25,7 +25,7 @@ pub(crate) const RAILS_FUTURE: &str = "(clock_timestamp() AT TIME ZONE 'UTC') + 
 pub(crate) const BYTES: &str = "BYTEA";
 pub(crate) const ZONED: &str = "TIMESTAMPTZ";
 
-/// What Rails 7.1 makes of the family's migration.
+/// The table that Rails 7.1 creates from the Ruby library's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE \"acemq_outbox\" (\
      \"id\" character varying(64) NOT NULL PRIMARY KEY, \
@@ -44,10 +44,10 @@ pub(crate) const RAILS: [&str; 2] = [
     "CREATE INDEX \"acemq_outbox_pending\" ON \"acemq_outbox\" (\"published_at\", \"created_at\")",
 ];
 
-/// A column's name that is a word of SQL's own.
+/// The reserved word `key`, quoted as a column name.
 pub(crate) const KEY: &str = "\"key\"";
 
-/// Whether the database keeps to the lengths of columns.
+/// Whether the database enforces column lengths.
 pub(crate) const LENGTHS_COUNT: bool = true;
 
 pub(crate) struct Database {
@@ -67,7 +67,7 @@ impl Database {
         Some(Self { pool, options, database })
     }
 
-    /// Where it is, for another process.
+    /// The URL, for another process.
     pub(crate) fn url(&self) -> String {
         self.database.url().to_owned()
     }
@@ -80,7 +80,7 @@ impl Database {
         pool(1, self.options.clone()).await
     }
 
-    /// Ends every session but one, where there are any.
+    /// Kills all other sessions.
     pub(crate) async fn end_other_sessions(&self) -> bool {
         let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
                    WHERE datname = current_database() AND pid <> pg_backend_pid()";
@@ -98,18 +98,17 @@ impl Database {
         pool_after(4, self.options.clone(), statement).await
     }
 
-    /// Whose sessions do not wait for a lock for long.
+    /// A pool with a short lock timeout.
     pub(crate) async fn impatient_pool(&self) -> Pool {
         pool(2, self.options.clone().options([("lock_timeout", "200ms")])).await
     }
 
-    /// Whose connections keep no statement prepared, as behind a proxy that hands each
-    /// transaction to another session.
+    /// A pool without a statement cache, as behind a transaction pooler.
     pub(crate) async fn pool_without_prepared_statements(&self) -> Pool {
         pool(2, self.options.clone().statement_cache_capacity(0)).await
     }
 
-    /// Whose sessions see the database's clock so many seconds ahead of this host's.
+    /// A pool whose database clock is ahead of the host's by this many seconds.
     pub(crate) async fn pool_with_clock_skew(&self, seconds: i64) -> Option<Pool> {
         let schema = testkit::unique("clock");
         self.execute(&format!("CREATE SCHEMA {schema}")).await;
@@ -120,13 +119,13 @@ impl Database {
             ))
             .await;
         }
-        // Named first, it comes before the system's own.
+        // First in the search path, so that it shadows `pg_catalog`.
         let path = format!("{schema},pg_catalog,public");
         let options = self.options.clone().options([("search_path", path)]);
         Some(pool(4, options).await)
     }
 
-    /// What the database says about a table: its columns and its indexes.
+    /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let columns = format!("FROM information_schema.columns WHERE table_name = '{table}'");
         let columns = self
@@ -188,7 +187,7 @@ pub(crate) async fn prepared_statements(pool: &Pool) -> i64 {
     prepared
 }
 
-/// A pool for what needs no connection.
+/// A pool for tests that never connect.
 pub(crate) fn nowhere() -> Pool {
     PgPoolOptions::new().connect_lazy("postgres://nowhere").unwrap()
 }

@@ -13,7 +13,7 @@ database!(
     text: "TEXT"
 );
 
-/// What ends the session that asks for it.
+/// A statement that kills its own session.
 pub(crate) const KILL: Option<&str> = None;
 
 pub(crate) const PAST: &str = "strftime('%Y-%m-%d %H:%M:%f000', 'now', '-1 hour')";
@@ -25,7 +25,7 @@ pub(crate) const RAILS_FUTURE: &str = FUTURE;
 pub(crate) const BYTES: &str = "BLOB";
 pub(crate) const ZONED: &str = "TIMESTAMP WITH TIME ZONE";
 
-/// What Rails 7.1 makes of the family's migration.
+/// The table that Rails 7.1 creates from the Ruby library's migration.
 pub(crate) const RAILS: [&str; 2] = [
     "CREATE TABLE \"acemq_outbox\" (\
      \"id\" varchar(64) NOT NULL PRIMARY KEY, \
@@ -44,10 +44,10 @@ pub(crate) const RAILS: [&str; 2] = [
     "CREATE INDEX \"acemq_outbox_pending\" ON \"acemq_outbox\" (\"published_at\", \"created_at\")",
 ];
 
-/// A column's name that is a word of SQL's own.
+/// The reserved word `key`, quoted as a column name.
 pub(crate) const KEY: &str = "\"key\"";
 
-/// Whether the database keeps to the lengths of columns.
+/// Whether the database enforces column lengths.
 pub(crate) const LENGTHS_COUNT: bool = false;
 
 pub(crate) struct Database {
@@ -68,12 +68,12 @@ impl Database {
         Some(Self { pool, options, folder })
     }
 
-    /// A file beside the database.
+    /// A file in the database's directory.
     pub(crate) fn file(&self, name: &str) -> std::path::PathBuf {
         self.folder.path().join(name)
     }
 
-    /// Where it is, for another process.
+    /// The URL, for another process.
     pub(crate) fn url(&self) -> String {
         format!("sqlite://{}", self.folder.path().join("test.sqlite").display())
     }
@@ -86,7 +86,7 @@ impl Database {
         pool(1, self.options.clone()).await
     }
 
-    /// Ends every session but one, where there are any.
+    /// SQLite has no sessions to kill.
     pub(crate) async fn end_other_sessions(&self) -> bool {
         false
     }
@@ -96,18 +96,17 @@ impl Database {
         pool(4, self.options.clone()).await
     }
 
-    /// Another process's pool, whose sessions begin with a statement. Every isolation is the same
-    /// here.
+    /// Another process's pool. The statement is ignored, because SQLite has one isolation level.
     pub(crate) async fn pool_after(&self, _: &str) -> Pool {
         self.another_pool().await
     }
 
-    /// Whose sessions do not wait for a lock for long.
+    /// A pool with a short lock timeout.
     pub(crate) async fn impatient_pool(&self) -> Pool {
         pool(2, self.options.clone().busy_timeout(Duration::from_millis(200))).await
     }
 
-    /// Whose connections keep no statement prepared.
+    /// A pool without a statement cache.
     pub(crate) async fn pool_without_prepared_statements(&self) -> Pool {
         pool(2, self.options.clone().statement_cache_capacity(0)).await
     }
@@ -117,7 +116,7 @@ impl Database {
         None
     }
 
-    /// What the database says about a table: its columns and its indexes.
+    /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let rows = format!(
             "FROM (SELECT sql FROM sqlite_master WHERE tbl_name = '{table}' ORDER BY name)"
@@ -151,12 +150,12 @@ async fn pool(size: u32, options: SqliteConnectOptions) -> Pool {
     SqlitePoolOptions::new().max_connections(size).connect_with(options).await.unwrap()
 }
 
-/// The question makes no sense here.
+/// Not applicable to this database.
 pub(crate) async fn prepared_statements(_: &Pool) -> i64 {
     0
 }
 
-/// A pool for what needs no connection.
+/// A pool for tests that never connect.
 pub(crate) fn nowhere() -> Pool {
     SqlitePoolOptions::new().connect_lazy("sqlite://nowhere").unwrap()
 }

@@ -1,10 +1,10 @@
-//! Handlers in a transaction on every database, one suite.
+//! Runs the transactional consumer suite on every database.
 
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
 
-    /// Reads how long the session waits for locks, and what the tests' sessions have set.
+    /// A query for the session's lock timeout, and its value in the tests.
     const LOCK_WAIT: Option<(&str, &str)> =
         Some(("SELECT CAST(@@innodb_lock_wait_timeout AS CHAR)", "10"));
     const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
@@ -21,7 +21,7 @@ mod mariadb {
 mod mysql {
     use crate::support::mysql as database;
 
-    /// Reads how long the session waits for locks, and what the tests' sessions have set.
+    /// A query for the session's lock timeout, and its value in the tests.
     const LOCK_WAIT: Option<(&str, &str)> =
         Some(("SELECT CAST(@@innodb_lock_wait_timeout AS CHAR)", "10"));
     const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";

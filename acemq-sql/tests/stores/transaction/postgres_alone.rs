@@ -1,4 +1,4 @@
-//! What only PostgreSQL does, or only there has to be looked after.
+//! Behaviour specific to PostgreSQL.
 
 use std::{
     sync::{
@@ -95,7 +95,7 @@ async fn commit_errors_are_classified() {
     settled(&consumer, 1).await;
     assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().returned), (3, 0));
 
-    // The server did not say whether it had committed.
+    // The outcome of the commit is unknown.
     shop.send("killed").await;
     settled(&consumer, 2).await;
     assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().returned), (5, 1));

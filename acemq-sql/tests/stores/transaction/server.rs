@@ -1,4 +1,4 @@
-//! What needs a server between which and the consumer there is a network.
+//! Tests that need a network between the consumer and the database.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn lost_commit_response_applies_effect_once() {
     let consumer = shop.consumer().start_in_transaction(store, handle).await.unwrap();
     proxy.delay(Duration::from_millis(400));
     shop.send("o-1").await;
-    // Others see it before the consumer hears of it.
+    // The commit is visible before the consumer receives the response.
     eventually("it is committed", SOON, async || shop.effects().await == 1).await;
     proxy.cut().await;
     eventually("its message goes back", SOON, async || consumer.counters().returned == 1).await;
@@ -61,7 +61,7 @@ async fn idle_transaction_ends_only_after_its_handler_timeout() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_timeout_limits_transaction_not_session() {
     let Some(shop) = Shop::open().await else { return };
-    // The limit in seconds, the session's id, and whatever else could be left behind.
+    // The limit in seconds, the session's id, and any other state that could leak.
     let session = match <Db as sqlx::Database>::NAME {
         "PostgreSQL" => {
             "SELECT concat_ws(' ', current_setting('idle_in_transaction_session_timeout'), \

@@ -18,7 +18,7 @@ conformance!(
     unroutable_message_goes_to_alternate_exchange,
 );
 
-/// An exchange of this kind with an alternate one.
+/// An exchange of this kind with an alternate exchange.
 async fn with_alternate_to(bench: &Bench, kind: ExchangeKind, alternate: &str) -> String {
     let name = bench.exchange_name();
     let spec = with_alternate(exchange(&name, kind), alternate);
@@ -30,7 +30,7 @@ async fn is_routed(bench: &Bench, exchange: &str, key: &str) -> bool {
     !is_unroutable(&bench.publish(message(exchange, key, key)).await)
 }
 
-/// A fanout exchange and its queue, for what nobody else takes.
+/// A fanout exchange and its queue, to receive unroutable messages.
 async fn rest(bench: &Bench) -> (String, String) {
     let (exchange, queue) = (bench.exchange(ExchangeKind::Fanout).await, bench.queue().await);
     bench.bind(&queue, &exchange, "").await;
@@ -87,7 +87,7 @@ async fn cc_routing_precedes_alternate_exchange(bench: Arc<Bench>) {
     assert_eq!(bench.drain(&copied).await.len(), 1);
     assert!(bench.drain(&rest).await.is_empty());
 
-    // The alternate exchange looks at them as well.
+    // The alternate exchange routes by CC keys too.
     let by_key = bench.exchange(ExchangeKind::Direct).await;
     let exchange = with_alternate_to(&bench, ExchangeKind::Direct, &by_key).await;
     bench.bind(&rest, &by_key, "copy").await;

@@ -1,4 +1,4 @@
-//! What a behaviour is tried with: links, messages, queues, and waits that end.
+//! The fixture of the conformance tests: links, messages, queues and bounded waits.
 
 use std::{
     future::poll_fn,
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// How long anything may take that should happen.
+/// The timeout of every wait.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(super) type Verdict = Result<(), PublishFailure>;
@@ -28,9 +28,9 @@ pub(super) type Channel = Box<dyn ConsumeChannel>;
 #[derive(Debug)]
 pub(super) struct Bench {
     transport: Arc<dyn Transport>,
-    /// The major version of RabbitMQ that this is, or does as.
+    /// The major version of RabbitMQ that the broker is or emulates.
     pub(super) version: u8,
-    /// The link for all that has no reason to use another.
+    /// The default link.
     pub(super) link: Arc<dyn Link>,
     queues: Mutex<Vec<String>>,
     exchanges: Mutex<Vec<String>>,
@@ -55,14 +55,14 @@ impl Bench {
         dial(&*self.transport, true, Some(body_max)).await
     }
 
-    /// A queue's name that nobody else has, deleted at the end.
+    /// A unique queue name. The queue is deleted after the test.
     pub(super) fn queue_name(&self) -> String {
         let name = testkit::unique("conformance");
         self.queues.lock().unwrap().push(name.clone());
         name
     }
 
-    /// An exchange's name that nobody else has, deleted at the end.
+    /// A unique exchange name. The exchange is deleted after the test.
     pub(super) fn exchange_name(&self) -> String {
         let name = testkit::unique("conformance");
         self.exchanges.lock().unwrap().push(name.clone());
@@ -96,12 +96,12 @@ impl Bench {
         self.link.bind(&binding(queue, exchange, routing_key)).await.unwrap();
     }
 
-    /// Publishes and waits for the verdict.
+    /// Publishes and waits for the confirm.
     pub(super) async fn publish(&self, message: Outgoing) -> Verdict {
         publish(&self.link, message).await
     }
 
-    /// Publishes to a queue, for tests that look at what happens then.
+    /// Publishes to a queue and expects success.
     pub(super) async fn send(&self, queue: &str, body: &str) {
         self.publish(message("", queue, body)).await.unwrap();
     }
@@ -115,13 +115,13 @@ impl Bench {
         self.link.inspect_queue(queue).await.unwrap().unwrap().messages
     }
 
-    /// Waits until this many messages are ready: a broker counts with some delay.
+    /// Waits until this many messages are ready. The broker's count may lag.
     pub(super) async fn until_ready(&self, queue: &str, messages: u64) {
         let what = format!("{messages} ready in {queue}");
         testkit::eventually(&what, DEADLINE, async || self.ready(queue).await == messages).await;
     }
 
-    /// Takes what is in a queue, in order, and acknowledges it.
+    /// Consumes and acknowledges all messages of a queue, in order.
     pub(super) async fn drain(&self, queue: &str) -> Vec<Delivery> {
         let end = testkit::unique("end");
         self.send(queue, &end).await;
@@ -163,7 +163,7 @@ impl Bench {
     /// Takes the first message and acknowledges it.
     pub(super) async fn take_first(&self, queue: &str) -> Delivery {
         let (mut channel, first) = self.hold_one(queue).await;
-        // Otherwise the next one is out for a moment.
+        // Otherwise the next message would be delivered and requeued.
         channel.cancel().await.unwrap();
         channel.settler().ack(first.tag);
         channel.close().await.unwrap();
@@ -181,7 +181,7 @@ impl Bench {
         let link = dial(&*self.transport, false, None).await;
         let queues = std::mem::take(&mut *self.queues.lock().unwrap());
         for queue in queues {
-            // One that was exclusive goes with its connection.
+            // An exclusive queue is deleted with its connection.
             link.delete_queue(&queue).await.ok();
         }
         let exchanges = std::mem::take(&mut *self.exchanges.lock().unwrap());
@@ -236,7 +236,7 @@ pub(super) fn exchange(name: &str, kind: ExchangeKind) -> ExchangeSpec {
     }
 }
 
-/// Both types of queue, as an argument.
+/// The values of `x-queue-type` to test.
 pub(super) const QUEUE_TYPES: [&str; 2] = ["classic", "quorum"];
 
 pub(super) fn with_alternate(mut exchange: ExchangeSpec, alternate: &str) -> ExchangeSpec {
@@ -278,7 +278,7 @@ pub(super) fn with_header(
     message
 }
 
-/// Hands a message over; the verdict is for later.
+/// Starts a publish without waiting for its confirm.
 pub(super) fn hand_over(link: &Arc<dyn Link>, message: Outgoing) -> oneshot::Receiver<Verdict> {
     let (sender, verdict) = oneshot::channel();
     let answer = ConfirmSender { sender, permit: None };
@@ -349,7 +349,7 @@ pub(super) fn is_rejected(verdict: &Verdict) -> bool {
     }
 }
 
-/// Whether a subscription has something to give within a moment: for showing that it has not.
+/// Whether a subscription yields an event within the time. Used to assert that it does not.
 pub(super) async fn gives_within(channel: &mut Channel, moment: Duration) -> bool {
     timeout(moment, poll_fn(|context| channel.poll_next(context))).await.is_ok()
 }

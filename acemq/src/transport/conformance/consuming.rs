@@ -28,7 +28,7 @@ conformance!(
     unacked_messages_requeue_on_channel_close,
 );
 
-/// Long enough for a broker to deliver what it should not.
+/// Long enough for an unexpected delivery to arrive.
 const MOMENT: Duration = Duration::from_millis(300);
 
 async fn fill(bench: &Bench, queue: &str, count: usize) {
@@ -61,7 +61,7 @@ async fn cancelled_consumer_resumes_and_acks_old_tags(bench: Arc<Bench>) {
     channel.cancel().await.unwrap();
     assert_eq!(end(&mut channel).await, ConsumeEnd::Cancelled);
     assert!(!gives_within(&mut channel, MOMENT).await, "a delivery to nobody");
-    // Whether or not what is held counts, there is room for one.
+    // There is room for one, whether or not the unacked message counts against the prefetch.
     channel.resume(2).await.unwrap();
     let next = delivery(&mut channel).await;
     assert_eq!((&*held.body, &*next.body), (&b"0"[..], &b"1"[..]));
@@ -92,12 +92,12 @@ async fn prefetch_change_loses_and_duplicates_nothing(bench: Arc<Bench>) {
         while held.len() < least {
             held.push(delivery(&mut channel).await);
         }
-        // What was out by then may come on top.
+        // Messages that were already in transit may still arrive.
         while let Ok(delivery) = timeout(MOMENT, delivery(&mut channel)).await {
             held.push(delivery);
         }
         assert!((least..=most).contains(&held.len()), "{} with {prefetch}", held.len());
-        // Those that were out before go first.
+        // Settle the earlier deliveries first.
         for delivery in held.drain(..) {
             assert!(channel.settler().ack(delivery.tag));
             seen.push(delivery.body);
@@ -124,7 +124,7 @@ async fn requeued_message_keeps_position(bench: Arc<Bench>) {
         assert!(!delivery.redelivered);
         held.push(delivery);
     }
-    // The one consumer has no room but for what comes back.
+    // The only consumer's prefetch is full, so it can receive only the requeued message.
     assert!(channel.settler().nack(held[1].tag, true));
     let again = delivery(&mut channel).await;
     assert_eq!(again.body, "1");
@@ -163,7 +163,7 @@ async fn renewed_twice(bench: &Bench, queue: &str) {
     assert!(!gives_within(&mut channel, MOMENT).await, "more than there was room for");
     assert_eq!(bodies(&held), ["0", "1", "2", "3", "4", "5"]);
 
-    // What was held before makes no room, and what came since does.
+    // Acking an earlier delivery frees no prefetch, but acking a later one does.
     let settler = channel.settler();
     assert!(settler.ack(held[0].tag));
     assert!(!gives_within(&mut channel, MOMENT).await, "in place of one from before");
@@ -176,7 +176,7 @@ async fn renewed_twice(bench: &Bench, queue: &str) {
     }
     channel.close().await.unwrap();
     bench.until_ready(queue, 6).await;
-    // What the nacks gave back is in the order of the nacks; what the closing did may be anywhere.
+    // Nacked messages keep the order of the nacks. Those requeued by the close may be anywhere.
     let left = bench.drain(queue).await;
     let mut bodies = bodies(&left);
     assert_eq!(bodies.iter().filter(|body| "1234".contains(**body)).count(), 4);
@@ -283,7 +283,7 @@ async fn cancel_yields_buffered_deliveries_then_ends(bench: Arc<Bench>) {
     fill(&bench, &queue, 3).await;
     let mut channel = bench.consume(&queue, 2).await;
     let first = delivery(&mut channel).await;
-    // The second is on its way with the first, the third has no room.
+    // The second is delivered with the first, and the third exceeds the prefetch.
     bench.until_ready(&queue, 1).await;
     channel.cancel().await.unwrap();
     bench.send(&queue, "later").await;
@@ -306,7 +306,7 @@ async fn queue_deletion_cancels_consumers(bench: Arc<Bench>) {
     bench.link.delete_queue(&queue).await.unwrap();
     assert_eq!(end(&mut channel).await, ConsumeEnd::CancelledByBroker);
 
-    // What it held is gone with the queue, and comes back into no other.
+    // Unacked messages are deleted with the queue, and do not return to its successor.
     bench.link.declare_queue(&super::bench::queue(&queue)).await.unwrap();
     channel.settler().nack(held.tag, true);
     channel.close().await.unwrap();
@@ -330,7 +330,7 @@ async fn double_ack_closes_channel(bench: Arc<Bench>) {
     let settler = channel.settler();
     settler.ack(first.tag);
     settler.ack(first.tag);
-    // The third may have come before the broker looked at the second acknowledgement.
+    // The third may arrive before the broker processes the second ack.
     let lost = loop {
         match next(&mut channel).await {
             ConsumeEvent::Delivery(_) => {}

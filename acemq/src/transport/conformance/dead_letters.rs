@@ -17,7 +17,7 @@ conformance!(
     dead_letter_with_original_key_follows_cc,
 );
 
-/// A queue whose dead letters go to another by the default exchange.
+/// A queue that dead-letters to another through the default exchange.
 async fn dying<const N: usize>(
     bench: &Bench,
     target: &str,
@@ -132,7 +132,7 @@ async fn dead_letter_to_missing_exchange_is_dropped(bench: Arc<Bench>) {
 }
 
 async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
-    // Each waits and hands on to the other; nothing would ever stop it.
+    // Each queue expires messages into the other, which would loop forever.
     let (one, two) = (bench.queue_name(), bench.queue_name());
     for (queue_name, target) in [(&one, &two), (&two, &one)] {
         let waiting = with_arguments(
@@ -160,7 +160,7 @@ async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
 }
 
 async fn dead_letter_cycle_with_reject_continues(bench: Arc<Bench>) {
-    // The ladder that brokers offer by themselves: rejected, waits, comes back.
+    // A broker-side retry loop: reject, wait in a delay queue, redeliver.
     let waiting = bench.queue_name();
     let work = dying(&bench, &waiting, []).await;
     let ladder = with_arguments(

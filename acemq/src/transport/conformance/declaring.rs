@@ -50,7 +50,7 @@ async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
     let arguments = [("x-message-ttl", 600_000.into()), ("x-dead-letter-exchange", "here".into())];
     let declared = with_arguments(queue(&name), arguments);
     bench.link.declare_queue(&declared).await.unwrap();
-    // Others are at work meanwhile, on the same link.
+    // A consumer on the same link must be unaffected.
     let mut neighbour = bench.consume(&name, 1).await;
     let in_flight: Vec<_> =
         (0..100).map(|_| hand_over(&bench.link, message("", &name, "n"))).collect();
@@ -84,7 +84,7 @@ async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
         );
     }
 
-    // RabbitMQ 3.x says that the queue has no type, 4.x that it is classic.
+    // RabbitMQ 3.x reports no type for the queue, and 4.x reports classic.
     let quorum = with_arguments(declared, [("x-queue-type", "quorum".into())]);
     let error = bench.link.declare_queue(&quorum).await.unwrap_err();
     assert_eq!(error.conflict().unwrap().argument, "x-queue-type");
@@ -188,7 +188,7 @@ async fn exclusive_queue_is_private_and_ends_with_link(bench: Arc<Bench>) {
     assert_eq!(kind(other.inspect_queue(&name).await), ErrorKind::Refused);
     assert_eq!(kind(other.purge_queue(&name).await), ErrorKind::Refused);
     assert_eq!(kind(other.delete_queue(&name).await), ErrorKind::Refused);
-    // Anybody may publish to it.
+    // Other connections may still publish to it.
     bench.send(&name, "for you").await;
     let mut channel = consume(&owner, &name, 1).await;
     assert_eq!(delivery(&mut channel).await.body, "for you");

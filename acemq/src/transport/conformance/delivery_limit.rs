@@ -13,7 +13,7 @@ conformance!(
     requeue_position_depends_on_delivery_limit,
 );
 
-/// Long enough for a message to come back.
+/// Long enough for a redelivery.
 const MOMENT: Duration = Duration::from_secs(1);
 
 /// A quorum queue with this delivery limit.
@@ -27,12 +27,12 @@ async fn limited(bench: &Bench, limit: Option<i32>) -> String {
     name
 }
 
-/// What lets a message come back for ever.
+/// The setting that disables the delivery limit.
 fn unlimited(bench: &Bench) -> Option<i32> {
     (bench.version >= 4).then_some(-1)
 }
 
-/// How often a message is delivered that is returned each time, up to 25 times.
+/// Requeues a message on every delivery and counts the deliveries, up to 25.
 async fn deliveries(bench: &Bench, limit: Option<i32>) -> usize {
     let queue = limited(bench, limit).await;
     bench.send(&queue, "again").await;
@@ -57,7 +57,7 @@ async fn requeue_position_depends_on_delivery_limit(bench: Arc<Bench>) {
         assert_eq!(bodies(&held), ["0", "1"]);
         channel.cancel().await.unwrap();
         assert!(channel.settler().nack(held[0].tag, true));
-        // The other one comes back with the end of the channel.
+        // Closing the channel requeues the other one.
         channel.close().await.unwrap();
         assert_eq!(bodies(&bench.take(&queue, 4).await), expected, "{limit:?}");
     }

@@ -66,7 +66,7 @@ async fn zero_ttl_message_reaches_waiting_consumer(bench: Arc<Bench>) {
     let mut channel = bench.consume(&queue, 1).await;
     bench.send(&queue, "now").await;
     assert_eq!(delivery(&mut channel).await.body, "now");
-    // No room: nobody waits.
+    // The prefetch is full, so no consumer can take it immediately.
     bench.send(&queue, "too late").await;
     bench.until_ready(&queue, 0).await;
     channel.close().await.unwrap();

@@ -55,11 +55,11 @@ async fn routes<const N: usize>(
 }
 
 async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
-    // Of a message with a, with b, with both, with neither and with another a.
+    // The messages have a, b, both, neither, and a different a.
     let cases: [(&str, [bool; 5]); 3] = [
         ("all", [false, false, true, false, false]),
         ("any", [true, true, true, false, false]),
-        // As all.
+        // The default is `all`.
         ("", [false, false, true, false, false]),
     ];
     for (how, expected) in cases {
@@ -79,7 +79,7 @@ async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
         ];
         assert_eq!(found, expected, "{how:?}");
     }
-    // All of nothing is always there, any of nothing never.
+    // Without conditions, `all` always matches and `any` never does.
     let (_, all) = bound(&bench, []).await;
     let (_, any) = bound(&bench, [("x-match", "any".into())]).await;
     for exchange in [&all, &any] {
@@ -89,7 +89,7 @@ async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
 }
 
 async fn x_headers_match_only_in_with_x_modes(bench: Arc<Bench>) {
-    // Of a message with the x-header, with another one of its name, and with the plain one.
+    // The messages have the x-header, a different value of it, and the plain header.
     let cases = [
         ("all", [true, true, true]),
         ("any", [false, false, false]),
@@ -110,7 +110,7 @@ async fn x_headers_match_only_in_with_x_modes(bench: Arc<Bench>) {
     let (_, exchange) = bound(&bench, both).await;
     assert!(routes(&bench, &exchange, [("x-a", 1.into()), ("b", 3.into())]).await);
     assert!(routes(&bench, &exchange, [("b", 2.into())]).await);
-    // What begins with `X-` is a name as any other.
+    // An upper-case `X-` prefix is not special.
     let (_, exchange) = bound(&bench, [("X-a", 1.into())]).await;
     assert!(!routes(&bench, &exchange, [("X-a", 2.into())]).await);
 }
@@ -119,10 +119,10 @@ async fn header_matching_compares_values_across_types(bench: Arc<Bench>) {
     use HeaderValue::{Bytes as Binary, Decimal, F32, F64, I8, I16, I32, I64, Null, OpaqueText};
     use HeaderValue::{Text, U8, U16, U32};
     let list = |value: HeaderValue| HeaderValue::List(vec![value]);
-    // Those of a row are alike, and no others.
+    // Values match only within a row.
     let alike: [Vec<HeaderValue>; 11] = [
         vec![I8(5), U8(5), I16(5), U16(5), I32(5), U32(5), I64(5)],
-        // A whole float is an integer to 3.x, and none to 4.0.
+        // A whole float equals an integer on 3.x, but not on 4.0.
         vec![F32(5.5), F64(5.5)],
         vec![Decimal { scale: 0, value: 5 }],
         vec![Text("5".to_owned()), Binary(Bytes::from_static(b"5"))],
@@ -143,7 +143,7 @@ async fn header_matching_compares_values_across_types(bench: Arc<Bench>) {
         bench.link.bind(&asking(&queue, &exchange, [("k", value.clone())])).await.unwrap();
         queues.push((row, queue));
     }
-    // Asking for nothing is asking whether it is there.
+    // A void value tests only that the header is present.
     let any_value = bench.queue().await;
     bench.link.bind(&asking(&any_value, &exchange, [("k", Null)])).await.unwrap();
 
@@ -166,7 +166,7 @@ async fn timestamp_header_matching_depends_on_version(bench: Arc<Bench>) {
     let (_, by_time) = bound(&bench, [("k", time(5))]).await;
     let (_, by_number) = bound(&bench, [("k", 5_000.into())]).await;
     assert!(routes(&bench, &by_time, [("k", 5.into())]).await, "it is a number of seconds");
-    // 4.0 counts those of a message in milliseconds.
+    // 4.0 converts a message's timestamps to milliseconds.
     assert_eq!(routes(&bench, &by_time, [("k", time(5))]).await, bench.version < 4);
     assert_eq!(routes(&bench, &by_number, [("k", time(5))]).await, bench.version >= 4);
 }
@@ -189,7 +189,7 @@ async fn headers_binding_identity_includes_arguments(bench: Arc<Bench>) {
     assert!(routes(&bench, &exchange, [("a", 1.into()), ("b", 2.into())]).await);
     assert_eq!(bench.take(&queue, 1).await.len(), 1, "one copy for one queue");
 
-    // Another width is another binding, and so is another key.
+    // A different integer width or routing key is a different binding.
     bench.link.unbind(&asking(&queue, &exchange, [("a", 1_i32.into())])).await.unwrap();
     assert!(routes(&bench, &exchange, [("a", 1.into())]).await);
     let elsewhere =

@@ -25,7 +25,7 @@ conformance!(
 const DROP_HEAD: &str = "drop-head";
 const REJECT: &str = "reject-publish";
 
-/// A queue with a limit whose dead letters go to another by the default exchange.
+/// A length-limited queue that dead-letters to another through the default exchange.
 async fn limited<const N: usize>(
     bench: &Bench,
     queue_type: &str,
@@ -45,7 +45,7 @@ async fn limited<const N: usize>(
     (name, dead)
 }
 
-/// Publishes `0`, `1`, … and says how many of them were taken, which were the first.
+/// Publishes `0`, `1`, … and returns how many were accepted. Those must be the first ones.
 async fn fill(bench: &Bench, queue: &str, count: u64) -> u64 {
     let mut taken = 0;
     for number in 0..count {
@@ -100,7 +100,7 @@ async fn quorum_reject_publish_overshoots_then_pauses(bench: Arc<Bench>) {
     let limits = [("x-max-length", 10.into()), ("x-overflow", REJECT.into())];
     let (queue, dead) = limited(&bench, "quorum", limits).await;
     assert_eq!(fill(&bench, &queue, 14).await, 11);
-    // It takes none until no more than four fifths of the limit are left.
+    // It rejects publishes until its length drops to 80% of the limit.
     for left in [10, 9] {
         bench.take_first(&queue).await;
         bench.until_ready(&queue, left).await;
@@ -109,7 +109,7 @@ async fn quorum_reject_publish_overshoots_then_pauses(bench: Arc<Bench>) {
     }
     bench.take_first(&queue).await;
     bench.until_ready(&queue, 8).await;
-    // The news goes to the publisher apart from that.
+    // The publisher's channel learns of that asynchronously.
     testkit::eventually("it takes messages again", DEADLINE, async || {
         !is_rejected(&bench.publish(message("", &queue, "in time")).await)
     })
@@ -126,7 +126,7 @@ async fn reject_publish_dlx_dead_letters_overflow(bench: Arc<Bench>) {
     assert_eq!(bodies(&letters), ["2", "3"]);
     assert!(letters.iter().all(|letter| reason(letter) == Some("maxlen")));
 
-    // A quorum queue takes it for drop-head.
+    // A quorum queue treats it as drop-head.
     let (queue, dead) = limited(&bench, "quorum", limits).await;
     assert_eq!(fill(&bench, &queue, 4).await, 4);
     assert_eq!(bodies(&bench.take(&queue, 2).await), ["2", "3"]);
@@ -157,7 +157,7 @@ async fn max_length_bytes_supports_reject_publish(bench: Arc<Bench>) {
         }
         bench.until_ready(&queue, taken).await;
     }
-    // A classic queue looks at the next message, so that a smaller one may be taken.
+    // A classic queue checks the size of each new message, so a smaller one may still fit.
     let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
     let (queue, _) = limited(&bench, "classic", limits).await;
     for (body, is_taken) in

@@ -1,5 +1,5 @@
-//! What cannot be written, and is refused before it is: names over 255 bytes, and arguments that no frame
-//! holds. RabbitMQ would end the connection.
+//! Values that are rejected before they are written: names over 255 bytes, and arguments that
+//! exceed a frame. RabbitMQ would close the connection.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ conformance! {
     arguments_over_frame_max_are_rejected,
 }
 
-/// 255 bytes that are not as many characters, and that nobody else has.
+/// A unique name of 255 bytes, with multi-byte characters.
 fn longest() -> String {
     let name = testkit::unique("conformance");
     let missing = 255 - name.len();
@@ -66,10 +66,10 @@ async fn names_over_255_bytes_are_rejected(bench: Arc<Bench>) {
     let nested = with_arguments(queue(&own), [("note", HeaderValue::List(vec![inner]))]);
     refused(link.declare_queue(&nested).await, "an argument's name in a list");
 
-    // One byte less, with the connection as it was.
+    // One byte less is accepted, on the same connection.
     let longest = longest();
-    // RabbitMQ 4 ends a connection that asks for something missing with a name of other characters, for
-    // which its answer has no room.
+    // RabbitMQ 4 closes the connection if a missing object has a long non-ASCII name, which does
+    // not fit its reply.
     let missing = testkit::unique(&"n".repeat(222));
     assert_eq!(missing.len(), 255);
     assert_eq!(link.inspect_queue(&missing).await.unwrap(), None);
@@ -133,7 +133,7 @@ async fn properties_over_255_bytes_are_refused(bench: Arc<Bench>) {
 async fn arguments_over_frame_max_are_rejected(bench: Arc<Bench>) {
     let (link, own) = (&bench.link, bench.queue().await);
     let events = bench.exchange(ExchangeKind::Topic).await;
-    // Without a meaning to any broker.
+    // An argument that brokers ignore.
     let large = || ("note".to_owned(), HeaderValue::from("n".repeat(link.limits().frame_max)));
     let mut large_queue = queue(&bench.queue_name());
     large_queue.arguments.extend([large()]);

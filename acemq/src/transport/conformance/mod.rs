@@ -1,10 +1,10 @@
-//! One suite for every transport.
+//! The conformance suite of the transports.
 //!
-//! Each behaviour is written once, against the seam, and is a test of its own on the memory
-//! transport, on RabbitMQ 3.x and on RabbitMQ 4.x. Where memory and RabbitMQ disagree, memory is
-//! wrong. Where RabbitMQ's versions disagree, memory does as 4.0.
+//! Each behaviour is written once, against the transport traits, and runs as a separate test on the
+//! memory transport, RabbitMQ 3.x and RabbitMQ 4.x. If memory and RabbitMQ disagree, memory is
+//! wrong. If RabbitMQ's versions disagree, memory follows 4.0.
 //!
-//! A behaviour takes a [`Bench`], makes names of its own on it, and leaves the cleaning up to it.
+//! A behaviour takes a [`Bench`], which provides unique names and cleans up afterwards.
 
 mod alternates;
 mod bench;
@@ -36,7 +36,7 @@ use self::bench::Bench;
 use super::AmqpTransport;
 use super::{MemoryTransport, Transport};
 
-/// Makes the tests of a file: each behaviour on each transport.
+/// Generates a test for each behaviour on each transport.
 macro_rules! conformance {
     ($($behaviour:ident),+ $(,)?) => {
         mod memory {
@@ -66,7 +66,7 @@ async fn on_memory<F>(behaviour: fn(Arc<Bench>) -> F)
 where
     F: Future<Output = ()>,
 {
-    // A broker of its own, which lives as long as its transport.
+    // A private broker, which lives as long as its transport.
     let name = testkit::unique("conformance");
     run(Arc::new(MemoryTransport::new(&name).unwrap()), 4, behaviour).await;
 }
@@ -76,13 +76,13 @@ async fn on_rabbitmq<F>(url: Option<String>, version: u8, behaviour: fn(Arc<Benc
 where
     F: Future<Output = ()>,
 {
-    // Where there is none, that has been said in plain sight.
+    // A missing broker has already been reported as a skip.
     if let Some(url) = url {
         run(Arc::new(AmqpTransport::new(&url).unwrap()), version, behaviour).await;
     }
 }
 
-/// Runs a behaviour and cleans up after it, also where it failed.
+/// Runs a behaviour and cleans up, even if it fails.
 async fn run<F>(transport: Arc<dyn Transport>, version: u8, behaviour: fn(Arc<Bench>) -> F)
 where
     F: Future<Output = ()>,

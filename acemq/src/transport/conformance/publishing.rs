@@ -39,8 +39,8 @@ async fn quorum_returns_match_with_thousands_in_flight(bench: Arc<Bench>) {
     misattribute_none(&bench, &queue).await;
 }
 
-/// Every third message is unroutable. The ids are unique in one run, the same few again and again
-/// in the next, and missing in the last.
+/// Every third message is unroutable. The ids are unique in the first run, repeated in the second
+/// and missing in the last.
 async fn misattribute_none(bench: &Bench, queue: &str) {
     let nowhere = testkit::unique("nowhere");
     for run in 0..20 {
@@ -123,7 +123,7 @@ async fn refuse_among_neighbours(bench: &Bench, bad: Outgoing) -> crate::Error {
     let mut numbers: Vec<u32> =
         bodies(&deliveries).into_iter().map(|body| body.parse().unwrap()).collect();
     numbers.sort_unstable();
-    // A broker that closed the channel may have had some of them already.
+    // If the broker closed the channel, resent messages may be duplicated.
     numbers.dedup();
     assert_eq!(numbers, (0..400).collect::<Vec<_>>());
     error

@@ -14,14 +14,14 @@ conformance!(
     publish_and_purge_do_not_reset_queue_expiry,
 );
 
-/// How long a queue may be unused here.
+/// The `x-expires` of these tests.
 const EXPIRES: Duration = Duration::from_millis(600);
 
-/// Twice that, in small steps: longer than a queue lives that is not in use.
+/// Twice that, in small steps, so that an unused queue would expire.
 const STEPS: u32 = 12;
 const STEP: Duration = Duration::from_millis(100);
 
-/// After how long a quorum queue of RabbitMQ's has surely been looked at: it does so every 5 seconds.
+/// RabbitMQ checks quorum queues for expiry every 5 seconds, so this covers one check.
 const LOOKED_AT: Duration = Duration::from_secs(7);
 
 async fn expiring(bench: &Bench, queue_type: &str) -> String {
@@ -29,7 +29,7 @@ async fn expiring(bench: &Bench, queue_type: &str) -> String {
     bench.queue_with([("x-queue-type", queue_type.into()), ("x-expires", millis.into())]).await
 }
 
-/// Whether a queue is there, without asking for it: that would be a use of it.
+/// Whether a queue exists. Avoids a passive declare, which would reset its expiry.
 async fn is_there(bench: &Bench, queue: &str) -> bool {
     let bound = binding(queue, "amq.fanout", "never published to");
     bench.link.bind(&bound).await.is_ok()
@@ -67,7 +67,7 @@ async fn publish_and_purge_do_not_reset_queue_expiry(bench: Arc<Bench>) {
         let queue = expiring(&bench, queue_type).await;
         bench.bind(&queue, &exchange, "").await;
         testkit::eventually("the queue is gone", DEADLINE, async || {
-            // One that is gone has no messages.
+            // An expired queue has no messages.
             let purged = bench.link.purge_queue(&queue).await;
             purged.is_err() || is_unroutable(&bench.publish(message(&exchange, "", "")).await)
         })

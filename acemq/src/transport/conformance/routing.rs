@@ -13,7 +13,7 @@ conformance!(
     unbind_stops_routing,
 );
 
-/// The routing keys of what a queue holds.
+/// The routing keys of a queue's messages.
 async fn keys(bench: &Bench, queue: &str) -> Vec<String> {
     bench.drain(queue).await.into_iter().map(|delivery| delivery.routing_key.into()).collect()
 }

@@ -15,7 +15,7 @@ conformance!(
     classic_single_active_queue_refuses_exclusive,
 );
 
-/// Long enough for a broker to deliver what it should not.
+/// Long enough for an unexpected delivery to arrive.
 const MOMENT: Duration = Duration::from_millis(300);
 
 fn exclusively(queue: &str) -> Subscription {
@@ -41,7 +41,7 @@ async fn single_active_consumer_fails_over_to_next(bench: Arc<Bench>) {
         assert_eq!(bodies(&held), ["0", "1"]);
         assert!(!gives_within(&mut second, MOMENT).await, "two are active on a {kind} queue");
 
-        // What it held comes to the next one first, in order.
+        // The next consumer receives the unacked messages first, in order.
         drop(first);
         let taken_over = [delivery(&mut second).await, delivery(&mut second).await];
         assert_eq!(bodies(&taken_over), ["0", "1"]);
@@ -49,7 +49,7 @@ async fn single_active_consumer_fails_over_to_next(bench: Arc<Bench>) {
         assert_eq!(delivery(&mut second).await.body, "2");
         assert!(!gives_within(&mut third, MOMENT).await, "two are active on a {kind} queue");
 
-        // So it is where one leaves.
+        // The same applies after a graceful close.
         second.close_ordered(Order::SingleActive).await.unwrap();
         let taken_over = [delivery(&mut third).await, delivery(&mut third).await];
         assert_eq!(bodies(&taken_over), ["1", "2"]);
@@ -110,7 +110,7 @@ async fn classic_single_active_queue_refuses_exclusive(bench: Arc<Bench>) {
 
 async fn cancelled_single_active_consumer_hands_over(bench: Arc<Bench>) {
     for queue_type in QUEUE_TYPES {
-        // A classic queue of 3.10 hands nothing on until the channel closes.
+        // On 3.10, a classic queue fails over only when the channel closes.
         if queue_type == "classic" && bench.version < 4 {
             continue;
         }

@@ -12,7 +12,7 @@ conformance!(
 
 const LIMIT: u64 = 3;
 
-/// A quorum queue that keeps its dead letters until they have arrived.
+/// A quorum queue with at-least-once dead-lettering.
 async fn keeping<const N: usize>(
     bench: &Bench,
     target: &str,
@@ -34,7 +34,7 @@ async fn keeping<const N: usize>(
     name
 }
 
-/// How many messages a queue takes until it refuses one.
+/// How many messages a queue accepts before it rejects one.
 async fn room(bench: &Bench, queue: &str) -> u64 {
     let mut taken = 0;
     while !is_rejected(&bench.publish(message("", queue, "")).await) {
@@ -62,7 +62,7 @@ async fn at_least_once_dead_letter_has_same_headers(bench: Arc<Bench>) {
 
 async fn pending_dead_letter_takes_room_and_survives_purge(bench: Arc<Bench>) {
     let nowhere = testkit::unique("nowhere");
-    // Nobody takes it: no queue is there, or one that is full.
+    // The dead letter cannot be delivered: its queue is missing or full.
     let full = bench
         .queue_with([("x-max-length", 0.into()), ("x-overflow", "reject-publish".into())])
         .await;
@@ -70,7 +70,6 @@ async fn pending_dead_letter_takes_room_and_survives_purge(bench: Arc<Bench>) {
         let queue = keeping(&bench, target, []).await;
         bench.send(&queue, "kept").await;
         bench.reject_one(&queue).await;
-        // It counts once the rejection is done.
         bench.until_ready(&queue, 0).await;
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(room(&bench, &queue).await, LIMIT, "it takes room");

@@ -1,4 +1,4 @@
-//! Health is honest: what is wrong is named, and only what is down answers 503.
+//! Health endpoints name each problem, and return 503 only if a component is down.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -80,7 +80,7 @@ async fn blocked_connection_is_up_with_reason() {
     let mq = acemq::connect(broker.url()).await.unwrap();
     let actuator = serve(Actuator::builder(&mq)).await;
     broker.block("low on memory");
-    // A broker blocks the connections that publish.
+    // The broker blocks only connections that publish.
     tokio::select! {
         biased;
         sent = async { mq.send_to_queue("orders", "o-1").await } => panic!("not held: {sent:?}"),

@@ -1,4 +1,4 @@
-//! Metrics, health and info, as they are seen over HTTP.
+//! The metrics, health and info endpoints.
 
 mod health;
 mod paths;

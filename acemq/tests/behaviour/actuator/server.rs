@@ -1,4 +1,4 @@
-//! The server against clients that are silent, slow or talk nonsense, and its end.
+//! The server with silent, slow and malformed clients, and its shutdown.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,12 +19,12 @@ const HEALTH: &[u8] = b"GET /acemq-health HTTP/1.1\r\n\r\n";
 
 async fn sending(actuator: &Actuator, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(actuator.address()).await.unwrap();
-    // The server may have had enough before the end.
+    // The server may close the connection before the write ends.
     stream.write_all(bytes).await.ok();
     stream
 }
 
-/// What comes until the server closes or resets the connection.
+/// Reads until the server closes or resets the connection.
 async fn answer(mut stream: TcpStream) -> String {
     let mut answer = Vec::new();
     timeout(SOON, stream.read_to_end(&mut answer)).await.expect("the end in time").ok();
@@ -33,7 +33,7 @@ async fn answer(mut stream: TcpStream) -> String {
 
 /// An actuator with a client that is silent, one that stops halfway and one that does not read.
 async fn with_stalled_clients(mq: &Client) -> (Actuator, [TcpStream; 3]) {
-    // More than the buffers of sockets hold.
+    // Larger than the socket buffers.
     let actuator = serve(Actuator::builder(mq).metrics_with(|| "#".repeat(32 << 20))).await;
     let (silent, halfway) = (sending(&actuator, b"").await, sending(&actuator, UNFINISHED).await);
     let mut deaf = sending(&actuator, b"GET /acemq-metrics HTTP/1.1\r\n\r\n").await;
@@ -41,7 +41,7 @@ async fn with_stalled_clients(mq: &Client) -> (Actuator, [TcpStream; 3]) {
     (actuator, [silent, halfway, deaf])
 }
 
-/// A request whose check has begun, and goes on when the barrier is waited for.
+/// A request whose health check has started and is blocked on the barrier.
 async fn pending_request(mq: &Client, actuator: &Actuator) -> (TcpStream, Arc<Barrier>) {
     let barrier = Arc::new(Barrier::new(2));
     let theirs = Arc::clone(&barrier);
@@ -133,7 +133,7 @@ async fn bad_request_is_rejected_and_half_close_is_served() {
 #[tokio::test]
 async fn default_bind_is_loopback_and_conflict_is_named() {
     let mq = in_memory().await;
-    // Taken by this one, or by whoever had it before.
+    // If this fails, another process already has the port.
     let _first = Actuator::builder(&mq).serve().await;
     let error = Actuator::builder(&mq).serve().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);

@@ -1,4 +1,4 @@
-//! What the store in a directory promises beside what all do.
+//! Behaviour specific to the file store.
 
 use std::{fs, path::Path};
 

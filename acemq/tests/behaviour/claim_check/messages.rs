@@ -1,4 +1,4 @@
-//! Large payloads on their way through a broker.
+//! Large payloads sent through a broker.
 
 use std::{
     sync::{
@@ -36,7 +36,7 @@ fn publisher<C>(mq: &Client, queue: &str, codec: C) -> Publisher<Bytes, C> {
     mq.publisher::<Bytes>("", queue).codec(codec)
 }
 
-/// A store that cannot be reached for so many calls, and counts them.
+/// A store that counts its calls and is unavailable for the first few.
 #[derive(Clone, Default)]
 struct Away {
     store: MemoryClaimCheckStore,
@@ -156,7 +156,7 @@ on_every_broker! {
         let reason = parked.envelope().error().unwrap();
         assert!(reason.starts_with("could not be decoded: "), "{reason}");
         assert!(reason.contains(key) && reason.contains("no longer holds"), "{reason}");
-        // The next message is none the worse.
+        // The next message is unaffected.
         assert_eq!(next(&mut seen).await.payload(), &payload(20));
         settled(&consumer, 1).await;
         assert_eq!((consumer.counters().parked, consumer.counters().retried), (1, 0));
@@ -186,7 +186,7 @@ on_every_broker! {
         let bench = Bench::new(&broker).await;
         let healthy = checked(MemoryClaimCheckStore::new()).threshold(0);
         let sending = publisher(&bench.mq, &bench.queue, healthy);
-        // Two attempts of three calls each find nobody.
+        // The store is unavailable for two attempts of three calls each.
         let away = Away { until: 6, ..Away::default() };
         let (record, mut seen) = recorder();
         let key = away.store.put(payload(10)).await.unwrap();
@@ -211,7 +211,7 @@ on_every_broker! {
         assert_eq!(error.kind(), ErrorKind::Store);
         assert!(error.is_transient() && !error.may_have_been_published());
         assert_eq!(bench.ready(&bench.queue).await, 0);
-        // The fourth call still fails, the fifth is answered.
+        // The fourth call fails, and the fifth succeeds.
         sending.send(&payload(10)).await.unwrap();
         assert_eq!(bench.ready(&bench.queue).await, 1);
         bench.mq.close().await.unwrap();
@@ -261,7 +261,7 @@ on_every_broker! {
         let outbox = MemoryOutboxStore::new();
         let sending = publisher(&bench.mq, &bench.queue, codec.clone());
 
-        // Made before the transaction that it would be added in.
+        // Created before the transaction that would add it.
         let record = sending.record(&payload(LARGE)).await.unwrap();
         assert_eq!(store.len(), 1);
         outbox.add(&record);

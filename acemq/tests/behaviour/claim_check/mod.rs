@@ -1,4 +1,4 @@
-//! Large payloads: their stores, and their way through a broker.
+//! Claim checks: the stores and the codec.
 
 mod files;
 mod integrity;

@@ -1,4 +1,4 @@
-//! What the store in object storage promises beside what all do.
+//! Behaviour specific to the object store.
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,7 +46,7 @@ fn bucket_named(name: &str, url: &str, secret: &str) -> Arc<dyn ObjectStore> {
         .with_secret_access_key(secret)
         .with_client_options(ClientOptions::new().with_allow_http(true))
         .with_allow_http(true)
-        // Trying again is the codec's here.
+        // Leave retries to the codec.
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
         .build()
         .unwrap();

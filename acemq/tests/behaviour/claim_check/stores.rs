@@ -1,4 +1,4 @@
-//! What every claim-check store promises.
+//! The contract of every claim-check store.
 
 use std::any::Any;
 
@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 /// A store under test.
 pub(super) struct Kept {
     pub(super) store: SharedClaimCheckStore,
-    /// What has to live as long as the store: a folder, a server.
+    /// Keeps the store's directory or server alive.
     _below: Box<dyn Any + Send>,
 }
 
@@ -72,7 +72,7 @@ macro_rules! on_every_store {
     )*};
 }
 
-/// Bytes in which a part that is lost, doubled or moved shows.
+/// A payload that reveals a lost, duplicated or reordered part.
 pub(super) fn payload(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at % 251) as u8).collect()
 }
@@ -83,7 +83,7 @@ on_every_store! {
         for bytes in [0, 1, 70_000, PART, 2 * PART + 17] {
             let put = payload(bytes);
             let key = store.put(put.clone()).await.unwrap();
-            // No comparison that would print it.
+            // Not `assert_eq!`, which would print the payload.
             assert!(store.get(&key).await.unwrap() == put, "{bytes} bytes");
             store.delete(&key).await.unwrap();
         }
@@ -108,7 +108,7 @@ on_every_store! {
             let error = store.get(key).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
             assert!(error.to_string().contains(key), "{error}");
-            // Deleting what is not there is fine, as often as one likes.
+            // Deleting a missing key succeeds.
             store.delete(key).await.unwrap();
         }
         assert_eq!(store.get(&kept).await.unwrap(), payload(10));

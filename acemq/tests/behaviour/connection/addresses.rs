@@ -1,4 +1,4 @@
-//! Several addresses of one broker, and names that lead nowhere.
+//! Failover between addresses, and unreachable hosts.
 
 use std::{
     sync::{
@@ -21,7 +21,7 @@ use crate::consumer::bench::{next, recorder};
 const SOON: Duration = Duration::from_secs(30);
 const NOBODY: &str = "amqp://guest:hush@127.0.0.1:1";
 
-/// Where an address leads, as it is shown.
+/// A URL's address as the client displays it.
 fn at(url: &str) -> String {
     url.split_once('@').unwrap().1.split('/').next().unwrap().to_owned()
 }
@@ -29,7 +29,7 @@ fn at(url: &str) -> String {
 #[tokio::test]
 async fn connect_skips_dead_or_silent_address() {
     let Some(url) = amqp_url() else { return };
-    // Accepts, and never says a word.
+    // Accepts connections but never responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("amqp://{}", silent.local_addr().unwrap());
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -107,7 +107,7 @@ async fn unresolvable_host_is_retried() {
 
 #[tokio::test]
 async fn url_connection_timeout_bounds_tcp_connect() {
-    // Never answered: a listener whose backlog is full.
+    // A listener with a full backlog never completes a connection.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = socket.listen(0).unwrap();
@@ -120,8 +120,8 @@ async fn url_connection_timeout_bounds_tcp_connect() {
     assert!(error.is_transient(), "{error}");
 }
 
-/// A node that takes logins and ends each connection on which somebody begins to consume, once it is
-/// ill; and how many connections it has taken since.
+/// A node that, once faulty, accepts logins but drops each connection at its first `basic.consume`.
+/// It counts the connections since then.
 struct IllNode {
     port: u16,
     ill: Arc<AtomicBool>,
@@ -156,13 +156,13 @@ impl IllNode {
     }
 }
 
-/// Relays until somebody begins to consume where the node is ill.
+/// Proxies until the client sends `basic.consume` to the faulty node.
 async fn until_ill(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
     ill: &AtomicBool,
 ) {
-    // basic.consume, which is written in one piece with the frame around it.
+    // The ids of `basic.consume`. Its frame is written in one piece.
     const CONSUME: [u8; 4] = [0, 60, 0, 20];
     let mut bytes = [0; 4096];
     loop {
@@ -191,7 +191,7 @@ async fn unhealthy_node_accepting_logins_fails_over() {
         assert!(mq.consuming().address().unwrap().contains(&ill.port.to_string()));
 
         ill.ill.store(true, Ordering::SeqCst);
-        // As a consumer that subscribes anew does: the node ends the connection at that.
+        // This resubscribes, which makes the node drop the connection.
         let _ = consumer.set_prefetch(5).await;
         eventually("it consumes at the other node", SOON, async || {
             consumer.state() == ConsumerState::Receiving

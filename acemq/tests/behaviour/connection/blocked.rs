@@ -1,4 +1,4 @@
-//! A broker that has paused publishing.
+//! Connections blocked by a resource alarm.
 
 use std::{
     sync::{
@@ -33,7 +33,7 @@ impl Broker {
     async fn block(&self) {
         match self {
             Self::Memory(broker) => broker.block("low on memory"),
-            // As the node's own monitor does, which needs a /proc to look at.
+            // Raises the alarm directly, because the node's monitor needs /proc.
             Self::RabbitMq(broker) => {
                 alarm(broker, "set_alarm({{resource_limit, memory, node()}, []})").await
             }
@@ -73,7 +73,7 @@ async fn blocked_publish_is_bounded(broker: Broker) {
     let fresh = broker.client().await;
     broker.block().await;
 
-    // A connection hears of it once it has published.
+    // A connection is notified only after it has published.
     let started = Instant::now();
     let written = fresh.send_to_queue("late", "o-1").await.unwrap_err();
     assert_eq!(written.kind(), ErrorKind::Blocked, "{written}");
@@ -83,7 +83,7 @@ async fn blocked_publish_is_bounded(broker: Broker) {
     assert!(started.elapsed() >= Duration::from_secs(2));
     assert_eq!(fresh.publishing().current(), ConnectionState::Blocked("low on memory".to_owned()));
 
-    // It is up all the same.
+    // A blocked connection is still connected.
     assert_eq!(fresh.blocked_reason().as_deref(), Some("low on memory"));
     let health = fresh.health().await;
     assert_eq!(health.status, HealthStatus::Up, "{health}");
@@ -93,13 +93,13 @@ async fn blocked_publish_is_bounded(broker: Broker) {
     );
     assert!(fresh.is_ready() && fresh.is_live());
 
-    // Not written at all.
+    // This message is never written.
     let unwritten = fresh.send_to_queue("late", "o-2").await.unwrap_err();
     assert_eq!(unwritten.kind(), ErrorKind::Blocked, "{unwritten}");
     assert!(!unwritten.may_have_been_published());
     assert!(unwritten.to_string().ends_with("it was not published"), "{unwritten}");
 
-    // Consuming and acking go on.
+    // Consuming and acking continue.
     let handled = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&handled);
     let consumer = mq
@@ -116,7 +116,7 @@ async fn blocked_publish_is_bounded(broker: Broker) {
     .await;
     assert_eq!(handled.load(Ordering::SeqCst), 20);
 
-    // Closing is bounded, also with a publish in hand.
+    // Closing is bounded, even with a publish in flight.
     let other = broker.client().await;
     let sending = {
         let other = other.clone();
@@ -131,7 +131,7 @@ async fn blocked_publish_is_bounded(broker: Broker) {
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     sending.await.unwrap().unwrap_err();
 
-    // A publish that waits goes on when the pause ends, and so does all else.
+    // A waiting publish resumes when the alarm clears.
     let waiting = fresh.send_to_queue("late", "o-4").into_future();
     let (sent, ()) = tokio::join!(waiting, broker.unblock());
     match sent {
@@ -185,7 +185,7 @@ async fn confirm_timeout_is_suspended_while_blocked() {
 
 #[tokio::test(start_paused = true)]
 async fn send_waiting_for_permit_uses_blocked_timeout() {
-    // Both are longer than the 10 s for a confirm; the second is longer than the 30 s for a pause.
+    // Both exceed the confirm timeout of 10 s, and the second also the blocked timeout of 30 s.
     for (seconds, expected) in [(25, Ok(())), (35, Err(ErrorKind::Blocked))] {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).max_outstanding_publishes(1).await.unwrap();

@@ -1,4 +1,4 @@
-//! TLS with brokers of the test's own.
+//! TLS against private brokers.
 
 use acemq::{Connect, Error, ErrorKind, Queue, Tls};
 use testkit::{Authority, BrokerOptions, BrokerVersion, OwnBroker, TlsFiles};
@@ -19,7 +19,7 @@ async fn works(connect: Connect) {
     let mq = connect.await.unwrap();
     let queue = testkit::unique("orders");
     mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
-    // Many records of TLS.
+    // Spans many TLS records.
     mq.send_to_queue(&queue, &"o".repeat(1_000_000)).await.unwrap();
     mq.delete_queue(&queue).await.unwrap();
     mq.close().await.unwrap();
@@ -48,7 +48,7 @@ async fn broker_certificate_needs_trusted_ca_and_name() {
     works(acemq::connect(&url).tls(Tls::required().authority_file(broker.ca_file()))).await;
     works(acemq::connect(&url).tls(trusting().only_tls_1_3())).await;
     works(acemq::connect(url.replace("localhost", "127.0.0.1")).tls(trusting())).await;
-    // Authorities add up.
+    // CAs accumulate.
     let other = Authority::new("another authority");
     works(acemq::connect(&url).tls(trusting().authority_pem(other.pem()))).await;
     let by_address = |more: &str| format!("{url}?cacertfile={}{more}", broker.ca_file().display());
@@ -72,7 +72,7 @@ async fn broker_certificate_needs_trusted_ca_and_name() {
     let error = refused(acemq::connect(format!("{url}?cacertfile=/no/such.pem")), "/no/such").await;
     assert_eq!(error.kind(), ErrorKind::Config);
 
-    // Each port spoken to as if it were the other.
+    // TLS on the plain port, and plain AMQP on the TLS port.
     let plain_port = broker.url().replace("amqp://", "amqps://");
     let error = refused(acemq::connect(plain_port).tls(trusting()), "TLS port").await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
@@ -123,7 +123,7 @@ ssl_cert_login_from = common_name
     let trusting = || Tls::required().authority_pem(authority.pem());
     let ada = authority.client("ada");
 
-    // Whether the broker says so, or closes the socket, is Erlang's luck.
+    // Erlang may send an alert or just close the socket.
     let refused_somehow = async |tls: Tls| {
         let error = refused(acemq::connect(&url).tls(tls), "client certificate").await;
         assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
@@ -136,7 +136,7 @@ ssl_cert_login_from = common_name
     let known = trusting().client_certificate_pem(&ada.certificate, &ada.key);
     works(acemq::connect(&url).tls(known.clone())).await;
 
-    // The certificate is the login.
+    // The certificate replaces the credentials.
     let external = || acemq::connect(&url).tls(known.clone()).external_login();
     let error = refused(external(), "the certificate names a user").await;
     assert_eq!(error.kind(), ErrorKind::Authentication, "{error:?}");
@@ -150,7 +150,7 @@ ssl_cert_login_from = common_name
     assert!(users.contains("ada") && users.contains("EXTERNAL"), "{users}");
     mq.close().await.unwrap();
 
-    // The same, all in the address.
+    // The same, configured in the URL.
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = folder.path().join(name);
@@ -162,7 +162,7 @@ ssl_cert_login_from = common_name
         format!("cacertfile={}&certfile={certificate}&keyfile={key}", broker.ca_file().display());
     works(acemq::connect(format!("{url}?{files}&auth_mechanism=external"))).await;
 
-    // A certificate that was renewed in its file is used by the next connection.
+    // The next connection rereads the certificate files.
     std::fs::write(&key, "broken").unwrap();
     let error = refused(acemq::connect(format!("{url}?{files}")), "client.key").await;
     assert_eq!(error.kind(), ErrorKind::Config);
@@ -203,7 +203,7 @@ async fn dev_certificates_are_rejected_unless_allowed() {
         |tls: Tls| tls.client_certificate_files(path("client.crt"), path("client.key"));
 
     let says = "allow_development_certificates";
-    // The peer's, the configured authority's, the client's.
+    // Development certificates of the peer, the configured CA and the client.
     refused_by_tls(acemq::connect(&url), says).await;
     refused_by_tls(acemq::connect(&url).tls(Tls::insecure_without_verification()), says).await;
     refused_by_tls(acemq::connect(format!("{url}?verify=verify_none")), says).await;
@@ -215,6 +215,6 @@ async fn dev_certificates_are_rejected_unless_allowed() {
     works(allowed(trusting())).await;
     works(allowed(with_client(trusting()))).await;
     works(allowed(Tls::insecure_without_verification())).await;
-    // Allowed is not trusted.
+    // Allowing development certificates does not make them trusted.
     refused_by_tls(allowed(Tls::required()), "authority_file").await;
 }

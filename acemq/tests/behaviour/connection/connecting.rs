@@ -1,4 +1,4 @@
-//! Connecting, watching, closing, and what is left afterwards.
+//! Connecting, watching the state and closing.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn alive_tasks() -> usize {
 
 #[tokio::test]
 async fn lazy_client_connects_on_first_use() {
-    // Nothing listens there, and nobody notices yet.
+    // A lazy connect succeeds although the port is closed.
     let nowhere = acemq::connect_lazy("amqp://guest:guest@127.0.0.1:1").unwrap();
     assert_eq!(nowhere.publishing().current(), ConnectionState::Idle);
     assert_eq!(nowhere.consuming().current(), ConnectionState::Idle);

@@ -1,4 +1,4 @@
-//! Every change of a connection, in order.
+//! Connection events and their order.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn next(events: &mut ConnectionEvents) -> ConnectionEvent {
     timeout(SOON, events.next()).await.expect("an event in time").expect("an event")
 }
 
-/// What comes until each connection is connected once more.
+/// Collects events until each connection has reconnected.
 async fn until_connected(events: &mut ConnectionEvents) -> Vec<ConnectionEvent> {
     let mut seen = Vec::new();
     let connected = |seen: &[ConnectionEvent], role| {
@@ -34,7 +34,7 @@ fn states(events: &[ConnectionEvent], role: ConnectionRole) -> Vec<&ConnectionSt
     events.iter().filter(|event| event.connection == role).map(|event| &event.state).collect()
 }
 
-/// Lost, then one attempt after the other, then connected.
+/// Asserts the sequence: lost, consecutive attempts, connected.
 fn assert_reconnect_sequence(states: &[&ConnectionState]) {
     let [ConnectionState::Lost(lost), attempts @ .., ConnectionState::Connected] = states else {
         panic!("{states:?}")
@@ -95,7 +95,7 @@ on_every_broker! {
     }
 }
 
-// In one thread: nobody looks between the loss and the return.
+// Single-threaded, so that no watcher runs between the loss and the reconnect.
 #[tokio::test]
 async fn brief_connection_loss_still_emits_events() {
     let broker = MemoryBroker::new();

@@ -19,11 +19,11 @@ use crate::consumer::bench::AnyBytes;
 
 const SOON: Duration = Duration::from_secs(60);
 const PUBLISHES: usize = 1_000;
-/// So many are confirmed when the broker is killed.
+/// The broker is killed after this many confirms.
 const CONFIRMED: usize = 50;
 const BODY: usize = 32 * 1024;
-/// Bytes a second, so that most of the messages are still on their way then, however slow this
-/// machine is.
+/// The bandwidth in bytes per second. It keeps most messages in flight at the kill, even on a slow
+/// machine.
 const LINE: usize = 4 * 1024 * 1024;
 
 async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
@@ -80,7 +80,7 @@ async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
     assert!(confirmed.len() >= CONFIRMED && uncertain > 0, "{} and {uncertain}", confirmed.len());
     assert_eq!(confirmed.len() + unpublished.len() + uncertain, PUBLISHES);
 
-    // What the queue holds: all that was confirmed, nothing that was said not to be published.
+    // The queue has every confirmed message, and none that was reported as not published.
     let (record, mut seen) = unbounded_channel();
     let handler = move |message: Message<Bytes>| {
         let recorded = record.send(message.id().to_owned());

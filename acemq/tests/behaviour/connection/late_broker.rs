@@ -11,7 +11,7 @@ use crate::{
     on_every_rabbitmq,
 };
 
-/// Shorter than the broker's absence.
+/// Shorter than the broker's downtime.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 on_every_rabbitmq! {

@@ -1,4 +1,4 @@
-//! What the broker and the protocol allow: channels, names, frames.
+//! Broker and protocol limits on channels, names and frames.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ async fn accept(_: Message<String>) -> std::result::Result<(), HandlerError> {
     Ok(())
 }
 
-/// A name of so many bytes, half as many characters, that nobody else has.
+/// A unique name of this many bytes, in two-byte characters.
 fn name_of(bytes: usize) -> String {
     let name = testkit::unique("n");
     let missing = bytes - name.len();
@@ -34,7 +34,7 @@ fn refused<T>(what: &str, asked: Result<T>) -> String {
     error.to_string()
 }
 
-/// The connections are those that were there at the beginning.
+/// Asserts that neither connection has reconnected.
 fn never_lost(mq: &Client) {
     for states in [mq.publishing(), mq.consuming()] {
         assert_eq!(states.current(), ConnectionState::Connected);
@@ -80,7 +80,7 @@ on_every_broker! {
 
     async fn derived_name_over_255_bytes_is_rejected(broker: Broker) {
         let mq = broker.client().await;
-        // Of 255 bytes, and yet with no room for its dead letters.
+        // A valid name that leaves no room for the dead-letter suffixes.
         for (bytes, made) in [(255, ".dlq"), (252, ".dlq"), (249, ".parked")] {
             let name = name_of(bytes);
             let of_it = format!("{name}{made}");
@@ -167,7 +167,7 @@ on_every_rabbitmq! {
         let health = mq.health().await;
         assert_eq!(health.status, HealthStatus::Up, "{health}");
         assert!(!health.to_string().contains("probe skipped"), "{health}");
-        // Publishing has channels of its own, and those that consume go on.
+        // Publishing has separate channels, and existing consumers continue.
         let events = broker.exchange("events");
         bench.mq.declare(&Exchange::topic(&*events).into()).await.unwrap();
         bench.mq.declare(&Topology::new().bind(&*bench.queue, &*events, "#")).await.unwrap();
@@ -218,7 +218,7 @@ on_every_rabbitmq! {
     }
 }
 
-/// Large messages, and as large headers as fit, over frames of this size.
+/// Sends large bodies and maximal headers with this frame size.
 async fn frames_of(url: &str, size: usize) {
     let mq = acemq::connect(url).await.unwrap();
     let queue = testkit::unique("frames");
@@ -248,7 +248,7 @@ async fn frames_of(url: &str, size: usize) {
     let header = |bytes: usize| mq.send_to_queue(&queue, "o-1").header("note", "h".repeat(bytes));
     let error = header(size).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
-    // Beside the library's own.
+    // Leaves room for the envelope's headers.
     header(size - 1_000).await.unwrap();
     assert_eq!(next(&mut seen).await.header("note").unwrap().as_str().unwrap().len(), size - 1_000);
     testkit::eventually(
@@ -293,13 +293,13 @@ async fn broker_frame_max_is_respected() {
         };
         let Some(broker) = own(8_192).await else { continue };
         frames_of(&broker.url(), 8_192).await;
-        // The lower of the two counts.
+        // The lower of the client's and the broker's limit applies.
         frames_of(&format!("{}?frame_max=100000", broker.url()), 8_192).await;
         drop(broker);
         if version == BrokerVersion::V4 {
             continue; // 8,192 is its minimum
         }
-        // Of less than that the address has to say so.
+        // A smaller frame size has to be set in the URL.
         let Some(broker) = own(4_096).await else { continue };
         frames_of(&format!("{}?frame_max=4096", broker.url()), 4_096).await;
     }

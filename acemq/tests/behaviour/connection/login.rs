@@ -1,4 +1,4 @@
-//! Logins that change.
+//! Credential rotation.
 
 use std::{
     sync::{

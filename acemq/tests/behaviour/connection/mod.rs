@@ -1,4 +1,4 @@
-//! Connecting, losing the connection, and a broker that pauses.
+//! Connecting, reconnecting and blocked connections.
 
 mod addresses;
 mod blocked;

@@ -1,4 +1,4 @@
-//! The broker's host: by a name that comes and goes, by IPv6, and as TLS announces it.
+//! Host resolution: changing DNS names, IPv6 and TLS server name indication.
 
 use std::{env, fs, time::Duration};
 
@@ -9,10 +9,10 @@ use tokio::{io::AsyncReadExt as _, net::TcpListener, process::Command};
 use crate::consumer::bench::{next, recorder};
 
 const SOON: Duration = Duration::from_secs(30);
-/// Names the file that is `/etc/hosts` to the process.
+/// The variable with the path of the process's `/etc/hosts`.
 const HOSTS: &str = "ACEMQ_TEST_HOSTS";
 
-/// Runs this test again in a process that resolves names by a file of its own and nothing else.
+/// Reruns this test in a process that resolves names only from a private hosts file.
 async fn rerun_with_hosts_file() {
     let unshare = || {
         let mut command = Command::new("unshare");
@@ -66,7 +66,7 @@ async fn reconnect_retries_dns_until_name_resolves() {
     mq.close().await.unwrap();
 }
 
-/// What a client says first when it dials the listener at `start`, a scheme and a host.
+/// The first bytes that a client sends to the listener. `start` is the URL's scheme and host.
 async fn first_words(listener: TcpListener, start: &str) -> Vec<u8> {
     let url = format!("{start}:{}", listener.local_addr().unwrap().port());
     let hear = async {

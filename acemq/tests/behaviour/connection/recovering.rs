@@ -1,4 +1,4 @@
-//! Publishing through lost connections and dead brokers.
+//! Publishing across connection losses and broker crashes.
 
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ async fn in_flight_at_loss_may_have_been_published() {
         let mq = acemq::connect(proxy.url_for(&url)).max_outstanding_publishes(10).await.unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
-        // So much longer than what stands around it that ten can be told from nine by their bytes.
+        // Bodies so much larger than their framing that the byte count distinguishes ten from nine.
         let orders = vec!["o".repeat(16 * 1024); 10];
         let send_all =
             || join_all(orders.iter().map(|n| mq.send_to_queue(&queue, n).into_future()));
@@ -99,7 +99,7 @@ async fn in_flight_at_loss_may_have_been_published() {
             assert!(error.may_have_been_published());
             assert!(error.to_string().ends_with("it may have been published"), "{error}");
         }
-        // Every place is free again.
+        // All publish permits are free again.
         proxy.restore().await;
         assert!(send_all().await.iter().all(Result::is_ok));
         mq.delete_queue(&queue).await.unwrap();
@@ -194,7 +194,7 @@ async fn unnamed_exclusive_queue_keeps_name_on_recovery() {
         mq.publisher::<u32>(&*exchange, "key").send(&1).await.unwrap();
         assert_eq!(mq.inspect_queue(&queue).await.unwrap().unwrap().messages, 1);
 
-        // An exchange that is gone does not keep the connection away.
+        // A deleted exchange does not prevent the reconnect.
         mq.delete_exchange(&exchange).await.unwrap();
         proxy.cut().await;
         states.wait_for(|state| *state != ConnectionState::Connected).await;

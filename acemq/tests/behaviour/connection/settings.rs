@@ -1,8 +1,8 @@
-//! Settings of logging in and of TLS that cannot go together. No broker is asked.
+//! Incompatible credential and TLS settings. These tests need no broker.
 
 use acemq::{Connect, Credentials, ErrorKind, Tls, connect};
 
-/// Says why it is refused.
+/// Returns the error message.
 fn refused(connect: Connect) -> String {
     let error = connect.lazy().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config, "{error}");

@@ -1,4 +1,4 @@
-//! Processes that are asked to stop, and this test's own program for it.
+//! Shutdown on signals, tested in child processes.
 
 use std::{
     env,
@@ -22,11 +22,11 @@ use crate::{on_every_rabbitmq, support::Broker};
 const SOON: Duration = Duration::from_secs(30);
 const URL: &str = "ACEMQ_SIGNAL_TEST_URL";
 const QUEUE: &str = "ACEMQ_SIGNAL_TEST_QUEUE";
-/// A handler ends once this file is there.
+/// Handlers finish once this file exists.
 const GO: &str = "ACEMQ_SIGNAL_TEST_GO";
 const APART: &str = "ACEMQ_SIGNAL_TEST_APART";
 
-/// Not a test by itself: what the others run in a process of its own.
+/// The child process of the other tests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn program() -> acemq::Result<()> {
     let [Ok(url), Ok(queue), Ok(go)] = [URL, QUEUE, GO].map(env::var) else { return Ok(()) };
@@ -59,7 +59,7 @@ async fn until(condition: impl Fn() -> bool) {
     }
 }
 
-/// Runs a test in a process of its own: signals would not end this one any more after it.
+/// Runs a test in a child process, because its signal handlers cannot be uninstalled.
 async fn apart(name: &str, test: impl Future<Output = ()>) {
     if env::var(APART).is_ok() {
         return test.await;
@@ -78,7 +78,7 @@ struct Program {
 }
 
 impl Program {
-    /// Starts it, with one message that it is handling.
+    /// Starts the child process and waits until it is handling one message.
     async fn start(broker: &Broker, mq: &Client, queue: &str) -> Self {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
         mq.send_to_queue(queue, "o-1").await.unwrap();
@@ -119,7 +119,7 @@ impl Program {
         std::fs::write(self.go.path().join("go"), "").unwrap();
     }
 
-    /// How it ends, and what it said until then.
+    /// Returns the exit status and the output.
     async fn ends(mut self) -> (ExitStatus, Vec<String>) {
         let ends = async {
             let mut said = Vec::new();
@@ -166,7 +166,7 @@ on_every_rabbitmq! {
         program.signal(Signal::TERM);
         program.says("closing").await;
         program.signal(Signal::TERM);
-        // The handler never ends, and closing has ten minutes.
+        // The handler never finishes, and the drain timeout is ten minutes.
         let (status, said) = program.ends().await;
         assert!(!status.success(), "{status}: {said:?}");
         let said = said.join("\n");

@@ -1,4 +1,4 @@
-//! A handler that holds a message longer than the broker waits for its settlement.
+//! Handlers that exceed the broker's `consumer_timeout`.
 
 use std::{
     sync::{Arc, Mutex},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::support::Broker;
 
-/// A broker that takes deliveries back after a second, and looks for them all the time.
+/// A broker with a `consumer_timeout` of one second, which it checks frequently.
 pub(crate) async fn impatient(version: BrokerVersion) -> Option<Node> {
     let config = "consumer_timeout = 1000".to_owned();
     let broker =
@@ -24,7 +24,7 @@ pub(crate) async fn impatient(version: BrokerVersion) -> Option<Node> {
     Some(broker)
 }
 
-/// Whether this says that deliveries were not settled in time, and what to do about it.
+/// Whether the text reports the consumer timeout and its fix.
 pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
     ["timed out", "consumer_timeout", "handler_timeout", "prefetch"]
         .iter()
@@ -90,7 +90,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     watching.abort();
 }
 
-// In one thread: the states are written down before the broker answers the next question.
+// Single-threaded, so that each state is recorded before the broker's next response.
 // promise: BX-9
 #[tokio::test]
 async fn exceeded_ack_timeout_of_rabbitmq_3_is_recovered() {

@@ -1,4 +1,4 @@
-//! What most tests of a consumer begin with.
+//! The fixture of the consumer tests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::support::Broker;
 /// Generous, for a machine whose cores are all busy.
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
-/// A client, and a quorum queue of the test's own with its dead-letter wiring.
+/// A client and a unique quorum queue with its dead-letter queues.
 pub(crate) struct Bench {
     pub(crate) mq: Client,
     pub(crate) queue: String,
@@ -54,7 +54,7 @@ impl Bench {
         eventually(&what, SOON, async || self.ready(queue).await == count).await;
     }
 
-    /// Waits until the broker counts that many consumers of the queue, which it does a little late.
+    /// Waits until the queue has this many consumers. The broker's count may lag.
     pub(crate) async fn eventually_consumers(&self, count: u32) {
         let what = format!("the queue has {count} consumers");
         eventually(&what, SOON, async || {
@@ -86,7 +86,7 @@ impl Bench {
     }
 }
 
-/// Reads whatever a message carries.
+/// A codec that accepts any body.
 #[derive(Debug)]
 pub(crate) struct AnyBytes;
 
@@ -107,7 +107,7 @@ pub(crate) fn recorder<T: Send + 'static>() -> (
 ) {
     let (sender, seen) = unbounded_channel();
     let handler = move |message| {
-        // A test that has seen enough has let go of the other end.
+        // The test may have dropped the receiver.
         let _ = sender.send(message);
         std::future::ready(Ok(()))
     };

@@ -24,7 +24,7 @@ use crate::{
 
 const VERY_LONG: Duration = Duration::from_secs(1_000);
 
-/// A handler that waits for a permit and writes down what it finished.
+/// A handler that waits for a permit and records the messages that it finishes.
 #[derive(Clone)]
 struct Slow {
     permits: Arc<Semaphore>,
@@ -311,7 +311,7 @@ async fn closes_without_a_broker(broker: Broker, stalled: bool) {
         proxy.cut().await;
     }
     let begun = Instant::now();
-    // Whether the handler counts as stranded is not the point here.
+    // The close may time out, which is irrelevant here.
     let _ = mq.close().await;
     assert!(begun.elapsed() < Duration::from_secs(12), "it took {:?}", begun.elapsed());
     assert_eq!(consumer.state(), ConsumerState::Closed);
@@ -320,7 +320,7 @@ async fn closes_without_a_broker(broker: Broker, stalled: bool) {
     bench.mq.close().await.unwrap();
 }
 
-// In one thread, where the handler that ends runs on before the reader learns of the closing.
+// Single-threaded, so that the finishing handler runs before the supervisor sees the close.
 #[tokio::test]
 async fn no_handler_starts_after_close() {
     let bench = Bench::new(&Broker::memory()).await;

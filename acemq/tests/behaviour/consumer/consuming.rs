@@ -57,7 +57,7 @@ on_every_broker! {
             move |_: Message<String>| {
                 let (here, met) = (Arc::clone(&here), Arc::clone(&met));
                 async move {
-                    // Keeps its thread, as a long calculation does.
+                    // Blocks its thread, like a long computation.
                     let (count, came) = &*here;
                     let mut count = count.lock().unwrap();
                     *count += 1;
@@ -126,7 +126,7 @@ on_every_broker! {
         bench.send("works").await;
         assert_eq!(next(&mut seen).await.payload(), "works");
 
-        // Closing does not wait for it: it goes on to its next attempt at once.
+        // Closing does not wait for the delay: the retry is published immediately.
         consumer.close().await.unwrap();
         assert_eq!(bench.take(&bench.queue).await.attempt(), 2);
         bench.mq.close().await.unwrap();
@@ -136,7 +136,7 @@ on_every_broker! {
         let bench = Bench::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
-            // Before the future is there, and inside of it.
+            // Panics both before returning the future and inside it.
             assert!(message.payload() != "at once", "no future");
             let record = record.clone();
             async move {
@@ -150,7 +150,7 @@ on_every_broker! {
         }
         assert_eq!(next(&mut seen).await.payload(), "works");
         eventually("both are set aside", SOON, async || consumer.counters().dead_lettered == 2).await;
-        // Copies are sent side by side, and arrive in any order.
+        // Copies are published concurrently, and arrive in any order.
         let queue = bench.dead_letters();
         let mut both = [bench.take(&queue).await, bench.take(&queue).await];
         both.sort_by_key(|message| message.body() == "\"later\"");
@@ -287,7 +287,7 @@ async fn blocking_handlers_do_not_miss_heartbeats() {
     }
 }
 
-/// Panics the first time that the span of a delivery is told something.
+/// Panics the first time that a delivery's span records a field.
 struct Panics(AtomicBool);
 
 impl<S> tracing_subscriber::Layer<S> for Panics
@@ -306,7 +306,7 @@ where
     }
 }
 
-// In one thread, whose subscriber is the test's own.
+// Single-threaded, so that the test's subscriber sees every span.
 #[tokio::test]
 async fn panic_after_handler_keeps_concurrency_limit() {
     let subscriber = tracing_subscriber::registry().with(Panics(AtomicBool::new(false)));

@@ -117,7 +117,7 @@ async fn on_rabbitmq_4() {
     assert_only_poison_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
 }
 
-/// With a limit of 3, one crash beside a suspect dead-letters it.
+/// With a limit of 3, one crash while a suspect is running dead-letters it.
 // promise: RT-6
 #[tokio::test]
 async fn second_poison_is_not_blamed_on_suspects() {

@@ -1,4 +1,4 @@
-//! Bodies that only the holders of a key can read.
+//! Encrypted bodies.
 
 use acemq::{Encrypted, Json, Keyring, RawBytes};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ on_every_broker! {
              codec is `Json`, but this needs `Encrypted` with its keys (feature `encryption`); \
              set it with `.codec(…)`, or several as a tuple"
         );
-        // Somebody handed it on as what it is not.
+        // The body is republished with the wrong content type.
         let body = parked.body().clone();
         let raw = RawBytes::of_type("application/json");
         let raw = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(raw);

@@ -1,4 +1,4 @@
-//! A store that is down.
+//! Idempotency store outages.
 
 use std::{
     sync::{
@@ -23,7 +23,7 @@ on_every_broker! {
     async fn store_outage_holds_message_until_recovery(broker: Broker) {
         let bench = Bench::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
-        // Down from the start on: the consumer starts all the same.
+        // The consumer starts although the store is down.
         spy.fail(&[Call::Check, Call::Claim]);
         let (record, mut seen) = recorder::<String>();
         let consumer = bench
@@ -104,10 +104,10 @@ on_every_broker! {
         eventually("the duplicate waits", SOON, async || spy.count(Call::Claim) >= 2).await;
         finish.notify_one();
         eventually("it cannot be confirmed", SOON, async || spy.count(Call::Confirm) >= 1).await;
-        // Growing pauses between these: by the last one the lease has run out.
+        // The backoff between these calls outlasts the lease.
         eventually("time passes", SOON, async || spy.count(Call::Confirm) >= 4).await;
 
-        // For a store that answers again the key is anybody's now.
+        // Once the store recovers, it considers the key free.
         spy.fail(&[Call::Confirm]);
         eventually("the duplicate goes round", SOON, async || consumer.counters().in_progress > 0)
             .await;
@@ -124,7 +124,7 @@ on_every_broker! {
     ) {
         for breaks in [Spy::fail, Spy::panic] {
             let bench = Bench::new(&broker).await;
-            // A lease that runs out meanwhile: the store alone would let the handler run again.
+            // The lease expires meanwhile, so the store alone would let the handler rerun.
             let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_millis(100)));
             breaks(&spy, &[Call::Confirm]);
             let runs = Arc::new(AtomicU32::new(0));

@@ -26,7 +26,7 @@ fn order(id: &str) -> OrderPlaced {
     }
 }
 
-/// Sends an order in a format, and says what the consumer of the queue must see.
+/// Sends an order in a format, and returns the payload that the consumer must receive.
 async fn send<C: Encode<OrderPlaced>>(bench: &Bench, codec: C) -> (OrderPlaced, String) {
     let content_type = codec.content_type().to_owned();
     let order = order(&content_type);
@@ -98,7 +98,7 @@ on_every_broker! {
             assert!(error.starts_with(reason), "{error}");
             assert_eq!(error.lines().count(), 1, "{error}");
         }
-        // The consumer goes on.
+        // The consumer continues.
         let sent = send(&bench, Yaml).await;
         assert_eq!(seen(&next(&mut messages).await), sent);
         settled(&consumer, 1).await;

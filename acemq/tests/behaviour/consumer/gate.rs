@@ -1,11 +1,11 @@
-//! Handlers that wait to be let go.
+//! Handlers that block until the test releases them.
 
 use std::sync::{Arc, Mutex};
 
 use acemq::{HandlerError, Message};
 use tokio::sync::Semaphore;
 
-/// A handler that writes down what it has begun, and finishes with a permit.
+/// A handler that records its message and then waits for a permit.
 #[derive(Clone)]
 pub(crate) struct Gate {
     permits: Arc<Semaphore>,
@@ -23,17 +23,17 @@ impl Gate {
         gate
     }
 
-    /// Lets that many handlers finish, those that wait first.
+    /// Lets this many handlers finish, starting with those that are waiting.
     pub(crate) fn let_go(&self, handlers: usize) {
         self.permits.add_permits(handlers);
     }
 
-    /// The payloads of all messages that a handler has begun with, in that order.
+    /// The payloads of all started handlers, in start order.
     pub(crate) fn begun(&self) -> Vec<String> {
         self.begun.lock().unwrap().clone()
     }
 
-    /// As [`begun`](Self::begun), in the order of the payloads.
+    /// Like [`begun`](Self::begun), sorted.
     pub(crate) fn begun_sorted(&self) -> Vec<String> {
         let mut begun = self.begun();
         begun.sort();

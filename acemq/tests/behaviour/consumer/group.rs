@@ -1,4 +1,4 @@
-//! Several consumers of one queue as one.
+//! Consumer groups.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -95,7 +95,7 @@ on_every_broker! {
     ) {
         const MESSAGES: usize = 2_000;
         let bench = Bench::new(&broker).await;
-        // Classic: on a quorum queue every return costs a delivery, and there are many here.
+        // A classic queue, because the many requeues would exhaust a quorum queue's delivery limit.
         bench.mq.delete_queue(&bench.queue).await.unwrap();
         bench.mq.declare_queue(&acemq::Queue::new(&*bench.queue).classic()).await.unwrap();
         let gate = Gate::open();
@@ -226,7 +226,7 @@ on_every_broker! {
         let gate = Gate::open();
         let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
         let group = start.group(2).await.unwrap();
-        // What a new member declares exists in another form.
+        // A new member's declaration will conflict.
         bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
         let other = acemq::Queue::new(bench.dead_letters()).classic();
         bench.mq.declare_queue(&other.auto_delete()).await.unwrap();
@@ -253,7 +253,7 @@ on_every_broker! {
         settled(&group, 3).await;
         bench.eventually_consumers(1).await;
 
-        // Wherever it is dropped while it grows.
+        // Cancels the scale-up at each await point.
         for polls in 1..40 {
             let mut growing = Box::pin(group.scale_to(4));
             for _ in 0..polls {

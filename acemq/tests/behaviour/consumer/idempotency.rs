@@ -1,4 +1,4 @@
-//! What an idempotent consumer promises.
+//! Idempotent consumers.
 
 use std::{
     sync::{
@@ -237,7 +237,7 @@ on_every_broker! {
         let bench = Bench::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
         let begun = Arc::new(Notify::new());
-        // A process of its own as far as it can be one: all of its tasks end at once, unasked.
+        // A separate runtime simulates a process: dropping it ends all its tasks without cleanup.
         let doomed = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -337,7 +337,7 @@ on_every_broker! {
             bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
         }
 
-        // Several leases pass while the second delivery goes round.
+        // Several lease periods pass while the second delivery is deferred.
         eventually("the claim is renewed", SOON, async || spy.count(Call::Renew) >= 10).await;
         eventually("it has been round", SOON, async || consumer.counters().in_progress > 0).await;
         finish.notify_one();

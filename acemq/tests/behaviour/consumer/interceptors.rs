@@ -16,10 +16,10 @@ use crate::{
     support::Broker,
 };
 
-/// What was seen at which attempt.
+/// The recorded events, with their attempt numbers.
 type Log = Arc<Mutex<Vec<(u32, String)>>>;
 
-/// Writes down what it sees.
+/// Records its calls.
 struct Watcher {
     name: &'static str,
     order: i32,
@@ -52,7 +52,7 @@ impl ConsumeInterceptor for Watcher {
     }
 }
 
-/// Decides over a message by its type.
+/// Accepts or refuses a message by its type.
 struct Judge;
 
 impl ConsumeInterceptor for Judge {

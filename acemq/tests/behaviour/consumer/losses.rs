@@ -1,4 +1,4 @@
-//! Each way in which a consumer can lose what it consumes with, on RabbitMQ.
+//! Recovery from the loss of a connection, channel or queue on RabbitMQ.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use crate::{
     support::Broker,
 };
 
-/// For a broker that starts while others do.
+/// Allows for several brokers starting at once.
 const LATE: Duration = Duration::from_secs(90);
 
 pub(crate) async fn state(
@@ -49,7 +49,7 @@ pub(crate) fn reason(state: &ConsumerState) -> &str {
     }
 }
 
-/// Waits until it has lost its channel so often and consumes again.
+/// Waits until the consumer has had this many losses and is receiving again.
 pub(crate) async fn wait_for_resubscribe(consumer: &Consumer, losses: u64) {
     eventually("it consumes again", LATE, async || {
         consumer.counters().losses >= losses && consumer.state() == ConsumerState::Receiving
@@ -73,7 +73,7 @@ on_every_rabbitmq! {
         let consumer = mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
         let mut events = mq.events();
 
-        // Nothing goes through, and no connection ends.
+        // Traffic stops, but no connection closes.
         proxy.stall();
         let started = Instant::now();
         let lost = state(&consumer, is_recovering).await;
@@ -124,7 +124,7 @@ on_every_rabbitmq! {
         let missing = state(&consumer, |state| is_retrying(state) && reason(state).contains("no queue"));
         let missing = missing.await;
         assert!(reason(&missing).contains("declare it first"), "{missing:?}");
-        // The connection is well, and the consumer says that it is not.
+        // The connection is healthy, but the consumer is not.
         assert_eq!(mq.consuming().current(), ConnectionState::Connected);
 
         bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
@@ -160,7 +160,7 @@ on_every_rabbitmq! {
         let policy = RetryPolicy::fixed(3, Duration::from_millis(1));
         let builder = mq.consumer::<String>(&*bench.queue).retry(policy);
         let consumer = builder.start(handler).await.unwrap();
-        // So large that it can be told from what else is on its way.
+        // Large enough to be distinguished from other traffic.
         let order = "o".repeat(20_000);
         bench.send(&order).await;
         next(&mut seen).await;
@@ -185,7 +185,7 @@ on_every_rabbitmq! {
         let bench = Bench::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
-        // Those of the first channel wait at one gate, those of the second at another one.
+        // Deliveries of the first channel wait at one gate, and those of the second at another.
         let gates = [Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0))];
         let begun = Arc::new(Mutex::new(BTreeMap::<String, usize>::new()));
         let handler = {
@@ -236,7 +236,7 @@ on_every_rabbitmq! {
         assert_eq!(consumer.counters().acknowledged, 0);
         drop(consumer);
         mq.close().await.unwrap();
-        // None of them was acknowledged away.
+        // No stale ack has removed a message.
         bench.eventually_ready(&bench.queue, 10).await;
         bench.mq.close().await.unwrap();
     }
@@ -286,7 +286,7 @@ async fn revoked_permission_on_rabbitmq_4_recovers_on_grant() {
     waits_for_its_permission(BrokerVersion::V4).await;
 }
 
-// A pause longer than any that a test would wait out: the return of the connection ends it.
+// A reconnect interrupts a backoff that would outlast the test.
 // promise: BX-9
 #[tokio::test(start_paused = true)]
 async fn reconnect_cuts_consumer_backoff_short() {
@@ -297,7 +297,7 @@ async fn reconnect_cuts_consumer_backoff_short() {
     let (record, mut seen) = recorder::<String>();
     let consumer = mq.consumer::<String>(&*queue).declare(false).start(record).await.unwrap();
     mq.delete_queue(&queue).await.unwrap();
-    // Far enough for a pause of more than five seconds.
+    // Enough attempts for a backoff above five seconds.
     state(&consumer, |state| matches!(state, ConsumerState::Recovering { attempt: 9.., .. })).await;
     mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
     let back = Instant::now();

@@ -1,4 +1,4 @@
-//! Many consumers on one connection, and a connection at rest.
+//! Many consumers on one connection, and an idle connection.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{
 const QUEUES: usize = 20;
 const OF_EACH: usize = 10;
 
-/// So many consumers of each queue, all on one connection.
+/// Starts several consumers per queue, all on one connection.
 async fn many_consumers(mq: &Client, queues: &[String]) -> Vec<Consumer> {
     let mut consumers = Vec::new();
     for queue in queues {
@@ -33,7 +33,7 @@ async fn assert_many_consumers_recover(version: BrokerVersion) {
     let mq = acemq::connect(broker.url()).await.unwrap();
     let queues: Vec<_> = (0..QUEUES).map(|number| format!("orders.{number}")).collect();
     let consumers = many_consumers(&mq, &queues).await;
-    // In order, and by a power cut, which would take queues along that were declared right before.
+    // First a graceful restart, then a kill, which could lose recently declared queues.
     for losses in [1, 2] {
         if losses == 2 {
             broker.kill();
@@ -54,7 +54,7 @@ async fn assert_many_consumers_recover(version: BrokerVersion) {
         }
         let handled = || consumers.iter().map(|it| it.counters().acknowledged).sum::<u64>();
         let all = losses * (QUEUES * OF_EACH) as u64;
-        // What was acknowledged right before a loss may come again.
+        // Messages acknowledged just before a loss may be redelivered.
         eventually("all are handled", SOON, async || handled() >= all).await;
     }
     mq.close().await.unwrap();
@@ -74,17 +74,18 @@ async fn many_consumers_survive_rabbitmq_4_restart_and_kill() {
 
 const CHILD: &str = "ACEMQ_TEST_IDLE_CHILD_URL";
 
-/// The processor time that this process has taken.
+/// The CPU time of this process.
 #[cfg(target_os = "linux")]
 fn process_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    // Behind the name in parentheses; the times are the 12th and 13th from there, in hundredths.
+    // The times are the 12th and 13th fields after the parenthesized name, in hundredths of a
+    // second.
     let fields: Vec<_> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
     let ticks: u64 = fields[11..13].iter().map(|field| field.parse::<u64>().unwrap()).sum();
     Duration::from_millis(ticks * 10)
 }
 
-// In a process of its own, whose processor time nobody else takes.
+// Runs in a child process, so that other tests do not add CPU time.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_without_heartbeats_idles_without_cpu() {

@@ -1,4 +1,4 @@
-//! What a consumer promises, on every broker.
+//! Consumers, on every broker.
 
 pub(crate) mod ack_timeout;
 mod batches;

@@ -46,7 +46,7 @@ fn long(bytes: &[u8]) -> Vec<u8> {
     [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat()
 }
 
-/// Publishes what no client library writes: lists within lists, `depth` of them.
+/// Publishes a header with `depth` nested arrays, which no client library can write.
 fn publish_nested(url: &str, queue: &str, depth: usize) {
     let url = url::Url::parse(url).unwrap();
     let address = (url.host_str().unwrap(), url.port().unwrap_or(5672));

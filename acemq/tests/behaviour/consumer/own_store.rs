@@ -1,4 +1,4 @@
-//! An idempotency store of the user's own.
+//! A custom idempotency store.
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,7 @@ use crate::{
     support::Broker,
 };
 
-/// The keys that are taken, and whether each is confirmed.
+/// The claimed keys, and whether each is confirmed.
 #[derive(Clone, Default)]
 struct Keys(Arc<Mutex<HashMap<String, bool>>>);
 

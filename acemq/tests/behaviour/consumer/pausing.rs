@@ -1,4 +1,4 @@
-//! Pausing, resuming, and another prefetch for a consumer that runs.
+//! Pausing, resuming and changing the prefetch of a running consumer.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ on_every_broker! {
         bench.eventually_consumers(0).await;
         bench.send("meanwhile").await;
         bench.eventually_ready(&bench.queue, 1).await;
-        // Twice is once.
+        // Pausing is idempotent.
         consumer.pause().await.unwrap();
 
         consumer.resume().await.unwrap();
@@ -60,7 +60,7 @@ on_every_broker! {
         consumer.pause().await.unwrap();
         bench.eventually_ready(&bench.queue, 4).await;
         gate.let_go(1);
-        // On the channel that it came from, which is still there.
+        // The ack uses the original channel, which is still open.
         settled(&consumer, 1).await;
         assert_eq!(consumer.state(), ConsumerState::Paused);
 
@@ -101,7 +101,7 @@ on_every_broker! {
         let mut done = 0;
         for wanted in [8, 3] {
             consumer.set_prefetch(wanted).await.unwrap();
-            // What was out already came on top.
+            // Earlier unacked messages do not count against the new prefetch.
             let out = consumer.counters().in_flight;
             done += out;
             gate.let_go(usize::try_from(out).unwrap());
@@ -141,7 +141,7 @@ on_every_broker! {
     async fn repeated_pause_and_prefetch_changes_lose_nothing(broker: Broker) {
         const MESSAGES: usize = 2_000;
         let bench = Bench::new(&broker).await;
-        // Classic: on a quorum queue every return costs a delivery, and there are many here.
+        // A classic queue, because the many requeues would exhaust a quorum queue's delivery limit.
         bench.mq.delete_queue(&bench.queue).await.unwrap();
         bench.mq.declare_queue(&Queue::new(&*bench.queue).classic()).await.unwrap();
         let gate = Gate::open();
@@ -174,7 +174,7 @@ on_every_broker! {
         let mq = acemq::connect(line.url()).await.unwrap();
         let gate = Gate::open();
         let consumer = mq.consumer::<String>(&*bench.queue).start(gate.handler()).await.unwrap();
-        // One that is not paused, to see the loss by.
+        // An unpaused consumer, to detect the connection loss.
         let other = broker.name("other");
         mq.declare_queue(&Queue::new(&*other)).await.unwrap();
         let witness = mq.consumer::<String>(&*other).start(Gate::open().handler()).await.unwrap();
@@ -211,7 +211,7 @@ on_every_broker! {
         assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
         assert!(error.to_string().contains("retrying in the background"), "{error}");
         assert!(matches!(consumer.state(), ConsumerState::Recovering { .. }));
-        // While it tries it can be changed and paused as well.
+        // A recovering consumer can be resized and paused.
         consumer.set_prefetch(3).await.unwrap();
         consumer.pause().await.unwrap();
         assert_eq!(consumer.state(), ConsumerState::Paused);
@@ -245,11 +245,11 @@ on_every_broker! {
         let consumer =
             bench.mq.consumer::<String>(&*bench.queue).start(gate.handler()).await.unwrap();
         let mut states = consumer.states();
-        // Where it has an answer already, it was not dropped.
+        // The call may complete at its first poll instead of being cancelled.
         let _ = consumer.pause().now_or_never();
         let paused = states.wait_for(|state| *state == ConsumerState::Paused);
         tokio::time::timeout(SOON, paused).await.unwrap().unwrap();
-        // Both at once, of which the later one counts.
+        // Of two concurrent requests, the later one wins.
         let _ = consumer.resume().now_or_never();
         let _ = consumer.pause().now_or_never();
         consumer.resume().await.unwrap();

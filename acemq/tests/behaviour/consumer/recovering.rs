@@ -39,13 +39,13 @@ impl Line {
         }
     }
 
-    /// Cuts it, waits until the consumer says that it has seen it, and mends it.
+    /// Cuts the connections, waits until the consumer reports it, and restores them.
     pub(crate) async fn cut(&mut self, states: &mut watch::Receiver<ConsumerState>) {
         states.mark_unchanged();
         match self {
             Self::Memory(memory) => {
                 memory.drop_connections();
-                // It is back before anybody can look.
+                // It reconnects too quickly for the state to be observed.
                 timeout(SOON, states.changed()).await.unwrap().unwrap();
             }
             Self::Proxy(proxy, _) => {
@@ -61,7 +61,7 @@ async fn until(states: &mut watch::Receiver<ConsumerState>, is: fn(&ConsumerStat
     timeout(SOON, states.wait_for(is)).await.expect("waited in vain").unwrap();
 }
 
-/// A queue that the broker deletes with its last consumer or its connection comes back.
+/// A queue that the broker deletes with its last consumer or its connection is redeclared.
 async fn assert_queue_redeclared(
     broker: Broker,
     kind: fn(Queue) -> Queue,
@@ -89,7 +89,7 @@ async fn assert_queue_redeclared(
     line.cut(&mut states).await;
     until(&mut states, |state| *state == ConsumerState::Receiving).await;
 
-    // On the memory broker the cut was everybody's.
+    // On the memory broker, the cut affected every client.
     eventually("it is routed again", SOON, async || placed.send(&"after".to_owned()).await.is_ok())
         .await;
     assert_eq!(next(&mut seen).await.payload(), "after");
@@ -205,7 +205,7 @@ on_every_broker! {
         bench.send("o-1").await;
         begun.notified().await;
         line.cut(&mut consumer.states()).await;
-        // The redelivery meets the claim of the handler that still runs.
+        // The redelivery finds the claim of the running handler.
         eventually("it goes round", SOON, async || consumer.counters().in_progress > 0).await;
         finish.notify_one();
         eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
@@ -267,7 +267,7 @@ on_every_broker! {
         })
         .await;
 
-        // On the memory broker the cut was everybody's.
+        // On the memory broker, the cut affected every client.
         let other = broker.client().await;
         other.declare(&theirs).await.unwrap();
         until(&mut states, |state| *state == ConsumerState::Receiving).await;
@@ -293,7 +293,7 @@ on_every_broker! {
     }
 }
 
-// In one thread, so that the handler goes on before the consumer sees that its channel is gone.
+// Single-threaded, so that the handler resumes before the consumer notices the lost channel.
 #[tokio::test]
 async fn prefetched_message_is_not_started_after_loss() {
     let broker = Broker::memory();
@@ -333,7 +333,8 @@ async fn prefetched_message_is_not_started_after_loss() {
 async fn broker_restart_keeps_retry_delay() {
     let Some(mut server) = OwnBroker::start().await else { return };
     let bench = Bench::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
-    // Longer than a slow restart: what comes due during it is lost, as docs/reference/failures.md says.
+    // Longer than a slow restart, because retries that are due during one are lost. See
+    // docs/reference/failures.md.
     let wait = Duration::from_secs(45);
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
@@ -357,7 +358,7 @@ async fn broker_restart_keeps_retry_delay() {
     let failed = tokio::time::Instant::now();
     server.restart().await;
     let again = timeout(Duration::from_secs(90), seen.recv()).await.unwrap().unwrap();
-    // The broker counts from the moment it took the copy, a moment before we saw its confirm.
+    // The TTL starts when the broker receives the copy, shortly before its confirm arrives.
     assert!(failed.elapsed() >= wait - Duration::from_secs(1), "after {:?}", failed.elapsed());
     assert_eq!(again.attempt(), 2);
     bench.mq.close().await.unwrap();

@@ -1,4 +1,4 @@
-//! Retries: what travels, where it waits, who sees it.
+//! Retries: their headers, delays and routing.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::{
 const MOMENT: Duration = Duration::from_millis(20);
 const RUNG: Duration = Duration::from_millis(400);
 
-/// A policy whose every wait is spent in the broker.
+/// A policy that uses delay queues for every retry.
 fn in_broker(attempts: u32) -> RetryPolicy {
     RetryPolicy::fixed(attempts, RUNG).wait_in_broker_from(Duration::from_millis(1))
 }
@@ -169,7 +169,7 @@ on_every_broker! {
             .await
             .unwrap();
         bench.mq.delete_queue(&format!("{}.retry.quorum.400ms", bench.queue)).await.unwrap();
-        // Before the first is handled, which this task may hear of late.
+        // Taken before the first attempt, which this task may observe late.
         let begun = Instant::now();
         bench.send("o-1").await;
 

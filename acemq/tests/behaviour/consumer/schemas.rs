@@ -1,4 +1,4 @@
-//! Messages that carry the number of their schema.
+//! Messages that carry a schema id.
 
 use std::{
     sync::{
@@ -34,7 +34,7 @@ fn order() -> Order {
     Order { order: "o-1".to_owned(), cents: 4_250 }
 }
 
-/// A registry that can be away.
+/// A registry that can be unavailable.
 #[derive(Clone)]
 struct Distant {
     registry: MemorySchemaRegistry,
@@ -113,7 +113,7 @@ on_every_broker! {
         assert!(reason.contains("publisher does not use another registry"), "{reason}");
         assert_eq!((parked.body(), parked.attempt()), (&body, 1));
 
-        // Nobody else is harmed.
+        // Other messages are unaffected.
         let avro = Avro::registered(SCHEMA, registry).unwrap();
         bench.mq.publisher::<Order>("", &*bench.queue).codec(avro).send(&order()).await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), &order());

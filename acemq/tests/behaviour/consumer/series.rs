@@ -1,4 +1,4 @@
-//! Metrics do no harm: their series are bounded, and a broken recorder costs no message.
+//! Metric cardinality is bounded, and a broken recorder loses no message.
 
 use std::collections::BTreeMap;
 

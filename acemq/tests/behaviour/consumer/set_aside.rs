@@ -77,7 +77,7 @@ on_every_broker! {
         for payload in ["fatal", "reject", "park"] {
             bench.send(payload).await;
         }
-        // Copies are sent side by side, and arrive in any order.
+        // Copies are published concurrently, and arrive in any order.
         let queue = bench.dead_letters();
         let mut both = [bench.take(&queue).await, bench.take(&queue).await];
         both.sort_by_key(|dead| dead.body().clone());
@@ -198,7 +198,7 @@ on_every_broker! {
             Err::<(), _>(HandlerError::fatal("ü".repeat(1_000)))
         };
         let _consumer = builder.start(handler).await.unwrap();
-        // The negotiated frame is 128 KiB: what is left is less than the reason.
+        // This leaves too little of the 128 KiB frame for the reason.
         let large = "x".repeat(128 * 1_024 - 1_600);
         bench.mq.send_to_queue(&bench.queue, "o-1").header("large", &*large).await.unwrap();
         let dead = bench.take(&bench.dead_letters()).await;
@@ -241,7 +241,7 @@ on_every_broker! {
         for _ in 0..3 {
             let failing = next(&mut seen).await;
             assert_eq!((failing.payload().as_str(), failing.redelivered()), ("fails", false));
-            // The neighbours of a message that is held go on.
+            // A held message does not block others.
             bench.send("works").await;
             assert_eq!(next(&mut seen).await.payload(), "works");
         }

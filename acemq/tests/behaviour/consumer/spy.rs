@@ -1,4 +1,4 @@
-//! An idempotency store that writes down what it is asked, and fails when it is told to.
+//! An idempotency store that records its calls and fails on demand.
 
 use std::{
     sync::{Arc, Mutex},
@@ -7,18 +7,18 @@ use std::{
 
 use acemq::{Claim, Error, ErrorKind, IdempotencyStore, Lease, MemoryIdempotencyStore, Result};
 
-/// What a store was asked.
+/// A recorded call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Call {
     Claim,
-    /// Asked whether it can be used.
+    /// The startup check.
     Check,
     Confirm,
-    /// Several confirmations at once, noted under the first key.
+    /// A batch confirmation, recorded under its first key.
     ConfirmBatch,
     Release,
     Renew,
-    /// Not the store's: a handler ran.
+    /// A handler ran. This is not a store call.
     Handle,
 }
 
@@ -44,7 +44,7 @@ impl Spy {
         }
     }
 
-    /// How long a confirmation takes to be written.
+    /// Sets the duration of a confirmation.
     pub(crate) fn confirm_takes(mut self, time: Duration) -> Self {
         self.confirm_takes = time;
         self
@@ -55,7 +55,7 @@ impl Spy {
         *self.failing.lock().unwrap() = calls.to_vec();
     }
 
-    /// From now on these calls fail for good.
+    /// From now on these calls fail permanently.
     pub(crate) fn refuse(&self, calls: &[Call]) {
         *self.refusing.lock().unwrap() = calls.to_vec();
     }
@@ -65,12 +65,12 @@ impl Spy {
         *self.panicking.lock().unwrap() = calls.to_vec();
     }
 
-    /// Writes down that a handler ran.
+    /// Records that a handler ran.
     pub(crate) fn handled(&self, id: &str) {
         self.calls.lock().unwrap().push((Call::Handle, id.to_owned()));
     }
 
-    /// What was asked so far, without the check at the start and the renewals.
+    /// The calls so far, without the startup check and renewals.
     pub(crate) fn calls(&self) -> Vec<Call> {
         let calls = self.calls.lock().unwrap();
         let told = |call: &Call| !matches!(call, Call::Check | Call::Renew);

@@ -1,4 +1,4 @@
-//! Deliveries that nothing ordinary would ever settle.
+//! Deliveries that the normal path cannot settle.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,7 +14,7 @@ use tracing_subscriber::{Layer, layer::Context, prelude::*};
 use super::bench::{Bench, next, recorder, settled};
 use crate::support::Broker;
 
-/// Publishes as a stranger would: with one header and no envelope.
+/// Publishes like a third-party client, with one header and no envelope.
 async fn send_with_header(url: &str, queue: &str, name: &str, bytes: usize) {
     let connection = Connection::connect(url, ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
@@ -31,7 +31,7 @@ async fn send_with_header(url: &str, queue: &str, name: &str, bytes: usize) {
 // promise: RT-3
 #[tokio::test]
 async fn copy_exceeding_frame_max_is_dead_lettered() {
-    // The id would be there twice, as the correlation id; the other leaves no room for anything.
+    // A copy would repeat the id as the correlation id. The other header fills the frame.
     let cases = [
         ("x-acemq-id", 70_000, 3, true),
         ("x-acemq-id", 70_000, 1, true),

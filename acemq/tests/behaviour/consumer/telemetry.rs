@@ -1,4 +1,4 @@
-//! What a consumer says about itself: metrics and log.
+//! Consumer metrics and logs.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +18,7 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     testkit::eventually(what, Duration::from_secs(30), async || condition()).await;
 }
 
-// One thread, so that a recorder of the test's own sees all and nothing else.
+// Single-threaded, so that the local recorder sees exactly this test's metrics.
 #[tokio::test]
 async fn consume_metrics_use_shared_names_and_outcomes() {
     let recorder = DebuggingRecorder::new();
@@ -75,7 +75,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         values.insert(name.trim_end().to_owned(), value);
     }
     values.retain(|name, _| !name.starts_with("acemq.publish"));
-    // Of five messages, with the retry and the rounds of the last.
+    // Five messages, one retry, and the deferrals of the last message.
     let deliveries = 6.0 + in_progress as f64;
     let mut expected = BTreeMap::new();
     for (outcome, count) in [

@@ -1,4 +1,4 @@
-//! Hours in milliseconds: the memory broker and the in-memory stores under a paused clock.
+//! Long delays on the memory broker and in-memory stores, with a paused clock.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::{
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The whole test has to be done by then, on the clock that is not paused.
+/// Asserts that the test took little wall-clock time.
 fn assert_little_real_time(begun: Instant) {
     assert!(begun.elapsed() < Duration::from_secs(10), "it took {:?}", begun.elapsed());
 }

@@ -57,7 +57,7 @@ on_every_broker! {
         let old = PlacedInEuros { order: "o-1".into(), euros: 3 };
         bench.publish("order.placed", 1, &old).await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Placed(placed(300)));
-        // What is newer than this consumer has, most often, more fields and not other ones.
+        // An unknown newer version is decoded, because it usually only adds fields.
         bench.publish("order.placed", 7, &placed(1)).await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Placed(placed(1)));
         bench.publish("order.cancelled", 1, &"o-1").await;

@@ -1,4 +1,4 @@
-//! Checks of the application's own.
+//! Custom health checks.
 
 use std::{io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What ends though nobody closes it.
+//! Components whose task exits without being closed.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use tracing::{
 use super::component;
 use crate::consumer::bench::SOON;
 
-/// A subscriber to logs that panics at one sentence.
+/// A tracing subscriber that panics at one log message.
 struct Panics;
 
 struct IsIt(bool);
@@ -69,7 +69,7 @@ async fn only_unexpected_task_exit_fails_liveness() {
     let detail = ended.detail.unwrap();
     assert!(detail.starts_with("the background task exited unexpectedly"), "{detail}");
 
-    // Whoever drops it has no use for it any more.
+    // A dropped component is no longer reported.
     drop(consumer);
     eventually("the connections are back", SOON, async || mq.is_ready()).await;
     assert!(mq.is_live());

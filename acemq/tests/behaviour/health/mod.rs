@@ -1,4 +1,4 @@
-//! How a client and what it has started fare, and the probes that follow from it.
+//! The health of a client and its components, and the probes derived from it.
 
 mod checks;
 mod connections;
@@ -14,7 +14,7 @@ fn component(health: &Health, kind: ComponentKind, name: &str) -> HealthComponen
     found.cloned().unwrap_or_else(|| panic!("no {} \"{name}\": {health:?}", kind.as_str()))
 }
 
-/// How one component fares, in words.
+/// One component's health, as text.
 async fn words(mq: &Client, kind: ComponentKind, name: &str) -> String {
     let component = component(&mq.health().await, kind, name);
     format!("{}: {}", component.status, component.detail.unwrap_or_default())

@@ -1,4 +1,4 @@
-//! What a client has started.
+//! The health of background components.
 
 use std::{
     sync::{
@@ -189,7 +189,7 @@ async fn halted_keys_are_named_in_health() {
     mq.close().await.unwrap();
 }
 
-/// A store that is away until it is said to be back.
+/// A store that is unavailable until the test restores it.
 #[derive(Clone)]
 struct Away {
     inner: MemoryIdempotencyStore,
@@ -276,7 +276,7 @@ async fn lagging_relay_is_degraded_until_caught_up() {
             .starts_with("degraded: behind: the last published record waited 12")
     })
     .await;
-    // The mark is tried again.
+    // The mark is retried.
     let long = Duration::from_secs(600);
     eventually("it has caught up", long, async || mq.health().await.status == HealthStatus::Up)
         .await;

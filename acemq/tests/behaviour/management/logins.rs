@@ -1,4 +1,4 @@
-//! Who may read what.
+//! Permissions on the management API.
 
 use acemq::{Credentials, ErrorKind, Tls, management::Management};
 use testkit::{BrokerOptions, Node, OwnBroker};
@@ -29,7 +29,7 @@ on_both_versions! {
         own.cluster().await.unwrap();
         own.queues().await.unwrap();
         assert_eq!(own.user().await.unwrap().tags, ["management"]);
-        // For which they would need `monitoring` and `administrator`.
+        // These need the `monitoring` and `administrator` tags.
         assert_eq!(own.nodes().await.unwrap_err().kind(), ErrorKind::Refused);
         assert_eq!(own.permissions().await.unwrap_err().kind(), ErrorKind::Refused);
         management_of(&broker, &login(&monitor), "").nodes().await.unwrap();
@@ -44,7 +44,7 @@ on_both_versions! {
             let error = refused.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
         }
-        // Of consumers it shows those that the user may see.
+        // Only consumers that the user may see are listed.
         assert!(theirs.consumers().await.unwrap().is_empty());
         let nowhere = management_of(&broker, "guest:guest", "nowhere").queues().await;
         assert_eq!(nowhere.unwrap_err().kind(), ErrorKind::NotFound);
@@ -73,7 +73,7 @@ async fn management_tls_requires_trusted_certificate() {
     assert_eq!(error.kind(), ErrorKind::Tls, "{error}");
     let plain = url.replace("https", "http");
     Management::at(plain).build().unwrap().cluster().await.unwrap_err();
-    // No management interface at all, but TLS.
+    // A TLS port that is not a management API.
     let amqps = broker.tls_url().replace("amqps", "https");
     Management::at(amqps).tls(trusting).build().unwrap().cluster().await.unwrap_err();
     let amqp = broker.url().replace("amqp", "http");

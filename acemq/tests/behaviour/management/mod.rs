@@ -1,4 +1,4 @@
-//! What the management interface shows.
+//! The management API client.
 
 mod logins;
 mod planning;
@@ -26,7 +26,7 @@ fn management_of(node: &Node, login: &str, vhost: &str) -> Management {
     management(&format!("{}/{vhost}", node.management_url().replace("guest:guest", login)))
 }
 
-/// Stamps tests for RabbitMQ 3.x and 4.x. `$start` takes the version and returns the argument.
+/// Generates tests for RabbitMQ 3.x and 4.x. `$start` takes the version and returns the argument.
 macro_rules! on_both_versions {
     ($start:path; $(async fn $name:ident($broker:ident: $kind:ty) $body:block)*) => {$(
         mod $name {

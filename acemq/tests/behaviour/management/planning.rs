@@ -1,4 +1,4 @@
-//! Plans that know what AMQP does not tell.
+//! Topology plans that use the management API.
 
 use acemq::{ErrorKind, Exchange, PlannedStatus, Queue, Topology, management::Management};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ on_both_versions! {
                 "object": "binding", "queue": "orders.new", "exchange": "amq.topic", "routing_key": "#"
             }])
         );
-        // What is only shown is not touched.
+        // Objects that the plan only reports are left unchanged.
         mq.apply(&more).await.unwrap();
         assert_eq!(management.bindings_of("orders.new").await.unwrap().len(), 3);
 
@@ -78,7 +78,7 @@ on_both_versions! {
         );
         assert!(!mq.plan_with(&management, &exchange("old")).await.unwrap().has_drift());
 
-        // Of several differences the broker names the first alone.
+        // The broker reports only the first difference, but the plan lists all of them.
         let queue = || Queue::new("orders.quick").classic();
         mq.declare(&queue().argument("x-max-length", 5).argument("x-expires", 60_000).into()).await.unwrap();
         let other = queue().argument("x-max-length", 6).argument("x-message-ttl", 10).into();
@@ -145,7 +145,7 @@ on_both_versions! {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains("/other has not"), "{error}");
 
-        // The port of AMQP.
+        // The AMQP port.
         let amqp = Management::at(broker.node().url().replace("amqp", "http")).build().unwrap();
         mq.plan_with(&amqp, &topology).await.unwrap_err();
         mq.plan(&topology).await.unwrap();

@@ -97,7 +97,7 @@ on_every_broker! {
         for (id, value) in odd {
             publisher.send(&text).id(id).header("x-key", value).await.unwrap();
         }
-        // These are keys: the empty text, and integers of any width.
+        // The empty string and integers of any width are valid keys.
         publisher.send(&text).id("empty").header("x-key", "").await.unwrap();
         publisher.send(&text).id("integer").header("x-key", 7_i64).await.unwrap();
 
@@ -287,7 +287,7 @@ on_every_broker! {
                 tokio::task::yield_now().await;
             }
             drop(consumer);
-            // What comes next would otherwise be given what is behind.
+            // Otherwise the next consumer would receive later messages first.
             bench.eventually_consumers(0).await;
         }
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
@@ -299,7 +299,7 @@ on_every_broker! {
         })
         .await;
         for key in 0..4 {
-            // What was under way is handled again, and nothing before what it came after.
+            // Messages in flight are handled again, but none before its predecessor.
             let mut last = 0;
             for number in log.numbers(&key.to_string()) {
                 assert!(number <= last + 1, "{:?}", log.numbers(&key.to_string()));
@@ -371,7 +371,7 @@ async fn conflicting_ordering_settings_are_rejected() {
 // promise: OR-1
 #[tokio::test(start_paused = true)]
 async fn transient_decode_error_blocks_later_messages() {
-    /// Reads nothing before it is told to.
+    /// A codec that fails until the test enables it.
     #[derive(Clone)]
     struct Away(Arc<Mutex<bool>>);
 

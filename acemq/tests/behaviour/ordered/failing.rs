@@ -1,4 +1,4 @@
-//! A failure where order matters: nothing overtakes it.
+//! No message overtakes a failed one.
 
 use std::{
     sync::{
@@ -19,7 +19,7 @@ use crate::{
 
 const MOMENT: Duration = Duration::from_millis(10);
 
-/// Fails every attempt at one message until it is mended.
+/// Fails every attempt at one message until the test fixes it.
 #[derive(Clone)]
 struct Fails {
     log: Log,

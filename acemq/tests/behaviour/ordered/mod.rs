@@ -1,4 +1,4 @@
-//! Order where it matters, on every broker.
+//! Ordered consumers, on every broker.
 
 mod by_key;
 mod failing;
@@ -17,7 +17,7 @@ use acemq::{HandlerError, Message, Publisher};
 
 use crate::support::Broker;
 
-/// A message's payload: a key and a number, counted for each key.
+/// A payload with a key and its sequence number.
 fn payload(key: &str, number: u32) -> String {
     format!("{key}:{number}")
 }
@@ -30,7 +30,7 @@ fn number_of(payload: &str) -> u32 {
     payload.split(':').nth(1).unwrap().parse().unwrap()
 }
 
-/// What was handled, in the order in which handlers began, and whether any two of one key ran at once.
+/// Records messages in start order, and whether two with the same key overlapped.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Seen>>);
 
@@ -71,7 +71,7 @@ impl Log {
         self.0.lock().unwrap().most_at_once
     }
 
-    /// Every key's messages came once each, one after the other, in their order.
+    /// Asserts that each key's messages ran once, sequentially and in order.
     fn in_order(&self, keys: u32, each: u32) {
         for key in 0..keys {
             assert_eq!(self.numbers(&key.to_string()), Vec::from_iter(0..each), "key {key}");
@@ -79,7 +79,7 @@ impl Log {
         assert!(!self.0.lock().unwrap().overlapped, "two of one key ran at once");
     }
 
-    /// A handler that takes a moment, and a longer one every now and then.
+    /// A handler with a short, varying duration.
     async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
         let payload = message.payload();
         self.begin(payload);
@@ -93,21 +93,21 @@ impl Log {
     }
 }
 
-/// Sends `each` messages of each key, the keys taking turns, with the key in a header.
+/// Sends `each` messages per key, round robin, with the key in a header.
 async fn send_all(publisher: &Publisher<String>, keys: u32, each: u32) {
     for number in 0..each {
         let payloads: Vec<_> = (0..keys).map(|key| payload(&key.to_string(), number)).collect();
         let sends = payloads
             .iter()
             .map(|payload| publisher.send(payload).header("x-key", key_of(payload)).into_future());
-        // One after the other would take long, and keys do not care for each other's order.
+        // Different keys are sent concurrently to save time.
         for sent in futures_util::future::join_all(sends).await {
             sent.unwrap();
         }
     }
 }
 
-/// Has the queues of partitions deleted after the test, and their exchange.
+/// Deletes the partitions' queues and exchange after the test.
 pub(crate) fn partitions_of(broker: &Broker, prefix: &str, count: u32) -> String {
     let name = broker.name(prefix);
     broker.leaves(format!("{name}.partitions"));

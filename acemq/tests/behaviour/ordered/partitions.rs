@@ -1,4 +1,4 @@
-//! Partitions: names, numbers, and the way in and out.
+//! Partitions: naming, counts, publishing and consuming.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ on_every_broker! {
         let mq = broker.client().await;
         let name = partitions_of(&broker, "orders", 4);
         let orders = mq.partitions(&*name, 4).await.unwrap();
-        // As the family's hash has it.
+        // Matches the hash of the other AceMQ libraries.
         assert_eq!(orders.of(""), 1);
         let publisher = orders.publisher::<String>().message_type("order.placed").version(2);
         for number in 0..3 {
@@ -107,7 +107,7 @@ on_every_broker! {
         let clients = [broker.client().await, broker.client().await];
         for _ in 0..5 {
             let name = partitions_of(&broker, "orders", 16);
-            // Two processes with two replicas of each number.
+            // Two processes race to declare different partition counts.
             let declares = (0..8).map(|turn| {
                 let (client, count) = (&clients[turn % 2], [8, 16][turn / 2 % 2]);
                 let name = name.clone();
@@ -150,7 +150,7 @@ on_every_broker! {
         }
         let missing = mq.partitions(&*name, 8).declare(false).await.unwrap_err();
         assert_eq!(missing.kind(), ErrorKind::NotFound);
-        // Who may not declare cannot ask the queue that says it.
+        // A client that may not declare cannot check the count marker.
         let error = mq.partitions(&*name, 2).declare(false).await.unwrap_err();
         assert_eq!(error.conflict().unwrap().existing, "more than 2");
         let _ = mq.partitions(&*name, 8).await.unwrap();
@@ -170,7 +170,7 @@ on_every_broker! {
             assert_eq!(error.conflict().unwrap().existing, "4");
         }
         let _ = mq.partitions(&*name, 4).await.unwrap();
-        // It may also come later, and with more.
+        // An extra partition that is declared later is detected too.
         mq.declare_queue(&Queue::new(format!("{name}.p4"))).await.unwrap();
         let error = mq.partitions(&*name, 4).await.unwrap_err();
         assert_eq!(error.conflict().unwrap().existing, "5");
@@ -185,7 +185,7 @@ on_every_broker! {
         let missing = mq.partitions(&*name, 4).declare(false).await.unwrap_err();
         assert_eq!(missing.kind(), ErrorKind::NotFound);
         let orders = mq.partitions(&*name, 4).await.unwrap();
-        // As where the process was killed on the way: the first comes last.
+        // As after a crash during the declaration, which creates the first partition last.
         for partition in [0, 2] {
             mq.delete_queue(&orders.queue(partition)).await.unwrap();
         }
@@ -223,7 +223,7 @@ on_every_broker! {
         for partition in 0..2 {
             mq.delete_queue(&format!("{name}.p{partition}")).await.unwrap();
         }
-        // And the other way about: what we declare for the family is what Java declares.
+        // Conversely, shared partitions are declared exactly as in Java.
         let _ = mq.partitions(&*name, 2).shared_with_family().await.unwrap();
         mq.declare(&topology).await.unwrap();
         mq.delete_exchange(&name).await.unwrap();

@@ -1,4 +1,4 @@
-//! A failure in a partition: it halts, and the others go on.
+//! A failure halts its partition, and the others continue.
 
 use std::{
     sync::{

@@ -1,4 +1,4 @@
-//! Pausing, another prefetch, and groups, where order matters.
+//! Pausing, prefetch changes and groups of ordered consumers.
 
 use std::{pin::pin, time::Duration};
 

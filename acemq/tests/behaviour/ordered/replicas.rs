@@ -1,4 +1,4 @@
-//! Several processes on the same partitions: one at a time, and the next takes over.
+//! Failover between processes that consume the same partitions.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ on_every_broker! {
         send(0..55).await;
         eventually("the first is at it", SOON, async || leading.counters().acknowledged > 20).await;
         assert_eq!(standing_by.counters().acknowledged, 0);
-        // In order: what runs is done before the other one begins.
+        // A graceful close drains the handlers before the other replica starts.
         leading.close().await.unwrap();
         // The first may have kept up with the publisher, and left nothing.
         send(55..60).await;

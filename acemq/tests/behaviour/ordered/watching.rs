@@ -1,4 +1,4 @@
-//! What interceptors, metrics and the log see where order matters.
+//! Interceptors, metrics and logs of ordered consumers.
 
 use std::{
     cell::Cell,
@@ -22,7 +22,7 @@ use crate::{
 
 const MOMENT: Duration = Duration::from_millis(10);
 
-/// Writes down what it sees, and marks the envelope.
+/// Records its calls and marks the envelope.
 #[derive(Clone, Default)]
 struct Watcher(Arc<Mutex<Vec<String>>>);
 
@@ -54,10 +54,10 @@ impl ConsumeInterceptor for Watcher {
     }
 }
 
-/// How many keys or partitions have halted, as the gauge says.
+/// The gauge of halted keys or partitions.
 struct Halted {
     snapshotter: Snapshotter,
-    /// A snapshot has what was added since the last one.
+    /// A snapshot has only the change since the previous one.
     sum: Cell<f64>,
 }
 
@@ -82,7 +82,6 @@ impl Halted {
     }
 }
 
-/// Fails at what is not fine.
 async fn fails_unless_fine(message: Message<String>) -> Result<(), HandlerError> {
     if message.payload() == "fine" { Ok(()) } else { Err(HandlerError::transient("out of stock")) }
 }
@@ -98,7 +97,7 @@ on_every_broker! {
             let marks = Arc::clone(&marks);
             move |message: Message<String>| {
                 marks.lock().unwrap().push(message.header("x-marks").unwrap().as_i64().unwrap());
-                // One attempt after the resuming comes to an end.
+                // The first attempt after the resume succeeds.
                 let last = marks.lock().unwrap().len() == 4;
                 async move {
                     if last { Ok(()) } else { Err(HandlerError::transient("out of stock")) }
@@ -126,8 +125,8 @@ on_every_broker! {
                 "1 before", "1 after Acknowledged",
             ]
         );
-        // Each attempt begins with the envelope that the last one left, as a copy does; after a halt it
-        // is the message as it came.
+        // Each attempt inherits the previous one's envelope, as a retry copy does. After a halt,
+        // the original envelope is used.
         assert_eq!(*marks.lock().unwrap(), [1, 2, 3, 1]);
     }
 }
@@ -225,7 +224,7 @@ async fn halted_keys_gauge_tracks_resume_and_close() {
     assert!(consumer.resume_key("1"));
     eventually("it halts again", SOON, async || consumer.counters().halted == 4).await;
     gauge.are(3.0).await;
-    // What goes back with its channel has halted no more, until it comes again.
+    // A key whose message was requeued is not halted until it fails again.
     broker.drop_connections();
     eventually("they halt again", SOON, async || consumer.counters().halted == 7).await;
     gauge.are(3.0).await;

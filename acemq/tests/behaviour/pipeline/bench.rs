@@ -1,4 +1,4 @@
-//! What most tests of a pipeline begin with.
+//! The fixture of the pipeline tests.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use crate::{
     support::{Broker, wire},
 };
 
-/// A client, and the name of a pipeline of the test's own.
+/// A client and a unique pipeline name.
 pub(crate) struct Bench {
     pub(crate) mq: Client,
     pub(crate) name: String,
@@ -32,7 +32,7 @@ impl Bench {
         self.mq.inspect_queue(queue).await.unwrap().unwrap().messages
     }
 
-    /// Waits for a step's dead letters and gives the reasons on them.
+    /// Waits for a step's dead letters and returns their reasons.
     pub(crate) async fn reasons(&self, step: &str, count: u64) -> Vec<String> {
         let queue = format!("{}.dlq", self.queue(step));
         let what = format!("{count} messages are in {queue}");
@@ -42,7 +42,7 @@ impl Bench {
     }
 }
 
-/// What steps have seen, in order.
+/// The payloads that steps have received, in order.
 #[derive(Clone, Default)]
 pub(crate) struct Seen(Arc<Mutex<Vec<String>>>);
 

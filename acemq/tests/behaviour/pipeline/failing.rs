@@ -1,4 +1,4 @@
-//! Steps that fail, and next steps that nobody serves.
+//! Failing steps, and next steps that have no queue.
 
 use std::{
     sync::{
@@ -75,7 +75,7 @@ on_every_broker! {
             .start()
             .await
             .unwrap();
-        // Without retries it is set aside.
+        // Without retries it is dead-lettered.
         line.send(&"o-1".to_owned()).through(["a", "nobody"]).await.unwrap();
         let reasons = bench.reasons("a", 1).await;
         assert!(
@@ -85,7 +85,7 @@ on_every_broker! {
         );
         assert_eq!(line.step("a").unwrap().stats().await.unwrap().completed, 0);
 
-        // With retries it goes on as soon as somebody serves the step.
+        // With retries it continues once the step exists.
         line.send(&"o-2".to_owned()).through(["b", "later"]).await.unwrap();
         eventually("it was tried", SOON, async || seen.all().len() >= 3).await;
         let later = bench.queue("later");
@@ -101,7 +101,7 @@ on_every_broker! {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let fragile = |message: Message<String>| {
-            // Before the future is there, and inside of it.
+            // Panics both before returning the future and inside it.
             assert!(message.payload() != "at once", "no future");
             async move {
                 assert!(message.payload() != "later", "in the future");

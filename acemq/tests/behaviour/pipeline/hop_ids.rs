@@ -108,7 +108,7 @@ on_every_broker! {
         line.send(&"1".to_owned()).id("m-1").await.unwrap();
         seen.eventually(&["1a", "1ab", "1abc", "1abc."]).await;
 
-        // The first step runs again, as after a crash, and makes another body.
+        // The first step reruns, as after a crash, and produces a different body.
         line.send(&"2".to_owned()).id("m-1").await.unwrap();
         let b = line.step("b").unwrap().consumers();
         eventually("the hop is a duplicate", SOON, async || b.counters().duplicates == 1).await;

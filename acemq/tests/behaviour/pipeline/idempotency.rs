@@ -1,4 +1,4 @@
-//! Hops that go out twice.
+//! Hops that are published twice.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ on_every_broker! {
     async fn idempotent_step_drops_hop_duplicated_by_crash(broker: Broker) {
         let bench = Bench::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
-        // What the first step hands on has arrived, and the note of that is never written.
+        // The first step's output is published, but its key is never confirmed.
         let hangs = Spy::on(MemoryIdempotencyStore::new()).confirm_takes(100 * SOON);
         let handled = Spy::on(MemoryIdempotencyStore::new());
         let line = bench
@@ -48,8 +48,8 @@ on_every_broker! {
             .start()
             .await
             .unwrap();
-        // The work of the first step is done again, that of the second is not. What the second had
-        // done with when it was killed may not have been settled, and is then a duplicate as well.
+        // The first step reruns, and the second does not. The second step's message may have been
+        // unacknowledged at the kill, which makes it a duplicate too.
         seen.eventually(&["o-1a", "o-1a.", "o-1a"]).await;
         eventually("it came again", SOON, async || handled.count(Call::Claim) >= 2).await;
         eventually("all of it was settled", SOON, async || {

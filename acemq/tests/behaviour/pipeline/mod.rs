@@ -1,4 +1,4 @@
-//! What pipelines promise, on every broker.
+//! Pipelines, on every broker.
 
 mod bench;
 mod failing;

@@ -1,4 +1,4 @@
-//! Ways that differ by message.
+//! Per-message routes.
 
 use acemq::{ErrorKind, Itinerary, Message};
 use testkit::eventually;
@@ -32,7 +32,7 @@ on_every_broker! {
         seen.eventually(&["1a", "1ac", "1ac."]).await;
         line.send(&"2".to_owned()).along(along(&["c", "b", "d"])).await.unwrap();
         seen.eventually(&["1a", "1ac", "1ac.", "2c", "2cb", "2cb."]).await;
-        // Beyond the last declared step, and over a step again.
+        // Past the last declared step, and through one step twice.
         line.send(&"3".to_owned()).along(along(&["b", "a", "b", "b"])).await.unwrap();
         eventually("it arrived", SOON, async || seen.all()[6..] == ["3b", "3ba", "3bab", "3babb"])
             .await;
@@ -123,7 +123,7 @@ on_every_broker! {
         }
         assert_eq!(line.counters().entered, 0);
 
-        // Larger than a frame at once, or on the way.
+        // A route that exceeds the frame size, initially or at a later hop.
         let mut slip = Itinerary::empty();
         for stop in 0..10_000 {
             slip = slip.then(&*bench.name, "a", format!("stop-{stop}"));
@@ -141,7 +141,7 @@ on_every_broker! {
         assert!(error.to_string().contains("stops the headers would take"), "{error}");
         let error = line.send(&order).through(vec!["a"; 100_000]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
-        // The connection is none the worse for it.
+        // The connection is unaffected.
         line.send(&order).await.unwrap();
         seen.eventually(&["o-1."]).await;
         line.close().await.unwrap();

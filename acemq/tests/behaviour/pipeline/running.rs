@@ -1,4 +1,4 @@
-//! Runs through all steps, and what is counted of them.
+//! Complete runs and their counters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,7 +46,7 @@ on_every_broker! {
         line.send(&"o-1".to_owned()).await.unwrap();
         seen.eventually(&["o-1a", "o-1ab", "o-1ab."]).await;
 
-        // One that stands still shows as a queue that is deep, and the others go on.
+        // A stopped step builds a backlog, and the others continue.
         line.step("b").unwrap().close().await.unwrap();
         for order in ["o-2", "o-3"] {
             line.send(&order.to_owned()).await.unwrap();
@@ -197,7 +197,7 @@ on_every_broker! {
         step.scale_to(1).await.unwrap();
         eventually("one is left", SOON, async || consumers("a").await == 1).await;
         assert_eq!((step.consumers().members(), consumers("b").await), (1, 1));
-        // What those have done who have left still counts.
+        // The counters include removed members.
         assert_eq!(stats(step.stats().await.unwrap()), (0, 0, 4, 0, 0));
         line.close().await.unwrap();
         bench.mq.close().await.unwrap();
@@ -254,7 +254,7 @@ on_every_broker! {
         begun.acquire().await.unwrap().forget();
         let (closed, ()) = tokio::join!(line.close(), async { finish.add_permits(1) });
         closed.unwrap();
-        // The first went on, and the second went back.
+        // The first message was forwarded, and the second requeued.
         let (first, second) = (bench.queue("a"), bench.queue("b"));
         eventually("one went back", SOON, async || bench.ready(&first).await == 1).await;
         eventually("one went on", SOON, async || {
@@ -289,7 +289,7 @@ on_every_broker! {
     }
 }
 
-// One thread, so that a recorder of the test's own sees all and nothing else.
+// Single-threaded, so that the local recorder sees exactly this test's metrics.
 #[tokio::test]
 async fn run_metrics_have_pipeline_step_and_outcome() {
     let recorder = DebuggingRecorder::new();

@@ -140,7 +140,7 @@ on_every_broker! {
         let bench = Bench::new(&broker, &["a"]).await;
         let line = || bench.mq.pipeline::<String>(&*bench.name).queues_shared_with_family();
         let running = line().last("a", nothing).start().await.unwrap();
-        // Java, say, declares the same.
+        // The same declaration as in Java.
         bench.mq.declare_queue(&Queue::new(bench.queue("a"))).await.unwrap();
         bench.mq.declare(&Exchange::direct(&*bench.name).into()).await.unwrap();
         running.close().await.unwrap();
@@ -185,7 +185,7 @@ on_every_broker! {
             let line = bench.mq.pipeline(&*bench.name).step("a", Seen::default().step("a"));
             line.last("b", nothing).start()
         };
-        // Long enough for all of it, and stopped somewhere on the way.
+        // Times a full start, in order to cancel others partway.
         let begun = std::time::Instant::now();
         drop(start().await.unwrap());
         let all = begun.elapsed();

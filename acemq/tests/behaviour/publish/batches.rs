@@ -1,4 +1,4 @@
-//! Many messages at once, on every broker.
+//! Batch publishing, on every broker.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +10,7 @@ use testkit::unique;
 
 use crate::{on_every_broker, support::wire::take};
 
-/// Sends every third message where no queue is.
+/// Makes every third message unroutable.
 #[derive(Default)]
 struct LoseEveryThird(AtomicU32);
 

@@ -1,4 +1,4 @@
-//! What publish interceptors see and may do.
+//! Publish interceptors.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,7 +9,7 @@ use acemq::{
 
 type Log = Arc<Mutex<Vec<String>>>;
 
-/// Writes down its calls; refuses or panics when told to by its name.
+/// Records its calls. Its name determines whether it refuses or panics.
 struct Notes {
     name: &'static str,
     order: i32,

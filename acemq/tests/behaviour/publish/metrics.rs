@@ -1,4 +1,4 @@
-//! What is reported about publishes and outbox records.
+//! Metrics of publishes and outbox records.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,7 +25,7 @@ fn series(snapshotter: &Snapshotter) -> BTreeMap<String, u64> {
     .collect()
 }
 
-/// What was published, by outcome, as counter and as timer.
+/// The publish counter and timer, by outcome.
 fn publishes(series: &BTreeMap<String, u64>, tags: &str, outcome: &str) -> (u64, u64) {
     let of = |name: &str| {
         series.get(&format!("{name} {tags} outcome={outcome}")).copied().unwrap_or_default()
@@ -61,7 +61,7 @@ async fn publishes_are_counted_and_timed_by_outcome() {
     // Never written.
     mq.send_to_queue("orders", "o-6").await.unwrap_err();
     broker.unblock();
-    // Given up by its caller.
+    // Cancelled by its caller.
     let given_up = tokio::time::timeout(Duration::ZERO, async {
         broker.block("low on memory");
         mq.send_to_queue("orders", "o-7").await

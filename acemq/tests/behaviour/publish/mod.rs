@@ -1,4 +1,4 @@
-//! The way out, on every broker.
+//! Publishing, on every broker.
 
 mod batches;
 mod interceptors;

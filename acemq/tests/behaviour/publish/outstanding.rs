@@ -1,4 +1,4 @@
-//! The bound on publishes that wait for the broker.
+//! The limit on unconfirmed publishes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ async fn silent_broker_times_out_confirms_and_permits() {
             .unwrap();
         let queue = unique("orders");
         mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
-        // A new queue may take longer over its first confirm than this client waits.
+        // A new queue's first confirm may exceed this client's timeout.
         eventually("it confirms", SOON, async || mq.send_to_queue(&queue, "o-0").await.is_ok())
             .await;
         proxy.stall();
@@ -49,7 +49,7 @@ async fn silent_broker_times_out_confirms_and_permits() {
             "{error}"
         );
 
-        // The late confirms free their places, and both are free.
+        // The late confirms release both permits.
         proxy.restore().await;
         eventually("publishing goes on", SOON, async || {
             let sends = ["o-4", "o-5"].map(|order| mq.send_to_queue(&queue, order).into_future());

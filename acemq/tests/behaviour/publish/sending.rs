@@ -1,4 +1,4 @@
-//! One message on its way out, on every broker.
+//! Publishing single messages, on every broker.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -81,7 +81,7 @@ on_every_broker! {
             let receipt = mq.send_to_queue(&queue, &n).await.unwrap();
             assert!(!receipt.confirmed());
         }
-        // Nobody is told of the one that reaches no queue.
+        // An unroutable message is not reported.
         mq.send_to_queue(&unique("nobody"), &0).await.unwrap();
         mq.close().await.unwrap();
 

@@ -38,7 +38,7 @@ fn as_json() -> Value {
     serde_json::to_value(order()).unwrap()
 }
 
-/// Both ways through one format; `read` is what Python makes of our body.
+/// A round trip in one format. `read` is our body as Python decodes it.
 async fn both_ways(format: &str, codec: impl Encode<Order> + Decode<Order>, read: Value) {
     let Some(mut python) = OtherSide::start() else { return };
     let ours = codec.encode(&order()).await.unwrap();
@@ -65,7 +65,7 @@ async fn toml_round_trips_with_python() {
 
 #[tokio::test]
 async fn xml_round_trips_with_python() {
-    // All of its leaves are texts.
+    // All of its scalars are strings.
     let mut read = as_json();
     read["totalCents"] = json!(i64::MAX.to_string());
     read["paid"] = json!("true");
@@ -144,7 +144,7 @@ async fn protobuf_round_trips_with_python() {
     let theirs = python.write("protobuf", value, json!({}));
     let read: Struct = Protobuf.decode(theirs, Some("application/x-protobuf")).await.unwrap();
     assert_eq!(read, message);
-    // All defaults are no bytes at all.
+    // A message with only default values encodes to zero bytes.
     let empty = Protobuf.encode(&Struct::default()).await.unwrap();
     assert!(empty.is_empty());
     assert_eq!(python.read("protobuf", &empty, json!({})), json!({}));

@@ -33,13 +33,13 @@ impl OtherSide {
         Some(Self { process, requests, replies })
     }
 
-    /// What it makes of a body.
+    /// Decodes a body in Python.
     pub(crate) fn read(&mut self, format: &str, body: &[u8], how: Value) -> Value {
         let request = json!({ "op": "read", "format": format, "body": base64(body) });
         self.ask(request, how)["value"].take()
     }
 
-    /// What it writes.
+    /// Encodes a value in Python.
     pub(crate) fn write(&mut self, format: &str, value: Value, how: Value) -> Bytes {
         let request = json!({ "op": "write", "format": format, "value": value });
         let reply = self.ask(request, how);

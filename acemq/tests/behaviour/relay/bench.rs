@@ -1,4 +1,4 @@
-//! What the tests of a relay on the memory broker share.
+//! The fixture of the relay tests on the memory broker.
 
 use acemq::{Client, Envelope, OutboxRecord, OutboxStore, Queue, testing::MemoryBroker};
 

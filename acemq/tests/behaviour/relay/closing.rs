@@ -1,4 +1,4 @@
-//! How a relay ends.
+//! Relay shutdown.
 
 use std::{
     sync::{
@@ -35,7 +35,7 @@ async fn close_finishes_current_batch_only() {
     closed.unwrap();
     assert_eq!((relay.published(), in_queue(&broker)), (20, 20));
     assert_eq!(pending(&outbox).await, 30);
-    // The next batch, claimed meanwhile, is free.
+    // The next batch, claimed meanwhile, was released.
     let rest = OutboxRelay::builder(&mq, outbox.clone()).build();
     assert_eq!(rest.drain().await.unwrap(), 30);
 }
@@ -62,7 +62,7 @@ async fn relay_close_never_hangs() {
     let mq = connected(&MemoryBroker::new()).await;
     let relay = || OutboxRelay::builder(&mq, MemoryOutboxStore::new());
     let started = Instant::now();
-    // Before the start, twice, side by side.
+    // Closes before the start, twice, and concurrently.
     let built = relay().build();
     built.close().await.unwrap();
     built.start();
@@ -98,7 +98,7 @@ async fn client_closes_relays_then_consumers_then_links() {
         .start(move |_: Message<String>| {
             let (relay, mq, count) = (Arc::clone(&seen), publisher.clone(), Arc::clone(&count));
             async move {
-                // Ends only once the relay has, and still has a connection then.
+                // The client closes its connections only after the relay has stopped.
                 while relay.is_running() {
                     sleep(Duration::from_millis(10)).await;
                 }

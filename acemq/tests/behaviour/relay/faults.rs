@@ -1,4 +1,4 @@
-//! The relay through faults and time, in milliseconds: nothing here needs a server.
+//! Relay faults with a paused clock. These tests need no server.
 
 use std::{
     sync::{
@@ -62,7 +62,7 @@ async fn hour_of_blocked_broker_costs_no_attempt() {
 #[tokio::test(start_paused = true)]
 async fn hour_of_unreachable_broker_costs_no_attempt() {
     let outbox = MemoryOutboxStore::new();
-    // Nothing listens there: every dial is refused.
+    // The port is closed, so every connection attempt is refused.
     let nowhere = acemq::connect_lazy("amqp://guest:guest@127.0.0.1:1").unwrap();
     let relay = OutboxRelay::builder(&nowhere, outbox.clone()).start();
     let orders = nowhere.publisher::<u32>("", "orders");
@@ -120,7 +120,7 @@ async fn relay_survives_failed_or_panicking_pass() {
     let relay = OutboxRelay::builder(&mq, store.clone())
         .on_error(move |error| {
             assert_eq!(error.kind(), ErrorKind::Store);
-            // A callback that panics is not the end of it either.
+            // A panic in the callback does not stop the relay either.
             assert!(count.fetch_add(1, Ordering::SeqCst) > 0, "on purpose");
         })
         .start();
@@ -150,7 +150,7 @@ async fn drain_returns_store_and_broker_errors() {
     assert_eq!(error.kind(), ErrorKind::Blocked);
     assert_eq!((error.exchange(), error.routing_key()), (Some(""), Some("orders")));
     broker.unblock();
-    // Given back at once, not after its lease.
+    // It was released immediately, without waiting for its lease.
     assert_eq!(relay.drain_once().await.unwrap(), 1);
     assert_eq!(relay.drain_once().await.unwrap(), 0);
 }
@@ -202,7 +202,7 @@ async fn armed_relay_finds_commit_without_poll() {
     let record = record("orders");
     store.signal.as_ref().unwrap().arm(record.id());
     sleep(Duration::from_millis(10)).await;
-    // The commit: nobody says so, and the row is there.
+    // A commit that does not wake the relay.
     store.inner.add(&record);
     let committed = Instant::now();
     while in_queue(&broker) == 0 {
@@ -301,7 +301,7 @@ async fn broker_recovery_cuts_relay_backoff_short() {
     let relay = OutboxRelay::builder(&mq, outbox.clone()).poll(Duration::from_secs(5)).build();
     broker.block("low on memory");
     relay.start();
-    // Long enough for the pauses between passes to have grown to half a minute.
+    // Long enough for the backoff between passes to reach 30 seconds.
     sleep(HOUR).await;
     broker.unblock();
     let free = Instant::now();
@@ -312,7 +312,7 @@ async fn broker_recovery_cuts_relay_backoff_short() {
     relay.close().await.unwrap();
 }
 
-/// A store whose first claim is never answered, like a database behind a cut cable.
+/// A store whose first claim hangs, as in a network partition.
 #[derive(Clone)]
 struct Silent {
     inner: MemoryOutboxStore,

@@ -1,4 +1,4 @@
-//! A relay's claims: renewed, lost, and taken over by another.
+//! Renewal, loss and takeover of a relay's leases.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -50,7 +50,7 @@ async fn relay_with_lost_claim_does_not_undo_successor() {
     assert_eq!(fast.drain_once().await.unwrap(), 0);
     sleep(Duration::from_secs(4)).await;
     assert_eq!(fast.drain_once().await.unwrap(), 5);
-    // The slow one finds that its publishes failed, and gives back what is no longer its own.
+    // The slow relay's publishes fail, and it releases records that it no longer holds.
     assert_eq!(slow_drain.await.unwrap_err().kind(), ErrorKind::Blocked);
 
     assert_eq!(pending(&outbox).await, 0);
@@ -134,7 +134,7 @@ async fn stuck_check_runs_without_held_claims() {
     for _ in 0..10 {
         store.inner.add(&record("orders"));
     }
-    // The look comes due while the backlog cannot go out.
+    // The periodic check is due while the backlog is blocked.
     broker.block("low on memory");
     let relay = OutboxRelay::builder(&mq, store.clone()).batch(2).start();
     sleep(Duration::from_secs(70)).await;

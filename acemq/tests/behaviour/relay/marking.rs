@@ -1,4 +1,4 @@
-//! A relay whose store is away when it would write down what became of the records.
+//! Store outages while a relay marks its records.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -18,7 +18,8 @@ async fn marks_retry_after_store_outage_without_duplicates() {
     for _ in 0..300 {
         store.inner.add(&record("orders"));
     }
-    // A failed pass asks once; the pauses grow to five seconds: some ten minutes in all.
+    // A failed pass makes one call, and the backoff grows to five seconds: about ten minutes in
+    // total.
     store.faults.marks_that_fail.store(125, Ordering::SeqCst);
     let lease = Duration::from_secs(3_600);
     let relay = OutboxRelay::builder(&mq, store.clone()).lease(lease).start();

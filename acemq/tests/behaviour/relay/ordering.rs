@@ -1,4 +1,4 @@
-//! Relays that keep an order.
+//! Ordered relays.
 
 use std::{
     sync::{
@@ -29,7 +29,7 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// A record whose payload says its place.
+/// A record whose payload is its sequence number.
 async fn numbered(mq: &Client, queue: &str, number: usize) -> OutboxRecord {
     mq.publisher::<String>("", queue).record(&format!("{number:04}")).await.unwrap()
 }
@@ -85,7 +85,7 @@ async fn failed_record_is_overtaken_only_when_unordered() {
         outbox.add(&numbered(&mq, "late", 0).await);
         outbox.add(&numbered(&mq, "orders", 1).await);
         let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).start();
-        // The first one finds no queue, once; then there is one.
+        // The first record is unroutable once, then its queue is declared.
         sleep(Duration::from_millis(100)).await;
         assert_eq!(relay.failed(), 1, "{order:?}");
         mq.declare_queue(&Queue::new("late")).await.unwrap();
@@ -118,7 +118,7 @@ async fn exhausted_record_blocks_key_until_retry_or_discard() {
     sleep(Duration::from_secs(3_600)).await;
     assert_eq!((relay.failed(), pending(&outbox).await), (1, 3));
 
-    // The next one takes its place, and fails in turn.
+    // The next record becomes the head, and fails too.
     assert_eq!(outbox.discard(records[0].id()).await.unwrap(), acemq::Discard::Removed);
     sleep(Duration::from_secs(5)).await;
     assert_eq!((relay.failed(), pending(&outbox).await), (2, 2));
@@ -144,7 +144,7 @@ async fn unconfirmed_record_is_resent_before_later_ones() {
         broker.block("low on memory");
         let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).start();
         sleep(Duration::from_secs(1)).await;
-        // Written, or waiting to be, and never confirmed.
+        // The publishes in flight are never confirmed.
         broker.drop_connections();
         sleep(Duration::from_secs(1)).await;
         broker.unblock();
@@ -173,7 +173,7 @@ async fn standby_relay_takes_over_when_leader_closes() {
     assert_eq!((first.published(), second.published()), (5, 0));
     assert_eq!((first.state(), second.state()), (RelayState::Active, RelayState::StandingBy));
     assert_eq!(log.lines_with(&["INFO", "standing by"]).len(), 1);
-    // On demand there is nothing to do beside the active one.
+    // A manual drain does nothing while another relay leads.
     assert_eq!(
         OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).build().drain().await.unwrap(),
         0
@@ -212,8 +212,7 @@ async fn standby_relay_does_not_consume_wake_ups() {
     drop((first, second));
 }
 
-/// What the active relay held when it died stays its own until the lease has run out: it may be on
-/// its way.
+/// A dead leader's records stay claimed until their lease expires, because they may be in flight.
 // promise: OB-5
 #[tokio::test(start_paused = true)]
 async fn standby_publishes_after_dead_leader_lease_expires() {
@@ -237,7 +236,7 @@ async fn standby_publishes_after_dead_leader_lease_expires() {
     second.close().await.unwrap();
 }
 
-/// A store whose lock the test takes away.
+/// A store whose leader lock the test can revoke.
 #[derive(Clone)]
 struct Losing {
     inner: Faulty,
@@ -301,7 +300,7 @@ async fn relay_stops_publishing_when_leader_lock_is_lost() {
     sleep(Duration::from_secs(1)).await;
     broker.unblock();
     sleep(Duration::from_secs(120)).await;
-    // The one that was on its way, and no other; the rest is free.
+    // Only the record in flight was published. The rest were released.
     assert_eq!((in_queue(&broker), relay.published()), (1, 1));
     let free = store.inner.inner.claim_batch(10, Duration::from_secs(1)).await.unwrap();
     assert_eq!(free.len(), 4);
@@ -317,12 +316,12 @@ async fn demoted_relay_marks_published_records() {
     for number in 0..5 {
         store.inner.inner.add(&numbered(&mq, "orders", number).await);
     }
-    // The database restarts: the marks fail, and another relay has the lock first.
+    // The database restarts: the marks fail, and another relay takes the lock.
     store.inner.faults.marks_that_fail.store(1, Ordering::SeqCst);
     let relay = OutboxRelay::builder(&mq, store.clone()).order(Strict).start();
     eventually("everything is published", SOON, async || relay.published() == 5).await;
     store.lose.notify_one();
-    // Before its lease runs out, and the other one publishes everything again.
+    // Shorter than the lease, after which the other relay would republish everything.
     sleep(Duration::from_secs(30)).await;
     assert_eq!(pending(&store.inner).await, 0);
     relay.close().await.unwrap();
@@ -340,7 +339,7 @@ async fn ordered_relay_stops_before_unrenewed_lease_expires() {
     for number in 0..5 {
         store.inner.inner.add(&numbered(&mq, "orders", number).await);
     }
-    // The broker has paused this connection, so that the first record is not even written.
+    // The connection is blocked, so the first record is not even written.
     mq.send_to_queue("orders", "the broker pauses only who has published").await.unwrap();
     broker.block("low on memory");
     let told = Arc::new(AtomicU32::new(0));
@@ -354,10 +353,10 @@ async fn ordered_relay_stops_before_unrenewed_lease_expires() {
         .start();
     sleep(Duration::from_secs(59)).await;
     assert_eq!(told.load(Ordering::SeqCst), 0);
-    // Before it tries again.
+    // Shorter than the retry delay.
     sleep(Duration::from_millis(1_300)).await;
     assert_eq!((told.load(Ordering::SeqCst), relay.published()), (1, 0));
-    // Another relay may take them now, and this one has let go of them.
+    // The records were released, so another relay can claim them.
     let free = store.inner.inner.claim_batch(10, Duration::from_secs(1)).await.unwrap();
     assert_eq!(free.len(), 5);
     drop(relay);
@@ -409,7 +408,7 @@ async fn ordered_modes_require_leader_lock() {
     }
 }
 
-/// Claims that hold a record which cannot be read.
+/// A store whose claims include an unreadable record.
 struct Unreadable(MemoryOutboxStore, String);
 
 impl OutboxStore for Unreadable {

@@ -1,4 +1,4 @@
-//! What an outbox relay promises, on every broker.
+//! The outbox relay, on every broker.
 
 use std::{
     sync::{
@@ -76,7 +76,7 @@ on_every_broker! {
         let poll = Duration::from_secs(3_600);
         let relay = OutboxRelay::builder(&mq, store.clone()).batch(10).poll(poll).start();
         eventually("all have failed", SOON, async || relay.failed() == 10).await;
-        // Before their lease runs out.
+        // Before their lease expires.
         eventually("they are free", SOON, async || {
             let lease = Duration::from_secs(60);
             let free = store.inner.claim_batch(100, lease).await.unwrap();
@@ -273,7 +273,7 @@ on_every_broker! {
         let relay = OutboxRelay::builder(&mq, outbox).build();
         assert_eq!(relay.drain_once().await.unwrap(), 1);
         assert_eq!((relay.failed(), calls.0.load(Ordering::SeqCst)), (1, 0));
-        // It sees what does not come out of an outbox.
+        // The interceptor still sees direct publishes.
         mq.send_to_queue(&queue, "o-2").await.unwrap();
         assert_eq!(calls.0.load(Ordering::SeqCst), 2);
         tidy(&mq, &queue).await;
@@ -343,7 +343,7 @@ async fn record_unconfirmed_at_loss_is_not_marked() {
     outbox.add(&record(&mq, &queue, "o-1").await);
     let relay = OutboxRelay::builder(&mq, outbox.clone()).build();
 
-    // It is written, and the answer does not come.
+    // The message is written, but not confirmed.
     broker.block("low on memory");
     let mut drain = Box::pin(relay.drain_once());
     tokio::time::timeout(Duration::from_secs(1), &mut drain).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! A message that went through the outbox, beside one that did not.
+//! A relayed message equals a directly published one on the wire.
 
 use acemq::{HeaderValue, Headers, MemoryOutboxStore, OutboxRelay, Queue, RelayOrder};
 use testkit::unique;
@@ -46,7 +46,7 @@ on_every_broker! {
             .headers(headers())
             .await
             .unwrap();
-        // As it comes back from a table.
+        // As loaded from a table.
         let stored = acemq::StoredRecord {
             id: record.id().to_owned(),
             exchange_name: record.exchange().to_owned(),
@@ -63,7 +63,7 @@ on_every_broker! {
         let mut sent = take(&broker, &queue).await;
         assert_eq!(sent.len(), 2);
         for message in &mut sent {
-            // Made one after the other: of one form, not of one value.
+            // The timestamps have the same type, but may differ in value.
             let first_seen = message.headers.get_mut("x-acemq-first-seen").unwrap();
             *first_seen = first_seen.replace(|c: char| c.is_ascii_digit(), "#");
         }

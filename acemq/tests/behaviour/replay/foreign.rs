@@ -1,4 +1,4 @@
-//! Dead letters that the library did not make.
+//! Dead letters from other clients and from the broker.
 
 use acemq::{HandlerError, Message, Queue, RetryPolicy};
 use lapin::{
@@ -25,7 +25,7 @@ fn text(text: &str) -> AMQPValue {
     AMQPValue::LongString(LongString::from(text))
 }
 
-/// Publishes as a client of no library would.
+/// Publishes like a third-party client.
 async fn publish(url: &str, exchange: &str, key: &str, properties: BasicProperties) {
     let connection = Connection::connect(url, ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
@@ -97,7 +97,7 @@ async fn malformed_headers_do_not_block_replay() {
             .with_expiration("86400000".into())
             .with_priority(3)
             .with_correlation_id("c".into());
-        // The broker itself refuses a CC header that is none.
+        // The broker itself refuses an invalid CC header.
         let mut headers = properties.headers().clone().unwrap().inner().clone();
         headers.remove("CC");
         let properties = properties.with_headers(FieldTable::from(headers));
@@ -179,7 +179,7 @@ async fn replay_reads_from_quorum_queue() {
         assert_eq!(rest.to_string(), "moved 300, skipped 0 (drained)");
         bench.eventually_ready(&bench.queue, 600).await;
         let odd: Vec<u32> = (0..600).filter(|number| number % 2 == 1).collect();
-        // What several windows held comes back in any order of the windows.
+        // Messages from several windows may be requeued in any window order.
         let mut moved = super::numbers(&broker, &bench.queue).await.split_off(300);
         moved.sort_unstable();
         assert_eq!(moved, odd);

@@ -1,4 +1,4 @@
-//! A look at a queue leaves it as it was.
+//! Peeking leaves a queue unchanged.
 
 use acemq::{BodyView, ErrorKind, HandlerError, Message, PeekHazard, Queue, RawBytes, ReasonCount};
 use bytes::Bytes;

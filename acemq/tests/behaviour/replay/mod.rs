@@ -1,4 +1,4 @@
-//! What going back out of a dead-letter queue promises, and looking into it, on every broker.
+//! Replaying and peeking at dead letters, on every broker.
 
 mod acks;
 mod complete;
@@ -27,7 +27,7 @@ async fn fill(mq: &Client, queue: &str, numbers: std::ops::Range<u32>) {
     mq.publisher::<String>("", queue).send_all(&payloads).await.unwrap();
 }
 
-/// The payloads that are in a queue, as numbers; on RabbitMQ they are taken out.
+/// A queue's payloads, as numbers. On RabbitMQ this consumes them.
 async fn numbers(broker: &Broker, queue: &str) -> Vec<u32> {
     let messages = wire::take(broker, queue).await;
     messages.iter().map(|message| number(&message.body)).collect()

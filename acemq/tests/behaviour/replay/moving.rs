@@ -1,4 +1,4 @@
-//! What is moved, and what stays.
+//! Which messages a replay moves.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -93,7 +93,7 @@ on_every_broker! {
         let at = &stamps["acemq-replayed-at"];
         assert!(at.contains('T') && at.contains("Z"), "{at}");
         assert!(stamps["acemq-replay-count"].contains('3'), "{stamps:?}");
-        // Who publishes to another queue names another type, at another time.
+        // The direct publish has a different type and timestamp.
         for headers in [&mut moved.headers, &mut direct.headers] {
             headers.remove("x-acemq-type");
             headers.remove("x-acemq-first-seen");
@@ -251,7 +251,7 @@ on_every_broker! {
         let dead_letters = bench.dead_letters();
         let (begin, begun) = std::sync::mpsc::channel();
         let begun = std::sync::Mutex::new(begun);
-        // The first message waits until the rival has a share.
+        // The first message waits until the competing consumer has received some.
         let replay = bench
             .mq
             .replay(&*bench.queue)

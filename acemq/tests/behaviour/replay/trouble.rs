@@ -1,4 +1,4 @@
-//! A replay that cannot go on, or is not wanted any more, loses nothing.
+//! A failed or cancelled replay loses no message.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     support::Broker,
 };
 
-/// Every number is in one of the two queues; says how many are in both.
+/// Asserts that every number is in one of the two queues, and returns how many are in both.
 async fn assert_nothing_lost(broker: &Broker, bench: &Bench, count: u32) -> usize {
     let (moved, stayed) = async {
         eventually("everything is back or there", SOON, async || {
@@ -71,7 +71,7 @@ on_every_broker! {
             })
             .start()
             .unwrap();
-        // It has found the queue there.
+        // The replay has checked that the queue exists.
         next(&mut looking).await;
         bench.mq.delete_queue(&target).await.unwrap();
         for _ in 0..30 {

@@ -1,4 +1,4 @@
-//! Answering: replies that arrive, and replies that do not.
+//! Responders and reply delivery.
 
 use std::{
     sync::{

@@ -1,4 +1,4 @@
-//! Asking, and what comes of it.
+//! Requesters and their results.
 
 use std::{
     sync::{
@@ -81,7 +81,7 @@ on_every_broker! {
         }));
         let answering = async {
             eventually("all run", SOON, async || waiting.lock().unwrap().len() == 50).await;
-            // The last one first.
+            // Release them in reverse order.
             while let Some(let_go) = { waiting.lock().unwrap().pop() } {
                 let_go.send(()).unwrap();
                 tokio::task::yield_now().await;
@@ -118,7 +118,7 @@ on_every_broker! {
         let counters = requester.counters();
         assert_eq!((counters.timed_out, counters.answered, counters.in_flight), (1, 0, 0));
         assert_eq!(responder.counters().answered, 1);
-        // Under the same id it may be sent again.
+        // The id can be reused.
         gate.add_permits(1);
         let again = requests.request(&payload).id("the-request");
         assert_eq!(again.await.unwrap(), "R-1");
@@ -149,7 +149,7 @@ on_every_broker! {
             ("panics", "the handler panicked: out of range"),
             ("panics at once", "the handler panicked: no future"),
         ] {
-            // It would wait for longer than the test runs.
+            // The failure is reported without waiting for the timeout.
             let error = requests.request(&payload.to_owned()).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
             assert!(!error.is_transient());
@@ -158,7 +158,7 @@ on_every_broker! {
             assert!(error.to_string().ends_with(&format!("the responder failed: {reason}")));
         }
         assert_eq!(requests.request(&"works".to_owned()).await.unwrap(), "fine");
-        // Nothing is thrown away: each is where a person finds it.
+        // Each request is dead-lettered or parked, not dropped.
         eventually("all are set aside", SOON, async || bench.ready(&bench.dead_letters()).await == 4)
             .await;
         assert_eq!((responder.counters().failed, responder.counters().answered), (4, 1));
@@ -192,17 +192,17 @@ on_every_broker! {
         let bench = Bench::new(&broker).await;
         let _responder = bench.shouter().await;
         let requester = bench.requester().await;
-        // The reply is no number.
+        // The reply is not a number.
         let number = requester.to::<String, u64>("", &*bench.queue);
         let error = number.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode, "{error}");
         assert!(error.to_string().contains("cannot decode the reply"), "{error}");
-        // The request is no text.
+        // The request is not a string.
         let list = requester.to::<Vec<u8>, String>("", &*bench.queue);
         let error = list.request(&vec![1, 2]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
         assert!(error.to_string().contains("could not be decoded"), "{error}");
-        // Neither is in the format that is read.
+        // Neither is in the expected format.
         let text = requester.to::<String, String>("", &*bench.queue).reply_codec(Text);
         let error = text.request(&"r-1".to_owned()).await.unwrap_err();
         assert!(error.to_string().contains("no codec here reads"), "{error}");
@@ -305,7 +305,7 @@ on_every_broker! {
             assert_eq!(requester.counters().in_flight, 0);
         }
         assert!(answered < 60, "none was given up");
-        // All permits are there, and replies to nobody do no harm.
+        // No permit has leaked, and late replies are harmless.
         let asked = try_join_all((0..1_500).map(|number| {
             let requests = requests.clone();
             async move { requests.request(&format!("r-{number}")).await }
@@ -413,7 +413,7 @@ on_every_broker! {
     }
 }
 
-/// Says where each message was going, and to whom a reply.
+/// Records each message's destination and whether it has a reply address.
 struct Spy(Arc<Mutex<Vec<(String, bool)>>>);
 
 impl PublishInterceptor for Spy {

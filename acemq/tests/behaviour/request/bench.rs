@@ -1,4 +1,4 @@
-//! What most tests of requests begin with.
+//! The fixture of the request/reply tests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::support::Broker;
 /// Longer than any test runs.
 pub(super) const VERY_LONG: Duration = Duration::from_secs(1_000);
 
-/// A client, and a queue of the test's own for requests.
+/// A client and a unique request queue.
 pub(super) struct Bench {
     pub(super) mq: Client,
     pub(super) queue: String,
@@ -34,7 +34,7 @@ impl Bench {
         requester.to("", &*self.queue)
     }
 
-    /// Answers with the request's payload, in capitals.
+    /// A responder that replies with the payload in upper case.
     pub(super) async fn shouter(&self) -> Responder {
         self.mq.consumer::<String>(&*self.queue).concurrency(8).respond(shout).await.unwrap()
     }
@@ -52,7 +52,7 @@ pub(super) async fn shout(message: Message<String>) -> Result<String, HandlerErr
     Ok(message.payload().to_uppercase())
 }
 
-/// A handler that answers once it is let go.
+/// A handler that replies once the test releases it.
 pub(super) fn gated(
     gate: &Arc<Semaphore>,
 ) -> impl Fn(Message<String>) -> futures_util::future::BoxFuture<'static, Result<String, HandlerError>>

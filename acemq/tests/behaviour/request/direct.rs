@@ -1,4 +1,4 @@
-//! Replies without a queue.
+//! Direct reply-to.
 
 use std::{
     sync::{
@@ -19,7 +19,7 @@ use crate::{
     support::Broker,
 };
 
-/// Runs a body on every RabbitMQ there is.
+/// Runs a test body on every available RabbitMQ.
 async fn on_rabbitmq<F: Future<Output = ()>>(body: impl Fn(Broker) -> F) {
     for (_, url) in testkit::brokers() {
         let broker = Broker::rabbitmq(Some(url)).unwrap();
@@ -55,7 +55,7 @@ async fn direct_reply_to_uses_no_queue_or_header() {
         let requester = starting.await.unwrap();
         let requests = bench.requests(&requester);
 
-        // Among messages that are returned on the same channel.
+        // Interleaved with returned messages on the same channel.
         let asking = try_join_all((0..200).map(async |number| {
             let unroutable = bench.mq.send_to_queue("nobody-is-here", "m").await.unwrap_err();
             assert_eq!(unroutable.kind(), ErrorKind::Unroutable);
@@ -65,7 +65,7 @@ async fn direct_reply_to_uses_no_queue_or_header() {
         }));
         asking.await.unwrap();
         assert_eq!(requests.request(&"large".to_owned()).await.unwrap().len(), 300_000);
-        // Its address stays with its retry.
+        // A retry keeps the reply address.
         assert_eq!(requests.request(&"again".to_owned()).await.unwrap(), "AGAIN");
         let error = requests.request(&"fails".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Responder);
@@ -92,7 +92,7 @@ async fn one_direct_reply_to_requester_per_client() {
         assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
         first.close().await.unwrap();
         let second = bench.mq.requester().direct_reply_to().await.unwrap();
-        // One with a queue beside it.
+        // A second requester, with a reply queue.
         let other = bench.requester().await;
         for requester in [&second, &other] {
             let requests = bench.requests(requester);

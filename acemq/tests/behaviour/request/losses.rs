@@ -1,4 +1,4 @@
-//! Reply queues and connections that are lost.
+//! Lost reply queues and connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ on_every_broker! {
             .await;
             gate.add_permits(2);
         };
-        // What was in flight finds its way, because the queue has its old name.
+        // The pending reply arrives, because the queue keeps its name.
         let (reply, ()) = tokio::join!(requests.request(&request).into_future(), deleting);
         assert_eq!(reply.unwrap(), "BEFORE");
         assert_eq!(requests.request(&"after".to_owned()).await.unwrap(), "AFTER");
@@ -66,7 +66,7 @@ on_every_broker! {
         let mq = acemq::connect(line.url()).await.unwrap();
         let requester = mq.requester().timeout(SOON).await.unwrap();
         let requests = bench.requests(&requester);
-        // One that says when the connection is lost, and back.
+        // A consumer, to observe the loss and the reconnect.
         let other = broker.name("other");
         mq.declare_queue(&acemq::Queue::new(&*other)).await.unwrap();
         let witness = mq
@@ -85,7 +85,7 @@ on_every_broker! {
             let back = states.wait_for(|state| *state == ConsumerState::Receiving);
             tokio::time::timeout(SOON, back).await.unwrap().unwrap();
             gate.add_permits(100);
-            // Whether or not the first one's reply found the queue, the next one's does.
+            // The first reply may have been lost, but the next one arrives.
             eventually("it is answered", SOON, async || {
                 requests.request(&"after".to_owned()).await.is_ok_and(|reply| reply == "AFTER")
             })
@@ -108,7 +108,7 @@ on_every_broker! {
     async fn request_during_outage_times_out_as_not_sent(
         broker: Broker
     ) {
-        // The memory broker is never away.
+        // The memory broker is never unavailable.
         if broker.memory.is_some() {
             return;
         }
@@ -119,7 +119,7 @@ on_every_broker! {
         let requester = mq.requester().timeout(SOON).await.unwrap();
         let requests = bench.requests(&requester);
         proxy.cut().await;
-        // What is handed to a link that does not know yet that it is cut may have been sent.
+        // Until the link notices the cut, a publish counts as possibly sent.
         for mut states in [mq.consuming(), mq.publishing()] {
             while states.current() == acemq::ConnectionState::Connected {
                 states.changed().await;

@@ -1,4 +1,4 @@
-//! What is reported about requests.
+//! Request metrics.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -33,7 +33,7 @@ async fn requests_are_counted_and_timed_by_outcome() {
     requests.request(&"works".to_owned()).await.unwrap();
     requests.request(&"fails".to_owned()).await.unwrap_err();
     requests.request(&"slow".to_owned()).timeout(moment).await.unwrap_err();
-    // Given up by its caller.
+    // Cancelled by its caller.
     tokio::time::timeout(moment, requests.request(&"slow".to_owned()).into_future())
         .await
         .unwrap_err();

@@ -1,4 +1,4 @@
-//! What requests and replies promise, on every broker.
+//! Request/reply, on every broker.
 
 mod abandoned;
 mod answering;

@@ -1,4 +1,4 @@
-//! Requests and replies as they stand on the wire.
+//! The wire format of requests and replies.
 
 use acemq::{HandlerError, Message, Queue};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! What most tests of a scheduler begin with.
+//! The fixture of the scheduler tests.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::{
     support::Broker,
 };
 
-/// Long enough that it is not delivered at once, and hardly longer.
+/// A short delay that is not delivered immediately.
 pub(super) const MOMENT: Duration = Duration::from_millis(1_100);
 
-/// The queue in which schedulers find what comes out of the ladder.
+/// The queue from which schedulers consume messages that leave a delay queue.
 pub(super) const DUE: &str = "acemq.schedule.due";
 
-/// A scheduler, and a queue of the test's own that messages are delivered to.
+/// A scheduler and a unique destination queue.
 pub(super) struct Bench {
     pub(super) mq: Client,
     pub(super) scheduler: Scheduler,
@@ -45,7 +45,7 @@ impl Bench {
     }
 }
 
-/// What arrives in a queue.
+/// The messages that arrive in a queue.
 pub(super) struct Arrivals {
     seen: UnboundedReceiver<Message<String>>,
     _consumer: Consumer,
@@ -62,12 +62,12 @@ impl Arrivals {
         next(&mut self.seen).await
     }
 
-    /// The next one, however long it takes: where the clock is paused, or a server starts meanwhile.
+    /// The next message, without the usual timeout. For a paused clock or a restarting broker.
     pub(super) async fn whenever(&mut self) -> Message<String> {
         self.seen.recv().await.unwrap()
     }
 
-    /// What has arrived and was not asked for.
+    /// The messages that have arrived and not been taken.
     pub(super) fn rest(&mut self) -> Vec<String> {
         std::iter::from_fn(|| self.seen.try_recv().ok()).map(Message::into_payload).collect()
     }

@@ -1,4 +1,4 @@
-//! What is scheduled, and what arrives.
+//! Delivery of scheduled messages.
 
 use std::{
     collections::BTreeMap,
@@ -96,7 +96,7 @@ on_every_broker! {
                 .unwrap();
             eventually("it arrives", SOON, async || bench.ready(&bench.queue).await == 1).await;
             let mut delivered = wire::take_one(&broker, &bench.queue).await;
-            // Each was first published at a time of its own.
+            // Their first-seen times differ.
             for message in [&mut expected, &mut delivered] {
                 message.headers.insert("x-acemq-first-seen".to_owned(), String::new());
             }
@@ -159,7 +159,7 @@ async fn zoned_time_converts_to_same_due_instant() {
     bench.mq.close().await.unwrap();
 }
 
-// What other languages read while it waits.
+// The other AceMQ libraries read this format.
 #[tokio::test]
 async fn delayed_message_has_shared_wire_format() {
     let broker = Broker::memory();

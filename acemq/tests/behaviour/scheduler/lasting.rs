@@ -1,4 +1,4 @@
-//! What goes on around messages that wait: restarts, closings, lost connections, several schedulers.
+//! Delayed messages across restarts, closes, lost connections and several schedulers.
 
 use std::{
     collections::HashSet,
@@ -18,7 +18,7 @@ use crate::{
 
 const MANY: usize = 300;
 
-/// Has many messages fall due at about the same time.
+/// Schedules many messages for about the same time.
 async fn schedule_many(bench: &Bench) {
     let scheduling = (0..MANY).map(|number| async move {
         bench.after(2 * MOMENT, &number.to_string()).await;
@@ -26,7 +26,7 @@ async fn schedule_many(bench: &Bench) {
     futures_util::future::join_all(scheduling).await;
 }
 
-/// Waits until all of them have arrived, and says how many came twice.
+/// Waits until all have arrived, and returns the number of duplicates.
 async fn all_arrive(arrivals: &mut Arrivals, mut seen: HashSet<String>) -> usize {
     let mut twice = 0;
     while seen.len() < MANY {
@@ -43,7 +43,7 @@ async fn some_arrive(arrivals: &mut Arrivals) -> HashSet<String> {
     seen
 }
 
-/// Waits until a scheduler has nothing in hand.
+/// Waits until the scheduler has no message in flight.
 async fn wait_until_idle(scheduler: &Scheduler) {
     let mover = scheduler.consumer().unwrap();
     eventually("it has nothing in hand", SOON, async || mover.counters().in_flight == 0).await;
@@ -61,7 +61,7 @@ on_every_broker! {
         second.close().await.unwrap();
         let twice = all_arrive(&mut arrivals, seen).await;
         wait_until_idle(&bench.scheduler).await;
-        // On a shared broker others move them, too, and may end in any way.
+        // On a shared broker, other tests' schedulers move them too, and may stop abruptly.
         if broker.memory.is_some() {
             let (first, second) = (bench.scheduler.counters(), second.counters());
             assert_eq!(first.delivered + second.delivered, MANY as u64);
@@ -88,7 +88,7 @@ on_every_broker! {
     // promise: SC-6
     async fn scheduler_connection_loss_loses_nothing(broker: Broker) {
         let bench = Bench::new(&broker).await;
-        // What is moved is moved by way of the line that is cut.
+        // Only the scheduler whose connection is cut may move the messages.
         bench.scheduler.close().await.unwrap();
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
@@ -104,7 +104,7 @@ on_every_broker! {
         let seen = some_arrive(&mut arrivals).await;
         line.cut(&mut scheduler.consumer().unwrap().states()).await;
         all_arrive(&mut arrivals, seen).await;
-        // It goes on.
+        // The scheduler resumes.
         let before = scheduler.counters();
         bench.after(MOMENT, "afterwards").await;
         while arrivals.next().await.payload() != "afterwards" {}
@@ -139,7 +139,7 @@ async fn restarted(version: BrokerVersion) {
     assert!(begun.elapsed() >= wait - Duration::from_secs(1), "after {:?}", begun.elapsed());
     assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 1);
 
-    // Also one that comes out of the ladder while no scheduler is there.
+    // This includes a message that leaves a delay queue while no scheduler runs.
     bench.scheduler.close().await.unwrap();
     let scheduling = bench.mq.scheduler().moves(false).await.unwrap();
     scheduling.after(MOMENT, "", &*bench.queue, "unmoved").await.unwrap();
@@ -152,7 +152,7 @@ async fn restarted(version: BrokerVersion) {
     bench.mq.close().await.unwrap();
 }
 
-/// A scheduler as soon as the connections are back.
+/// Starts a scheduler once the client has reconnected.
 async fn again(mq: &Client) -> Scheduler {
     let deadline = Instant::now() + 2 * SOON;
     loop {
@@ -212,7 +212,7 @@ async fn deleted_scheduler_queues_are_redeclared() {
     bench.after(MOMENT, "o-1").await;
     assert_eq!(arrivals.next().await.payload(), "o-1");
 
-    // One that a message has to go on to.
+    // A delay queue that a message has to move to.
     bench.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
     let stranger = bench.mq.send_to_queue(DUE, "o-2");
     stranger
@@ -225,7 +225,7 @@ async fn deleted_scheduler_queues_are_redeclared() {
     bench.mq.close().await.unwrap();
 }
 
-/// The time in so long, in milliseconds since 1970.
+/// The time `ahead` from now, in Unix milliseconds.
 fn millis(ahead: Duration) -> i64 {
     let due = std::time::SystemTime::now() + ahead;
     let since = due.duration_since(std::time::UNIX_EPOCH).unwrap();

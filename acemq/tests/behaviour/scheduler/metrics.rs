@@ -1,4 +1,4 @@
-//! What is reported about scheduled messages.
+//! Scheduler metrics.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,8 +1,8 @@
-//! What schedulers promise, on every broker.
+//! The scheduler, on every broker.
 //!
-//! The waiting queues of a broker are everybody's: on a shared one any test's scheduler may move
-//! any test's message. What a test says about who moved it, and how often, it says on the memory
-//! broker, which is its own.
+//! The delay queues have fixed names, so on a shared broker any test's scheduler may move any
+//! test's message. Tests therefore assert who moved a message, and how often, only on the memory
+//! broker.
 
 mod bench;
 mod delivering;

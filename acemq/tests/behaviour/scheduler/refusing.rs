@@ -1,4 +1,4 @@
-//! What cannot be scheduled is an error at once, and nothing waits for ever for it.
+//! A message that cannot be scheduled fails immediately.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -58,7 +58,7 @@ on_every_broker! {
             let error = scheduler.after(delay, "", "key", &f64::NAN).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Encode, "{error}");
         }
-        // A frame holds it, and not with what is written on it while it waits.
+        // It fits a frame, but not with the scheduling headers.
         let large = HeaderValue::from("x".repeat(130_000));
         scheduler
             .after(HOUR, "", "key", &1)

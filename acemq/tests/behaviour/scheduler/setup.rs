@@ -1,4 +1,4 @@
-//! How a scheduler is set up.
+//! Scheduler configuration.
 
 use std::{
     sync::{Arc, Mutex},
@@ -89,7 +89,7 @@ async fn conflicting_delay_queue_or_zero_prefetch_fails() {
     mq.close().await.unwrap();
 }
 
-/// Writes down what it sees, and puts a header on.
+/// Records its calls and adds a header.
 struct Stamp(Arc<Mutex<Vec<String>>>);
 
 impl PublishInterceptor for Stamp {
@@ -116,7 +116,7 @@ async fn publish_interceptor_runs_once_at_scheduling() {
         .without_confirms()
         .await
         .unwrap();
-    // This one moves it as well.
+    // Otherwise this scheduler could move the message too.
     bench.scheduler.close().await.unwrap();
     let scheduler = mq.scheduler().await.unwrap();
     let mut arrivals = Arrivals::at(&bench.mq, &bench.queue).await;

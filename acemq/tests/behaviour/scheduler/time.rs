@@ -1,4 +1,4 @@
-//! Hours and years in milliseconds: the memory broker under a paused clock.
+//! Long delays on the memory broker, with a paused clock.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use crate::{
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Where the messages went that were published, and how often.
+/// The number of publishes to each destination.
 fn ways(broker: &Broker) -> BTreeMap<String, usize> {
     let mut ways = BTreeMap::new();
     for message in broker.memory.as_ref().unwrap().published() {
@@ -31,7 +31,7 @@ async fn four_hour_delay_is_four_hops_with_one_id() {
     let bench = Bench::new(&broker).await;
     let mut arrivals = bench.receive().await;
     let begun = tokio::time::Instant::now();
-    // What it takes to schedule it must not make it three hours and three quarters.
+    // The margin covers the time spent scheduling, so that the delay stays above four hours.
     let delay = 4 * HOUR + Duration::from_millis(900);
     let message = bench.scheduler.after(delay, "", &*bench.queue, "o-1");
     message.id("o-1").correlation_id("c-1").await.unwrap();

@@ -1,4 +1,4 @@
-//! What is due and reaches no queue.
+//! Due messages that are unroutable.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ on_every_broker! {
         let (missing, unbound) = (broker.exchange("missing"), broker.exchange("unbound"));
         bench.mq.declare(&Exchange::topic(&*unbound).into()).await.unwrap();
         let later = broker.name("nobody");
-        // More than a scheduler moves at once, and the others behind them.
+        // More than a scheduler moves at once, with the routable ones behind them.
         for number in 0..80 {
             for (exchange, key) in [(&*missing, "key"), (&*unbound, "key"), ("", &*later)] {
                 let payload = format!("{exchange} {number}");
@@ -76,10 +76,10 @@ async fn undelivered_message_retries_every_10s_forever() {
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!(warnings(), tried);
     }
-    // Meanwhile it is nobody's.
+    // Meanwhile it waits in the broker.
     assert_eq!(memory.queue("acemq.schedule.quorum.10s").unwrap().len(), 1);
     assert_eq!(bench.scheduler.consumer().unwrap().counters().in_flight, 0);
-    // It is not given up.
+    // It is retried indefinitely.
     tokio::time::sleep(Duration::from_secs(3 * 3_600)).await;
     assert!(warnings() > 1_000, "{}", warnings());
     let counters = bench.scheduler.counters();
@@ -121,7 +121,6 @@ async fn blocked_broker_does_not_count_as_undelivered() {
     while seen.len() < 200 {
         seen.insert(arrivals.whenever().await.into_payload());
     }
-    // By then it has looked.
     assert!(begun.elapsed() < Duration::from_secs(10), "after {:?}", begun.elapsed());
     eventually("none is left", SOON, async || {
         bench.ready(DUE).await == 0 && bench.scheduler.consumer().unwrap().counters().in_flight == 0

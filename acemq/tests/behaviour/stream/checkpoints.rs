@@ -1,4 +1,4 @@
-//! Readers that go on behind their checkpoint.
+//! Resuming from a checkpoint.
 
 use std::{
     sync::{
@@ -25,7 +25,7 @@ const READER: &str = "billing";
 const NEVER: Duration = Duration::from_secs(3_600);
 const MOMENT: Duration = Duration::from_millis(20);
 
-/// A store that fails while it is told to.
+/// A store that fails on demand.
 #[derive(Clone, Default)]
 struct Faulty {
     inner: MemoryStreamCheckpoints,
@@ -62,7 +62,7 @@ impl StreamCheckpointStore for Faulty {
     }
 }
 
-/// A store whose saves begin, and end when they may.
+/// A store whose saves block until the test releases them.
 #[derive(Clone)]
 struct Slow {
     inner: MemoryStreamCheckpoints,
@@ -100,7 +100,7 @@ on_every_rabbitmq! {
             reader.checkpoint(checkpoints.clone()).checkpoint_every(10_000, NEVER)
         };
         for n in 0..3_u64 {
-            // Only with nothing to read does it stay at its checkpoint while it is asked.
+            // An idle reader stays at its checkpoint, so that the offset can be asserted.
             let idle = reader().start(|_: Message<u64>| done()).await.unwrap();
             assert_eq!(idle.last_handled_offset(), (10 * n).checked_sub(1));
             idle.close().await.unwrap();
@@ -115,7 +115,7 @@ on_every_rabbitmq! {
             let saved = checkpoints.load(&log.stream, READER).await.unwrap();
             assert_eq!(saved, Some(10 * n + 10));
         }
-        // Another reader has a place of its own.
+        // Another reader name has a separate checkpoint.
         let (record, mut seen) = recorder();
         let other = reader().reader("audit").start(record).await.unwrap();
         assert_eq!(take(&mut seen, 30).await, same(0..30));
@@ -169,7 +169,7 @@ on_every_rabbitmq! {
             eventually("one is in hand", SOON, async || consumer.counters().in_flight == 1).await;
             drop(consumer);
 
-            // It died with its first message in hand, and nothing is lost.
+            // It died while handling its first message, which is not lost.
             let (record, mut seen) = recorder();
             let consumer = reader().start(record).await.unwrap();
             let expected = same(place..written + 3);
@@ -269,7 +269,7 @@ on_every_rabbitmq! {
         .await;
         tokio::time::sleep(3 * MOMENT).await;
         assert_eq!(checkpoints.load(&log.stream, READER).await.unwrap(), Some(5));
-        // It dies, and what it held is not lost.
+        // Its unfinished messages survive the crash.
         drop(consumer);
         let (record, mut seen) = recorder();
         let consumer = reader().start(record).await.unwrap();

@@ -1,4 +1,4 @@
-//! Declaring streams, and telling them from queues.
+//! Declaring streams, and distinguishing them from queues.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ on_every_rabbitmq! {
         let elsewhere = mq.publisher::<u64>(&*exchange, "invoice.sent");
         assert_eq!(elsewhere.send(&3).await.unwrap_err().kind(), ErrorKind::Unroutable);
 
-        // What is confirmed is there for whoever comes, as often as it is read.
+        // Reading does not remove messages.
         for _ in 0..2 {
             let (record, mut seen) = recorder::<u64>();
             let reader = mq.stream_consumer::<u64>(&*stream).from(StreamOffset::First);
@@ -75,7 +75,7 @@ on_every_rabbitmq! {
             assert!(error.to_string().contains("it is not a stream"), "{error}");
             assert_eq!(error.queue(), Some(&*queue));
         }
-        // The connection has taken no harm.
+        // The connection is unaffected.
         log.write(0..1).await;
         assert_eq!(log.everything(1).await, [(0, 0)]);
         mq.close().await.unwrap();

@@ -1,4 +1,4 @@
-//! Messages that fail: nothing is published for them, and nothing behind them is lost.
+//! A failed stream message is not republished, and later messages are not lost.
 
 use std::{
     sync::{
@@ -53,7 +53,7 @@ async fn stopped(consumer: &StreamConsumer) -> StreamStop {
     consumer.stopped_by().unwrap()
 }
 
-/// Writes down what becomes of messages.
+/// Records settlements.
 #[derive(Clone, Default)]
 struct Watcher(Arc<Mutex<Vec<String>>>);
 
@@ -114,7 +114,7 @@ on_every_rabbitmq! {
         assert_eq!(consumer.state(), ConsumerState::Closed);
         assert_eq!(consumer.stopped_by(), Some(stop));
 
-        // Whoever begins there has it first.
+        // A consumer that starts at that offset receives the message first.
         let (record, mut seen) = recorder();
         let consumer = log.reader().from(StreamOffset::Offset(3)).start(record).await.unwrap();
         assert_eq!(take(&mut seen, 7).await, same(3..10));
@@ -247,7 +247,7 @@ on_every_rabbitmq! {
         eventually("one has failed", SOON, async || consumer.stopped_by().is_some()).await;
         gate.add_permits(10);
         stopped(&consumer).await;
-        // 2 is done with as well, and comes again to whoever begins where this one stopped.
+        // 2 has finished too, but is redelivered to a consumer that resumes here.
         assert_eq!(consumer.last_handled_offset(), Some(0));
         assert_eq!(consumer.counters().handled, 2, "{:?}", consumer.counters());
         log.mq.close().await.unwrap();

@@ -1,4 +1,4 @@
-//! Reading a part of a stream, where the broker can.
+//! Stream filtering, on brokers that support it.
 
 use acemq::{ErrorKind, Message, STREAM_FILTER_VALUE, StreamOffset};
 use testkit::eventually;
@@ -39,7 +39,7 @@ async fn filters(broker: Broker) {
         let (record, mut seen) = recorder();
         let consumer = reader.start(record).await.unwrap();
         assert_eq!(take(&mut seen, expected.len() as u64).await, expected);
-        // What the broker sent in vain counts as passed, and nothing as missing.
+        // Messages filtered by the client advance the offset, and no gap is reported.
         let last = expected.last().unwrap().0;
         eventually("it has passed the last", SOON, async || {
             consumer.last_handled_offset().is_some_and(|offset| offset >= last)
@@ -81,7 +81,7 @@ async fn made_anew(broker: Broker) {
     let consumer = reader.start(record).await.unwrap();
     assert_eq!(take(&mut seen, 2).await, [(0, 0), (2, 2)]);
     handled_up_to(&consumer, 2).await;
-    // The message at its place is not one that it is sent.
+    // The filter excludes the message at the resume point.
     far.cut(&consumer).await;
     far.log.mq.delete_queue(&far.log.stream).await.unwrap();
     far.log.declare().await;

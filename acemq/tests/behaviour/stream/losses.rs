@@ -1,4 +1,4 @@
-//! Each way in which a reader can lose what it reads with.
+//! Recovery of a stream consumer from channel and connection losses.
 
 use std::{
     sync::{Arc, Mutex},
@@ -95,7 +95,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     };
     let reader = log.reader().from(StreamOffset::First);
     let consumer = reader.start(handler).await.unwrap();
-    // It loses its channel as long as the handler runs, and has the message in hand all the while.
+    // The channel is lost repeatedly while the same handler keeps running.
     wait_for_stream_resubscribe(&consumer, 2).await;
     gate.add_permits(1);
     handled_up_to(&consumer, 4).await;

@@ -1,4 +1,4 @@
-//! What reading a stream promises, on RabbitMQ: memory has none.
+//! Stream consumers, on RabbitMQ. The memory broker has no streams.
 
 mod checkpoints;
 mod declaring;
@@ -23,7 +23,7 @@ use crate::{
     support::Broker,
 };
 
-/// A client, and a stream of the test's own.
+/// A client and a unique stream.
 pub(super) struct Log {
     pub(super) mq: Client,
     pub(super) stream: String,
@@ -41,7 +41,7 @@ impl Log {
         self.mq.declare_stream(&stream).await.unwrap();
     }
 
-    /// Publishes these numbers, many in flight, in this order.
+    /// Publishes these numbers in order, pipelined.
     pub(super) async fn write(&self, numbers: std::ops::Range<u64>) {
         let numbers: Vec<u64> = numbers.collect();
         self.mq.publisher::<u64>("", &*self.stream).send_all(&numbers).await.unwrap();
@@ -51,7 +51,7 @@ impl Log {
         self.mq.stream_consumer::<u64>(&*self.stream)
     }
 
-    /// All that is in the stream.
+    /// Reads the whole stream.
     pub(super) async fn everything(&self, count: u64) -> Vec<(u64, u64)> {
         let (record, mut seen) = recorder::<u64>();
         let consumer = self.reader().from(acemq::StreamOffset::First).start(record).await.unwrap();
@@ -62,9 +62,9 @@ impl Log {
     }
 }
 
-/// A log that is read over a line that can be cut.
+/// A stream that is read through a proxy.
 pub(super) struct Far {
-    /// What writes, beside the line.
+    /// The publisher, which bypasses the proxy.
     pub(super) log: Log,
     pub(super) mq: Client,
     pub(super) proxy: Proxy,
@@ -83,7 +83,7 @@ impl Far {
         self.mq.stream_consumer::<u64>(&*self.log.stream)
     }
 
-    /// Cuts the line and waits until the consumer has seen it.
+    /// Cuts the connection and waits until the consumer notices.
     pub(super) async fn cut(&mut self, consumer: &StreamConsumer) {
         let mut states = consumer.states();
         self.proxy.cut().await;
@@ -92,7 +92,7 @@ impl Far {
     }
 }
 
-/// The next messages: where each stands, and the number it carries.
+/// The offsets and payloads of the next messages.
 pub(super) async fn take(
     seen: &mut UnboundedReceiver<Message<u64>>,
     count: u64,
@@ -105,12 +105,12 @@ pub(super) async fn take(
     taken
 }
 
-/// Numbers that stand at the offsets of the same value.
+/// Pairs whose offset equals their payload.
 pub(super) fn same(numbers: std::ops::Range<u64>) -> Vec<(u64, u64)> {
     numbers.map(|number| (number, number)).collect()
 }
 
-/// Nothing more comes, as far as a moment tells.
+/// Asserts that no further message arrives for a short time.
 pub(super) async fn quiet(seen: &mut UnboundedReceiver<Message<u64>>) {
     let more = tokio::time::timeout(Duration::from_millis(300), seen.recv()).await;
     assert!(more.is_err() || more.as_ref().unwrap().is_none(), "{more:?}");

@@ -1,4 +1,4 @@
-//! Where a reader begins, and what it is given.
+//! Start positions and delivered messages.
 
 use std::{
     sync::{
@@ -25,7 +25,7 @@ on_every_rabbitmq! {
         for (from, first) in [
             (StreamOffset::First, 0),
             (StreamOffset::Offset(0), 0),
-            // In the middle of a chunk: what is before it in there does not come.
+            // In the middle of a chunk, whose earlier messages are skipped.
             (StreamOffset::Offset(45), 45),
             (StreamOffset::Offset(99), 99),
         ] {

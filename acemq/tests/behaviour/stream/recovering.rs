@@ -1,4 +1,4 @@
-//! Lost connections, streams that were deleted, and messages that were removed.
+//! Lost connections, deleted streams and retention gaps.
 
 use std::{
     sync::{Arc, Mutex},
@@ -53,7 +53,7 @@ on_every_rabbitmq! {
         receiving(&consumer).await;
         gate.add_permits(10_000);
         handled_up_to(&consumer, 999).await;
-        // Each once, in order; also the one that was being handled when the line was cut.
+        // Each once and in order, including the one that was in flight at the cut.
         assert_eq!(*seen.lock().unwrap(), same(0..1_000));
         assert_eq!((consumer.counters().handled, consumer.gap()), (1_000, None));
         far.mq.close().await.unwrap();
@@ -170,7 +170,7 @@ on_every_rabbitmq! {
         eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
         let stop = consumer.stopped_by().unwrap();
         assert!(matches!(stop, StreamStop::MadeAnew { last_handled: Some(4), .. }), "{stop:?}");
-        // Nothing saves the place again that is removed for the new stream.
+        // The forgotten checkpoint is not saved again.
         assert!(checkpoints.forget(&log.stream, "billing").await.unwrap());
         consumer.close().await.unwrap();
         assert_eq!(checkpoints.load(&log.stream, "billing").await.unwrap(), None);
@@ -187,13 +187,13 @@ on_every_rabbitmq! {
     async fn stream_recreated_during_outage_is_detected(broker: Broker) {
         let mut far = Far::new(&broker).await;
         far.log.write(0..5).await;
-        // One that has grown beyond the reader's place, and one that has not.
+        // One new stream grows beyond the reader's offset, and one does not.
         for (count, resumes) in [(9, true), (2, false)] {
             let (record, mut seen) = recorder();
             let consumer = far.reader().from(StreamOffset::Offset(2)).start(record).await.unwrap();
             assert_eq!(take(&mut seen, 3).await, same(2..5));
             handled_up_to(&consumer, 4).await;
-            // It has seen nothing, and has a place all the same.
+            // This reader has received nothing, but has a position.
             let (waits, mut unseen) = recorder();
             let waiting = far.reader().start(waits).await.unwrap();
             far.cut(&consumer).await;
@@ -201,7 +201,7 @@ on_every_rabbitmq! {
             far.log.declare().await;
             far.log.write(0..count).await;
             far.proxy.restore().await;
-            // By another message at its place, or by none.
+            // Detected by a different or missing message at its offset.
             assert_eq!(take(&mut seen, count).await, same(0..count), "{resumes}");
             assert_eq!(take(&mut unseen, count).await, same(0..count), "{resumes}");
             consumer.close().await.unwrap();
@@ -249,7 +249,7 @@ on_every_rabbitmq! {
         checkpoints.save(&stream, "late", 3).await.unwrap();
         let mut written = 0;
         let mut gaps = Vec::new();
-        // The broker removes segments in its own time.
+        // The broker removes segments asynchronously.
         eventually("the beginning is gone", SOON, async || {
             for _ in 0..20 {
                 mq.send_to_queue(&stream, &body).await.unwrap();
@@ -266,7 +266,7 @@ on_every_rabbitmq! {
                 let consumer = reader.start(record).await.unwrap();
                 let first = tokio::time::timeout(SOON, seen.recv()).await.unwrap().unwrap();
                 gaps.push((consumer.gap(), first.stream_offset().unwrap()));
-                // Whatever it read is not saved, for the next time.
+                // Dropped without saving a checkpoint, so that the next case starts the same way.
                 drop(consumer);
             }
             gaps.iter().all(|(gap, _)| gap.is_some())
@@ -284,7 +284,7 @@ on_every_rabbitmq! {
     }
 }
 
-/// What came is the newest of the stream, each once; a little of what was there may come first.
+/// Asserts that the newest messages arrived once each. A few older ones may come first.
 async fn quiet_from(
     seen: &mut tokio::sync::mpsc::UnboundedReceiver<Message<u64>>,
     newest: std::ops::Range<u64>,
@@ -319,7 +319,7 @@ async fn survives_a_restart(version: BrokerVersion) {
     .await;
     let next = tokio::time::timeout(Duration::from_secs(90), seen.recv()).await.unwrap().unwrap();
     assert_eq!((next.stream_offset(), *next.payload()), (Some(3), 3));
-    // The one that had seen nothing goes on from its start, and not from the stream's.
+    // The reader that had received nothing resumes at its start position, not at the beginning.
     let next = tokio::time::timeout(Duration::from_secs(90), unseen.recv()).await.unwrap().unwrap();
     assert_eq!((next.stream_offset(), *next.payload()), (Some(3), 3));
     for consumer in [&reading, &waiting] {
@@ -340,7 +340,7 @@ async fn rabbitmq_4_restart_keeps_reader_offsets() {
     survives_a_restart(BrokerVersion::V4).await;
 }
 
-/// On one thread, whose log it reads.
+/// Single-threaded, so that the log is captured.
 #[tokio::test]
 async fn old_stream_handlers_do_not_affect_recreated_stream() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
@@ -371,14 +371,14 @@ async fn make_the_stream_anew_under_a_handler(broker: Broker) {
     };
     let consumer = far.reader().from(StreamOffset::First).start(handler).await.unwrap();
     eventually("it is in hand", SOON, async || consumer.counters().in_flight == 1).await;
-    // Nothing is handled yet: the message in hand tells that it is another stream.
+    // Nothing is finished yet, so the running message reveals that the stream was recreated.
     far.cut(&consumer).await;
     far.log.mq.delete_queue(&far.log.stream).await.unwrap();
     far.log.declare().await;
     far.log.write(0..3).await;
     let (said, _guard) = testkit::logs::of_this_thread();
     far.proxy.restore().await;
-    // The state that tells of it passes too soon to be seen.
+    // The state changes too quickly to be observed.
     eventually("it has found out", SOON, async || !said.lines_with(&["was recreated"]).is_empty())
         .await;
     receiving(&consumer).await;

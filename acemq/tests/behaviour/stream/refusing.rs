@@ -1,4 +1,4 @@
-//! What cannot work is refused before anything is asked of a broker.
+//! Invalid settings are rejected before the broker is contacted.
 
 use acemq::{
     Client, ErrorKind, MemoryStreamCheckpoints, Message, OnFailure, Queue, Stream,

@@ -1,4 +1,4 @@
-//! Queues that already exist in another form, and virtual hosts with another default type.
+//! Existing queues with different arguments, and virtual hosts with another default queue type.
 
 use std::time::Duration;
 

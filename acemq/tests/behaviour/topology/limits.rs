@@ -1,4 +1,4 @@
-//! Queues with limits of length and life, declared by name.
+//! Queues with length limits and expiry.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ on_every_broker! {
         let (mq, queue) = (broker.client().await, broker.name("passing"));
         let passing = Queue::new(&*queue).classic().expires(Duration::from_millis(300));
         mq.declare_queue(&passing).await.unwrap();
-        // To ask for it would be a use of it; a message that it takes is none.
+        // A passive declare would reset the expiry, but a publish does not.
         testkit::eventually("the queue is gone", DEADLINE, async || {
             mq.send_to_queue(&queue, "").await.is_err_and(|it| it.kind() == ErrorKind::Unroutable)
         })

@@ -1,4 +1,4 @@
-//! What is declared: what it says of itself before it changes anything, and what a broker does with it.
+//! Planning and declaring topologies.
 
 mod existing;
 mod limits;

@@ -1,4 +1,4 @@
-//! Plans: what is there, what is missing, and what is there in another form.
+//! Plans for existing, missing and conflicting objects.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ on_every_broker! {
         assert_eq!(mq.apply(&topology).await.unwrap(), plan);
         let again = mq.plan(&topology).await.unwrap();
         assert!(!again.has_drift());
-        // Of bindings a broker does not tell.
+        // AMQP cannot inspect bindings.
         let changes: Vec<String> = again.changes().map(|it| it.object.to_string()).collect();
         assert!(changes.iter().all(|it| it.starts_with("binding ")), "{changes:?}");
         assert_eq!(*status(&again, &queue), PlannedStatus::Present);

@@ -1,4 +1,4 @@
-//! The waiting queues of a retry policy, declared ahead.
+//! Declaring the delay queues of a retry policy in advance.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ on_every_broker! {
         let topology = Topology::from(Queue::new(&*queue).dead_letters().retries(policy.clone()));
         mq.validate(&topology).await.unwrap();
 
-        // Declared again by the consumer: a queue of another form would be a conflict.
+        // The consumer redeclares them, which would fail if their arguments differed.
         let before = mq.plan(&topology).await.unwrap();
         assert!(before.objects().iter().any(|it| it.object.to_string().contains(".retry.")), "{before}");
         let consumer = mq

@@ -1,4 +1,4 @@
-//! The headers `traceparent` and `tracestate`, whoever wrote them.
+//! The `traceparent` and `tracestate` headers, from any publisher.
 
 use acemq::{HeaderValue, Headers, Message};
 use opentelemetry::trace::SpanId;
@@ -23,7 +23,7 @@ fn last_headers(broker: &Broker) -> Headers {
     broker.memory.as_ref().unwrap().published().last().unwrap().headers().clone()
 }
 
-/// Handles a message with these headers. Gives the spans, and the headers that the handler sent.
+/// Handles a message with these headers. Returns the spans, and the headers that the handler sent.
 async fn handle(parent: impl Into<HeaderValue>, state: &str) -> (Vec<SpanData>, Headers) {
     let broker = Broker::memory();
     let Bench { mq, queue } = Bench::new(&broker).await;

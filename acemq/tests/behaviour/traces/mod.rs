@@ -1,4 +1,4 @@
-//! What OpenTelemetry sees. Each test has one thread, whose subscriber is its own.
+//! OpenTelemetry traces. Each test is single-threaded and has its own subscriber.
 
 mod context;
 mod failing;

@@ -136,7 +136,7 @@ async fn relay_continues_record_trace_not_callers() {
         assert_succeeded(&publish, "confirmed");
         assert_has(&publish.attributes, &[("messaging.acemq.message_type", queue)]);
         assert!(attribute(&publish.attributes, "messaging.acemq.outbox_lag_ms").is_some());
-        // On a slow machine it is tried more than once.
+        // On a slow machine it may be retried.
         let name = format!("{nowhere} publish");
         let failed = traces.ended().into_iter().find(|span| span.name == name).unwrap();
         assert_failed(&failed, "unroutable", "Unroutable", "reached no queue");

@@ -23,7 +23,8 @@ fn with(mut arguments: Value, name: &str, value: Value) -> Value {
     arguments
 }
 
-/// Runs a test on the shared RabbitMQ 4 with a unique name, and deletes what it is known to make.
+/// Runs a test on the shared RabbitMQ 4 with a unique name, then deletes the objects that it is
+/// known to create.
 async fn on_broker(test: impl AsyncFnOnce(&mut Driver, &Client, &str)) {
     let Some(url) = testkit::amqp4_url() else { return };
     let (mq, name) = (acemq::connect(&*url).await.unwrap(), testkit::unique("tck"));

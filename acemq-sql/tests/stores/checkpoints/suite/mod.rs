@@ -1,4 +1,4 @@
-//! What the places of streams' readers are on every database: the same.
+//! Checkpoint tests that apply to every database.
 
 mod places;
 mod projecting;

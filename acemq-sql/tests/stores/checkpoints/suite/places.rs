@@ -1,4 +1,4 @@
-//! Saving and finding a reader's place.
+//! Saving and loading checkpoints.
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 
@@ -37,7 +37,7 @@ async fn concurrent_load_or_insert_agrees_on_first() {
     }
     let place = store.load(STREAM, "a").await.unwrap().unwrap();
     assert_eq!(answers, [place; 20]);
-    // Also where it has come further, and not where it was forgotten.
+    // An advanced checkpoint is kept too, but a forgotten one is replaced.
     store.save(STREAM, "a", 100).await.unwrap();
     assert_eq!(store.load_or_insert(STREAM, "a", 500).await.unwrap(), 100);
     assert!(store.forget(STREAM, "a").await.unwrap());

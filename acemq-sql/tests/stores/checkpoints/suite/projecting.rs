@@ -1,4 +1,4 @@
-//! Projections: what a handler writes and its reader's place commit together.
+//! Projections: a handler's writes and its checkpoint commit together.
 
 use std::{
     sync::{
@@ -63,7 +63,7 @@ impl Books {
         self.reader_at(&self.mq)
     }
 
-    /// How many effects there are, and how many different ones.
+    /// The total and distinct number of effects.
     async fn effects(&self) -> (u64, u64) {
         let all = self.database.count("effects").await;
         let different = self.database.text("count(DISTINCT number)", "FROM effects").await;
@@ -110,7 +110,7 @@ async fn handler_writes_and_checkpoint_commit_together() {
         assert_eq!((books.effects().await, books.place().await), ((20, 20), Some(20)));
         consumer.close().await.unwrap();
 
-        // It goes on behind its place, and nothing takes effect twice.
+        // It resumes after its checkpoint, and nothing takes effect twice.
         let consumer = books.reader().start_in_transaction(books.store.clone(), project);
         let consumer = consumer.await.unwrap();
         assert_eq!(consumer.last_handled_offset(), Some(19));
@@ -149,7 +149,7 @@ async fn late_second_reader_skips_no_pending_message() {
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
     let (begun, waits) = (Arc::new(tokio::sync::Notify::new()), Arc::clone(&gate));
     let tells = Arc::clone(&begun);
-    // It has the first message in hand, and nothing is committed.
+    // The first message is in flight, and nothing is committed.
     let slowly = move |message: Message<u64>, mut transaction: Transaction| {
         let (tells, waits) = (Arc::clone(&tells), Arc::clone(&waits));
         async move {
@@ -200,7 +200,7 @@ async fn projection_is_exactly_once_across_kills_and_cuts() {
         proxy.cut().await;
         proxy.restore().await;
         eventually("some more are", SOON, so_far(round * 50 + 20)).await;
-        // In the middle of whatever it does.
+        // Dropped at an arbitrary point.
         drop(consumer);
         drop(mq);
     }
@@ -228,7 +228,7 @@ async fn failed_projection_rolls_back_and_stops_at_message() {
     assert_eq!((books.effects().await, books.place().await), ((3, 3), Some(3)));
     consumer.close().await.unwrap();
 
-    // Skipped, it leaves no effect, and its place moves on behind it.
+    // A skipped message has no effect, and the checkpoint advances past it.
     let reader = books.reader().checkpoint_every(1, MOMENT);
     let reader = reader.on_failure(OnFailure::retry_in_place(2, MOMENT).then_skip());
     let consumer = reader.start_in_transaction(books.store.clone(), failing).await.unwrap();
@@ -277,7 +277,7 @@ async fn offset_before_checkpoint_is_duplicate() {
         match begin(offset).await {
             TransactionClaim::Owned { transaction, hold } => {
                 assert!(owned, "{offset}");
-                // Undone: it can be had again.
+                // After a rollback, the offset can be claimed again.
                 drop(transaction);
                 store.roll_back(hold).await;
             }
@@ -287,7 +287,7 @@ async fn offset_before_checkpoint_is_duplicate() {
     }
     assert_eq!(store.load("s", READER).await.unwrap(), Some(6));
 
-    // A reader whose first transaction was undone has handled nothing.
+    // A reader whose first transaction rolled back has handled nothing.
     let TransactionClaim::Owned { transaction, hold } =
         store.begin("s", "other", 0, MOMENT).await.unwrap()
     else {

@@ -1,4 +1,4 @@
-//! The table.
+//! Creating and checking the checkpoint table.
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 

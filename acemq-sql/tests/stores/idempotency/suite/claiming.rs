@@ -105,7 +105,7 @@ async fn lost_lease_can_confirm_but_not_release_or_renew() {
     let store = database.idempotency().await;
     let lost = own(&store, "k").await;
     expire(&database, "k").await;
-    // Another handler of the very same store.
+    // Another handler on the same store.
     let held = own(&store, "k").await;
     store.release(&lost).await.unwrap();
     assert!(!store.renew(&lost).await.unwrap());
@@ -181,7 +181,7 @@ async fn confirm_batch_includes_purged_and_taken_over_keys() {
     assert_eq!(store.try_claim("other").await.unwrap(), Claim::InProgress);
 
     database.execute("DELETE FROM acemq_idempotency WHERE message_id = 'purged'").await;
-    // Twice, and one of them twice in a row: harmless.
+    // Repeated confirmations are harmless.
     for _ in 0..2 {
         store.confirm_batch(&[leases.clone(), leases.clone()].concat()).await.unwrap();
     }

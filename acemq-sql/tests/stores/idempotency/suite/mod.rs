@@ -1,4 +1,4 @@
-//! What an idempotency store does on every database: the same.
+//! Idempotency tests that apply to every database.
 
 mod claiming;
 mod clocks;

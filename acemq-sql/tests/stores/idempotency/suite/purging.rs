@@ -24,7 +24,7 @@ async fn size_counts_expired_keys_until_purge() {
     expire(&database, "old").await;
     expire(&database, "dead").await;
     assert_eq!(store.size().await.unwrap(), 4);
-    // The way of a message deletes nothing.
+    // A claim does not purge.
     assert_eq!(store.try_claim("done").await.unwrap(), Claim::AlreadyConfirmed);
     assert_eq!(store.size().await.unwrap(), 4);
     assert_eq!(store.purge_expired().await.unwrap(), 2);

@@ -20,7 +20,7 @@ async fn database_failure_is_error_not_claim_result() {
     let error = store.try_claim("k").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert!(error.to_string().contains("acemq_idempotency"), "{error}");
-    // The database's own words once, and its own error for whoever wants to look at it.
+    // The database's message appears once, and its error is available for downcasting.
     testkit::said_once(&error);
     assert!(error.get_ref().unwrap().is::<sqlx::Error>());
     database.pool.close().await;
@@ -72,7 +72,7 @@ async fn concurrent_claims_and_purges_never_fail() {
     let mut tasks = tokio::task::JoinSet::new();
     for task in 0..8 {
         let store = if task % 2 == 0 { store.clone() } else { other.clone() };
-        // Claims and confirmations that run out at once are taken over and purged all the time.
+        // Claims and confirmations that expire immediately cause constant takeovers and purges.
         let store = if task < 4 { store.lease(Duration::from_millis(1)) } else { store };
         tasks.spawn(async move {
             for n in 0..60 {
@@ -121,7 +121,7 @@ async fn works_with_one_connection_and_no_prepared_cache() {
     assert_eq!(database::prepared_statements(&unprepared).await, 0);
 }
 
-/// Over a network slow enough that each drop meets another step of the way.
+/// The network is slow enough that each cancellation hits a different step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_call_leaves_single_connection_usable() {
     let Some(database) = Database::create().await else { return };

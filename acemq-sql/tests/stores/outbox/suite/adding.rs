@@ -50,7 +50,7 @@ async fn add_on_connection_requires_open_transaction() {
     assert_eq!(refused.kind(), ErrorKind::Unsupported);
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
 
-    // A transaction that sqlx knows nothing of, and that lives on after the question.
+    // A transaction that sqlx does not know about, and that survives the check.
     for end in ["ROLLBACK", "COMMIT"] {
         sqlx::raw_sql("BEGIN").execute(&mut *connection).await.unwrap();
         outbox.add_on_connection(&mut connection, &record("a")).await.unwrap();
@@ -124,7 +124,7 @@ async fn add_arms_relay_to_publish_without_poll() {
     mq.declare_queue(&acemq::Queue::new("orders.new")).await.unwrap();
     let hour = Duration::from_secs(3_600);
     let relay = acemq::OutboxRelay::builder(&mq, outbox.clone()).poll(hour).start();
-    // Its first pass would find the record without being told.
+    // The relay's first pass would find the record without a wake-up.
     let is_idle = async || *relay.states().borrow() == acemq::RelayState::Active;
     testkit::eventually("the first pass is over", Duration::from_secs(30), is_idle).await;
     let placed = mq.publisher::<String>("", "orders.new");

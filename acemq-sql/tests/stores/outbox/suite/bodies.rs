@@ -51,7 +51,7 @@ async fn multi_megabyte_bodies_round_trip() {
     let bodies = [
         vec![b'x'; 70_000],
         megabytes("{\"total\": 1}, ", 6),
-        // What the databases escape, one way or another.
+        // Characters that the databases escape.
         megabytes("it's \\ \"quoted\" \u{1F4E6} ", 3),
         binary,
     ];

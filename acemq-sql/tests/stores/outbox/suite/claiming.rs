@@ -49,7 +49,7 @@ async fn racing_relays_never_share_record() {
             *holders.entry(id).or_default() += 1;
         }
     }
-    // A relay may find nothing while another's claim is in the making; the rest is free still.
+    // A relay may find nothing during another's claim, so some records may still be free.
     for record in claim(&outbox, 1_000).await {
         *holders.entry(record.claim().id().to_owned()).or_default() += 1;
     }
@@ -113,7 +113,7 @@ async fn other_relays_lists_current_claim_holders() {
     assert!(format!("{other:?}").contains(&named[0]), "{named:?} is not {other:?}");
     assert!(other.other_relays().await.unwrap().is_empty());
 
-    // Another library's token is a name of its own.
+    // Another library's token counts as a separate relay.
     database
         .execute(&format!(
             "UPDATE acemq_outbox SET locked_by = '0b9c', locked_until = {FUTURE} WHERE id = 'b'"

@@ -64,7 +64,7 @@ async fn poll_finds_row_from_other_process() {
     }
     relay.close().await.unwrap();
 
-    // Nor does a relay that was down miss what came meanwhile.
+    // A relay also finds records that were added while it was down.
     let record = placed.record(&"an order".to_owned()).await.unwrap();
     add(&database, &elsewhere, &[record]).await;
     database.execute(&format!("UPDATE acemq_outbox SET created_at = {PAST}")).await;

@@ -1,4 +1,4 @@
-//! One active relay on a table.
+//! Leader election between the relays of a table.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const NOW: Duration = Duration::ZERO;
 async fn leader_lock_is_exclusive_until_released() {
     let Some(database) = Database::create().await else { return };
     let outbox = database.outbox().await;
-    // Another process would have a pool of its own.
+    // A separate pool, as in another process.
     let other = Outbox::new(database.another_pool().await);
 
     let lock = outbox.lead(NOW).await.unwrap().unwrap();
@@ -23,7 +23,7 @@ async fn leader_lock_is_exclusive_until_released() {
     assert!(other.lead(NOW).await.unwrap().is_none());
     assert!(outbox.clone().lead(NOW).await.unwrap().is_none());
 
-    // Another table has a lock of its own.
+    // Another table has a separate lock.
     let second = Outbox::new(database.pool.clone()).table("second_outbox").unwrap();
     second.create_table_if_absent().await.unwrap();
     assert!(second.lead(NOW).await.unwrap().is_some());
@@ -45,7 +45,7 @@ async fn cut_off_leader_loses_lock_before_it_is_free() {
     let outbox = database.outbox().await;
     let (Some(proxy), pool) = database.distant_pool().await else { return };
     let lock = Outbox::new(pool).lead(NOW).await.unwrap().unwrap();
-    // Neither side hears that the connection is gone.
+    // Neither side notices that the connection is gone.
     proxy.stall();
     assert!(outbox.lead(SOON).await.unwrap().is_some());
     assert!(lock.is_lost());

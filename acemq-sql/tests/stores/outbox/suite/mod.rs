@@ -1,4 +1,4 @@
-//! What an outbox does on every database: the same.
+//! Outbox tests that apply to every database.
 
 mod adding;
 mod bodies;
@@ -26,7 +26,7 @@ use super::database::{self, Database, Outbox};
 
 const LEASE: Duration = Duration::from_secs(60);
 
-/// Adds records in a transaction of their own.
+/// Adds records in a new transaction.
 async fn add(database: &Database, outbox: &Outbox, records: &[OutboxRecord]) {
     let mut transaction = database.pool.begin().await.unwrap();
     outbox.add_all(&mut transaction, records).await.unwrap();

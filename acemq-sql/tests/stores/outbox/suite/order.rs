@@ -1,4 +1,4 @@
-//! Claims in a kept order, and claims that are bounded in bytes.
+//! Ordered claims, and claims with a byte limit.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -27,7 +27,7 @@ async fn give_back(outbox: &Outbox, records: &[ClaimedRecord]) {
     outbox.give_back(&claims).await.unwrap();
 }
 
-/// Records `a1 b1 a2 b2 …`, made in that order, each to a key of its letter.
+/// Records `a1 b1 a2 b2 …`, created in that order. The letter is the key.
 fn in_turn(keys: &str, rounds: usize) -> Vec<OutboxRecord> {
     let round = |n| keys.chars().map(move |key| record_to(&format!("{key}{n}"), &key.to_string()));
     (1..=rounds).flat_map(round).collect()
@@ -40,7 +40,7 @@ async fn outbox_with(database: &Database, records: &[OutboxRecord]) -> Outbox {
     outbox
 }
 
-/// What makes a record hold up those behind it: another relay has it, it is not due, it is
+/// The states in which a record blocks later ones: claimed by another relay, not due, and
 /// exhausted.
 fn blockers() -> [String; 3] {
     [
@@ -60,7 +60,7 @@ async fn held_record_blocks_its_key_or_all_when_strict() {
 
         let claimed = claim_in(&outbox, Strict, 10).await;
         assert_eq!(ids(&claimed), ["a1", "b1"], "{blocker}");
-        // Held by a claim now, the first of each holds up the rest.
+        // The first record of each key is now claimed, and blocks the rest.
         assert!(claim_in(&outbox, Strict, 10).await.is_empty());
         assert!(claim_in(&outbox, PerKey, 10).await.is_empty());
         give_back(&outbox, &claimed).await;
@@ -69,7 +69,7 @@ async fn held_record_blocks_its_key_or_all_when_strict() {
         assert_eq!(ids(&claimed), ["a1", "b1", "b2", "b3"], "{blocker}");
         give_back(&outbox, &claimed).await;
 
-        // In no kept order it is overtaken.
+        // A relaxed claim overtakes it.
         let claimed = claim_in(&outbox, Relaxed, 10).await;
         assert_eq!(ids(&claimed), ["a1", "b1", "b2", "a3", "b3"], "{blocker}");
         give_back(&outbox, &claimed).await;
@@ -151,7 +151,7 @@ async fn many_keys_are_all_claimed_in_order() {
         let claims: Vec<_> = claimed.iter().map(|record| record.claim().clone()).collect();
         outbox.mark_published(&claims).await.unwrap();
     }
-    // All of a key whose first is exhausted waits, and of one whose second is, all but the first.
+    // An exhausted record blocks all later records of its key.
     assert_eq!(order.len(), 299);
     assert_eq!(order.values().map(Vec::len).sum::<usize>(), 900 - 3 - 2);
     assert_eq!(order["k020"], ["r020"]);
@@ -165,7 +165,7 @@ async fn many_keys_are_all_claimed_in_order() {
 async fn racing_ordered_claims_never_overtake() {
     let Some(database) = Database::create().await else { return };
     let outbox = outbox_with(&database, &in_turn("abc", 60)).await;
-    // What is about to be marked, and so what a claim may find out of its way.
+    // Records that are about to be marked, and so may no longer block a claim.
     let done = Arc::new(Mutex::new(HashSet::new()));
     let mut relays = tokio::task::JoinSet::new();
     for (order, size) in [(PerKey, 3), (Strict, 5), (PerKey, 7), (Strict, 11)] {

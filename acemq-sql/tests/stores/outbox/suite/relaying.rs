@@ -1,4 +1,4 @@
-//! A relay on the table, through faults of the database.
+//! A relay on the table, with database faults.
 
 use std::{
     collections::HashSet,
@@ -36,7 +36,7 @@ fn to(queue: &str, body: &str) -> OutboxRecord {
     OutboxRecord::new("", queue, "text/plain", body.to_owned(), &Envelope::new("placed")).unwrap()
 }
 
-/// What a queue holds, without what came a second time.
+/// A queue's messages, without duplicates.
 fn firsts(broker: &MemoryBroker, queue: &str) -> Vec<String> {
     let mut seen = HashSet::new();
     let messages = broker.queue(queue).unwrap();
@@ -96,7 +96,7 @@ async fn mark_lock_timeout_is_retried_without_duplicate() {
     let mq = connected(&broker).await;
     let record = to("one", "o-1");
     add(&database, &outbox, std::slice::from_ref(&record)).await;
-    // Written, and confirmed when the pause is over.
+    // Written, and confirmed once the broker unblocks.
     broker.block("low on memory");
     let impatient = Outbox::new(database.impatient_pool().await);
     let failures = Arc::new(AtomicUsize::new(0));

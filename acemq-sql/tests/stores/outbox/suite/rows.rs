@@ -8,7 +8,7 @@ use super::{
 };
 use crate::support::{claim, ids, record};
 
-/// What another program may have made of a row, and what is said of it.
+/// Corruptions that another program could cause, with their error texts.
 const BROKEN: [(&str, &str); 10] = [
     ("headers = 'not json'", "headers"),
     ("headers = '[1]'", "headers"),
@@ -22,8 +22,8 @@ const BROKEN: [(&str, &str); 10] = [
     ("created_at = NULL", "its created_at is null"),
 ];
 
-/// A table with broken rows `0`, `1`, … before and after `good-1` and `good-2`, as a hand-made one
-/// might be: with columns that may be null.
+/// A hand-made table with nullable columns. It has the broken rows `0`, `1`, … before and after
+/// `good-1` and `good-2`.
 async fn broken_table(database: &Database) -> Outbox {
     let outbox = Outbox::new(database.pool.clone());
     let statements = outbox.schema_statements();
@@ -62,7 +62,7 @@ async fn unreadable_row_is_claimed_with_decode_error() {
 async fn unreadable_rows_fail_without_blocking_others() {
     let Some(database) = Database::create().await else { return };
     let outbox = broken_table(&database).await;
-    // So that one failure is the last.
+    // One failure exhausts a record.
     let outbox = outbox.max_attempts(1);
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();
     mq.declare_queue(&Queue::new("placed")).await.unwrap();

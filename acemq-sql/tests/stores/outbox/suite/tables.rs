@@ -51,7 +51,7 @@ async fn rails_table_is_read_and_written_compatibly() {
     let stored_fraction = stored.split('.').nth(1).unwrap_or_default();
     assert_eq!(format!("{stored_fraction:0<6}"), fraction);
 
-    // Leases count in UTC, on both sides.
+    // Leases are in UTC on both sides.
     assert!(claim(&outbox, 10).await.is_empty());
     database
         .execute(&format!(
@@ -116,7 +116,7 @@ async fn table_with_required_extra_column_is_relay_only() {
         "tenant VARCHAR(9) NOT NULL, created_at ",
         "default: tenant",
     )];
-    // SQLite does not keep to the lengths of its columns.
+    // SQLite does not enforce column lengths.
     if LENGTHS_COUNT {
         tables.push((
             "short",
@@ -166,7 +166,7 @@ async fn optional_extra_columns_are_accepted() {
     assert_eq!(database.text("colour", "FROM more").await.unwrap(), "red");
 }
 
-/// What is said of a table that a statement makes.
+/// The error for the table that a statement creates.
 async fn refusal(database: &Database, table: &str, create: &str) -> String {
     database.execute(create).await;
     let outbox = Outbox::new(database.pool.clone()).table(table).unwrap();
@@ -179,7 +179,7 @@ async fn refusal(database: &Database, table: &str, create: &str) -> String {
     made
 }
 
-/// The statement that makes our table under another name, with one thing changed.
+/// Our `CREATE TABLE` statement, with another name and one change.
 fn changed(table: &str, ours: &str, other: &str) -> String {
     let outbox = Outbox::new(database::nowhere()).table(table).unwrap();
     support::changed(outbox.schema_statements(), ours, other)
@@ -211,7 +211,7 @@ async fn schema_option_selects_table() {
     let (schema, pool) = database.another_schema().await;
     let outbox = Outbox::new(pool.clone()).schema(&schema).unwrap();
     assert_eq!(outbox.pending_count().await.unwrap_err().kind(), ErrorKind::NotFound);
-    // A table of that name where the connection is would be another one.
+    // A table with the same name in the default schema must not be used.
     database.outbox().await;
     assert_eq!(outbox.pending_count().await.unwrap_err().kind(), ErrorKind::NotFound);
 
@@ -240,7 +240,7 @@ async fn missing_table_error_has_working_ddl() {
     testkit::said_once(&error);
     let statements = outbox.schema_statements();
     assert!(statements.iter().all(|statement| error.to_string().contains(statement)), "{error}");
-    // The refusal does no harm to the caller's transaction.
+    // The refusal does not abort the caller's transaction.
     sqlx::query("INSERT INTO orders VALUES (1)").execute(&mut *transaction).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(database.count("orders").await, 1);

@@ -1,4 +1,4 @@
-//! Many at once, and what goes wrong on the way.
+//! Concurrency, lock contention and cancellation.
 
 use std::{
     pin::Pin,
@@ -46,7 +46,7 @@ async fn eight_writers_and_eight_relays_lose_nothing() {
                     tokio::task::yield_now().await;
                     continue;
                 };
-                // Of each batch one fails and is taken again, and one is given back.
+                // In each batch, one record fails and is claimed again, and one is released.
                 if first.attempts() == 0 {
                     let failed = failure(first.claim(), "no queue", Duration::ZERO);
                     relay.mark_failed(&[failed]).await.unwrap();
@@ -65,7 +65,7 @@ async fn eight_writers_and_eight_relays_lose_nothing() {
         });
     }
     let done = async {
-        // A lock that nobody gives up shows as an error of whoever waits for it.
+        // A leaked lock shows as an error of the task that waits for it.
         while let Some(writer) = writers.join_next().await {
             writer.unwrap();
         }
@@ -89,14 +89,14 @@ async fn open_transaction_blocks_no_relay_or_writer() {
     if !database.allows_concurrent_writers() {
         return;
     }
-    // What waits for a lock here fails at once.
+    // With this pool, a lock wait fails immediately.
     let impatient = Outbox::new(database.impatient_pool().await);
     let published = claim(&impatient, 1).await;
     impatient.mark_published(&[published[0].claim().clone()]).await.unwrap();
 
     let mut open = database.pool.begin().await.unwrap();
     outbox.add(&mut open, &record("open")).await.unwrap();
-    // Somebody looks into a record, and takes his time.
+    // Another session holds a lock on a record.
     sqlx::query("SELECT id FROM acemq_outbox WHERE id = 'b' FOR UPDATE")
         .fetch_one(&mut *open)
         .await
@@ -226,7 +226,7 @@ async fn cancelled_calls_leave_no_open_transaction() {
         let _ = tokio::time::timeout(patience, outbox.mark_published(&claims)).await;
         let _ = tokio::time::timeout(patience, outbox.purge_published(LEASE)).await;
     }
-    // What the one connection does next is committed, and seen by others.
+    // The connection's next write commits and is visible to others.
     outbox.mark_published(&[RecordClaim::new("r49", "t")]).await.unwrap();
     let published = "FROM acemq_outbox WHERE id = 'r49' AND published_at IS NOT NULL";
     assert_eq!(database.text("count(*)", published).await.unwrap(), "1");
@@ -236,7 +236,7 @@ async fn cancelled_calls_leave_no_open_transaction() {
     assert!(pending >= 44);
 }
 
-/// Over a network slow enough that each drop meets another step of the way.
+/// The network is slow enough that each cancellation hits a different step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_call_leaves_single_connection_usable() {
     let Some(database) = Database::create().await else { return };
@@ -246,7 +246,7 @@ async fn cancelled_call_leaves_single_connection_usable() {
     if let Some(proxy) = &proxy {
         proxy.delay(Duration::from_millis(8));
     }
-    // Each way to the database and back takes two steps.
+    // Each round trip takes two steps.
     for step in 0..14 {
         let patience = Duration::from_millis(step * 8 + 4);
         let cut_short = async |what: &str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
@@ -257,7 +257,7 @@ async fn cancelled_call_leaves_single_connection_usable() {
             assert_eq!(pending, 1, "{what} at {step}");
             assert!(begun.elapsed() < Duration::from_secs(10), "{what} at {step}");
         };
-        // Each with an outbox of its own, so that the look at the table is on the way, too.
+        // A new outbox each time, so that the table inspection is cancelled too.
         let outbox = Outbox::new(pool.clone());
         let mut transaction = pool.begin().await.unwrap();
         let work = async move {

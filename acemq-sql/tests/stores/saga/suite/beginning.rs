@@ -24,7 +24,7 @@ async fn begin_in_transaction_exists_only_on_commit() {
     let Some(database) = Database::create().await else { return };
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     database.sagas().await;
-    // Looked at by nobody yet: the first use is in the transaction.
+    // The table has not been inspected yet, so the first use is inside the transaction.
     let store = Sagas::new(database.pool.clone());
     let saga = three_steps(store.clone());
     let effect = async |transaction: &mut sqlx::Transaction<'_, Db>, id: &str| {
@@ -39,7 +39,7 @@ async fn begin_in_transaction_exists_only_on_commit() {
 
     let mut transaction = database.pool.begin().await.unwrap();
     assert_eq!(saga.begin(&mut transaction, "o-1", &1).await.unwrap(), SagaBegun::New);
-    // A second time is harmless and told, and the transaction stays usable.
+    // A repeat is harmless and reported, and the transaction stays usable.
     let again = saga.begin(&mut transaction, "o-1", &50).await.unwrap();
     assert_eq!(again, SagaBegun::AlreadyThere);
     effect(&mut transaction, "committed").await;

@@ -46,7 +46,7 @@ async fn saga_claim_is_exclusive_and_lost_claim_is_fenced() {
     assert!(!found.is_held && left > LEASE / 2 && left <= LEASE, "{left:?}");
     assert!(!store.write(&third.claim, &waits).await.unwrap(), "it was put down");
 
-    // What waits may be changed by whoever has read it last.
+    // A waiting instance can be changed, given its latest version.
     let over = write(SagaStatus::Completed, "over", SagaNext::Never);
     assert!(!store.change(&third.stored, &over).await.unwrap());
     assert!(store.change(&found, &over).await.unwrap());
@@ -103,7 +103,7 @@ async fn concurrent_claims_never_share_instance() {
     let claimed = all.len();
     all.dedup();
     assert_eq!(all.len(), claimed, "none was claimed twice");
-    // A look for what is left may itself have taken one, and those that lost a race found none.
+    // The check for remaining instances may have claimed one, and the losers of a race found none.
     assert!(claimed >= 100, "{claimed}");
 }
 

@@ -1,4 +1,4 @@
-//! Workers that are killed, as processes are: at once and anywhere.
+//! Worker processes that are killed at arbitrary points.
 
 use std::process::{Child, Command, Stdio};
 
@@ -21,7 +21,7 @@ async fn effect(
 }
 
 /// A step on its own connection, one in the saga's transaction, and one that fails for every third
-/// order, so that what was done is undone.
+/// order and so triggers compensation.
 fn orders(pool: &Pool) -> Numbers {
     let own = pool.clone();
     let note = move |given: u32, step: StepContext| {
@@ -105,7 +105,7 @@ async fn killed_workers_finish_sagas_without_duplicates() {
     let _worker = saga.worker().poll(Duration::from_millis(50)).start();
     eventually("all are over", SOON * 2, async || over().await == u64::from(SAGAS)).await;
     assert_eq!(database.count("acemq_saga WHERE status = 'COMPENSATED'").await, 20);
-    // Exactly once what is in a transaction, at least once what is not.
+    // Transactional steps take effect exactly once, and the others at least once.
     assert_eq!(database.count("effects WHERE id LIKE 'pay %'").await, u64::from(SAGAS));
     assert_eq!(database.count("effects WHERE id LIKE 'refund %'").await, 20);
     let distinct = "(SELECT DISTINCT id FROM effects) AS ids";

@@ -36,14 +36,14 @@ async fn message_steps_use_relay_and_resume_on_reply() {
     for queue in ["rooms.wanted", "rooms.booked"] {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
-    // The hotel, which knows nothing of sagas: what it publishes is caused by what it got.
+    // The hotel service is unaware of sagas, and only sets the causation id of its reply.
     let booked = mq.publisher::<u32>("", "rooms.booked");
     let hotel = mq
         .consumer::<u32>("rooms.wanted")
         .start(move |wanted: Message<u32>| {
             let booked = booked.clone();
             async move {
-                // At once: the answer is there before anybody has drawn breath.
+                // Replies immediately, to race with the saga's own write.
                 booked.send(&(wanted.payload() + 10)).caused_by(wanted.envelope()).await?;
                 booked.send(&(wanted.payload() + 10)).caused_by(wanted.envelope()).await?;
                 Ok::<_, HandlerError>(())
@@ -93,7 +93,7 @@ async fn message_steps_use_relay_and_resume_on_reply() {
     mq.close().await.unwrap();
 }
 
-/// Runs so many at once.
+/// Runs the futures concurrently.
 async fn futures<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     count: u32,
     run: impl Fn(u32) -> F,
@@ -115,14 +115,14 @@ async fn outbox_message_commits_with_saga_state() {
     let held = insert(&store, "1", LEASE).await;
     let mut write = acemq::SagaWrite::new(SagaStatus::Waiting, "{}", acemq::SagaNext::After(LEASE));
     write.records = vec![crate::support::record("r-1")];
-    // By somebody who has lost it.
+    // A write with a lost claim.
     let lost = acemq::SagaClaim::new("s/1", "another's");
     assert!(!store.write(&lost, &write).await.unwrap());
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
     assert!(store.write(&held.claim, &write).await.unwrap());
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
 
-    // Where the record cannot be added, the state is not written either.
+    // If the record cannot be added, the state is not written either.
     let held = insert(&store, "2", LEASE).await;
     database.execute("DROP TABLE acemq_outbox").await;
     store.write(&held.claim, &write).await.unwrap_err();

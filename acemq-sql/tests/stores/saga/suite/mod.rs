@@ -1,4 +1,4 @@
-//! What the store of durable sagas does on every database: the same.
+//! Saga store tests that apply to every database.
 
 mod beginning;
 mod claiming;
@@ -52,7 +52,7 @@ pub(super) fn three_steps(store: Sagas) -> Numbers {
         .unwrap()
 }
 
-/// Waits until an instance of saga `order` stands there.
+/// Waits until an instance of saga `order` has this status.
 pub(super) async fn until(store: &Sagas, id: &str, status: SagaStatus) -> SagaInstance {
     let instances = SagaInstances::of("order", store);
     let mut found = None;

@@ -105,7 +105,7 @@ async fn failed_transactional_step_rolls_back_without_doubt() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn step_with_lost_lease_commits_nothing() {
     let Some((database, store)) = shop().await else { return };
-    // SQLite lets nobody write while a step's transaction is open.
+    // SQLite allows no other writer while a step's transaction is open.
     if !database.allows_concurrent_writers() {
         return;
     }
@@ -134,7 +134,7 @@ async fn step_with_lost_lease_commits_nothing() {
     let _worker = other.worker().start();
     let instance = until(&store, "o-1", SagaStatus::Completed).await;
     gate.add_permits(1);
-    // It finds out, and gives the other's result.
+    // It detects the lost lease, and returns the other worker's result.
     assert!(running.await.unwrap().unwrap().is_complete());
     assert_eq!(instance.step("pay").unwrap().status, SagaStepStatus::Done);
     assert_eq!(database.count("effects").await, 1);
@@ -174,7 +174,7 @@ async fn renew_waits_for_write_in_progress() {
     let mut renewed = tokio::spawn(async move { renewing.renew(&held.claim, LEASE).await });
     let waiting = tokio::time::timeout(Duration::from_millis(300), &mut renewed).await;
     assert!(waiting.is_err(), "it did not wait");
-    // Whoever only reads does not.
+    // Readers are not blocked.
     assert_eq!(store.find("s/1").await.unwrap().unwrap().state, "{}");
     drop(transaction);
     store.roll_back(hold).await;
@@ -185,7 +185,7 @@ async fn renew_waits_for_write_in_progress() {
 #[tokio::test]
 async fn contended_step_is_deferred_without_using_attempt() {
     let Some((database, store)) = shop().await else { return };
-    // A real error of this database: a write that gave up waiting for a lock.
+    // A real error of this database: a lock timeout.
     let (update, impatient) = ("UPDATE effects SET id = 'hot'", database.impatient_pool().await);
     database.execute("INSERT INTO effects (id) VALUES ('hot')").await;
     let mut other = database.pool.begin().await.unwrap();

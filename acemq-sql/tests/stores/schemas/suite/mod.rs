@@ -1,4 +1,4 @@
-//! What a schema registry does on every database: the same.
+//! Schema registry tests that apply to every database.
 
 mod reading;
 mod registering;

@@ -15,7 +15,7 @@ async fn schema_ids_start_at_one_and_survive_restart() {
     assert_eq!(avro(&registry, "shop.Order", "\"long\"").await.unwrap(), 2);
     assert_eq!(avro(&registry, "shop.Refund", "\"int\"").await.unwrap(), 3);
     assert_eq!(avro(&registry, "shop.Order", "\"string\"").await.unwrap(), 1);
-    // Whatever the subject: the text decides, to the last space.
+    // The exact definition determines the id, regardless of the subject.
     assert_eq!(avro(&registry, "shop.Refund", "\"string\"").await.unwrap(), 1);
     assert_eq!(avro(&registry, "shop.Order", "\"string\" ").await.unwrap(), 4);
 
@@ -49,7 +49,7 @@ async fn concurrent_registration_yields_one_id_per_schema() {
         replicas.spawn(async move {
             let mut ids = Vec::new();
             for n in 0..20 {
-                // Half of them begin at the other end.
+                // Half of the replicas register in reverse order.
                 let n = if replica < 4 { n } else { 19 - n };
                 ids.push((n, avro(&registry, "s", &format!("schema {n}")).await.unwrap()));
             }

@@ -13,7 +13,7 @@ async fn missing_table_error_has_working_ddl() {
     let registry = Schemas::new(database.pool.clone()).table("shop_schemas").unwrap();
     for statement in registry.schema_statements() {
         let error = avro(&registry, "s", "d").await.unwrap_err();
-        // All but the row that counts, which is made when it is missing.
+        // Omits the counter row, which is created on demand.
         if statement.starts_with("CREATE TABLE") {
             assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
             assert!(error.to_string().contains(&statement), "{error}");
@@ -112,7 +112,7 @@ async fn foreign_table_is_rejected_naming_columns() {
             if table_of_schemas {
                 assert!(statement.contains(ours), "{statement}");
                 let statement = statement.replacen(ours, other, 1);
-                // An index cannot be on what is not there.
+                // An index cannot refer to a missing column.
                 let index = statement
                     .find(", UNIQUE INDEX")
                     .map(|at| at..statement.find(") ENGINE").unwrap());

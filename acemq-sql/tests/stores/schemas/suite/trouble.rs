@@ -22,7 +22,7 @@ async fn unreachable_registry_is_transient_error() {
     ] {
         assert_eq!(error.kind(), ErrorKind::Store, "{error}");
         assert!(error.is_transient());
-        // The database's own words once, and its own error for whoever wants to look at it.
+        // The database's message appears once, and its error is available for downcasting.
         testkit::said_once(&error);
         assert!(error.get_ref().unwrap().is::<sqlx::Error>());
     }
@@ -55,14 +55,14 @@ async fn lock_timeout_is_transient_and_uses_no_id() {
     sqlx::query(count).execute(&mut *open).await.unwrap();
     let error = avro(&impatient, "s", "2").await.unwrap_err();
     assert!(error.is_transient(), "{error}");
-    // What is there is read and registered all the same.
+    // Existing schemas can still be read and registered.
     assert_eq!(avro(&impatient, "s", "1").await.unwrap(), 1);
     assert_eq!(known(&impatient, 1).await.unwrap().definition, "1");
     open.rollback().await.unwrap();
     assert_eq!(avro(&registry, "s", "2").await.unwrap(), 2);
 }
 
-/// Over a network slow enough that each drop meets another step of the way.
+/// The network is slow enough that each cancellation hits a different step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_register_keeps_connection_and_no_id_gap() {
     let Some(database) = Database::create().await else { return };

@@ -1,4 +1,4 @@
-//! What a transactional consumer makes of a key that somebody has, or had.
+//! A transactional consumer with claimed, confirmed and expired keys.
 
 use acemq::{ErrorKind, IdempotencyStore as _, TransactionClaim, TransactionalStore as _};
 use testkit::eventually;
@@ -23,7 +23,7 @@ async fn expired_key_is_rehandled_and_takeover_warns() {
     }
     settled(&consumer, 3).await;
     assert_eq!(consumer.counters().duplicates, 1);
-    // The third is remembered for another hour only.
+    // The third is retained for only one more hour.
     assert_eq!((shop.effects().await, shop.confirmed().await), (2, 2));
     let taken = log.lines_with(&["WARN", "took over"]);
     assert_eq!(taken.len(), 1, "{taken:?}");

@@ -1,4 +1,4 @@
-//! What happens to a message whose handler fails.
+//! Failing handlers.
 
 use std::{
     sync::{Arc, Mutex},
@@ -68,7 +68,7 @@ async fn retry_does_not_contend_with_previous_attempt() {
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.send("o-1").await;
     settled(&consumer, 1).await;
-    // It was rolled back before it was sent on.
+    // It was rolled back before the retry was published.
     assert_eq!((consumer.counters().retried, consumer.counters().in_progress), (4, 0));
     assert_eq!(shop.effects().await, 1);
 }

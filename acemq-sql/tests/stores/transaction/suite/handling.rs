@@ -1,4 +1,4 @@
-//! What happens to a message whose handler is in order.
+//! Successful handlers.
 
 use std::sync::{
     Arc,
@@ -42,7 +42,7 @@ async fn writes_outbox_and_confirmation_commit_together() {
         assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
         assert_eq!(shop.outbox.pending_count().await.unwrap(), 1);
 
-        // Once more: acknowledged, and nothing else.
+        // A duplicate is acknowledged and has no effect.
         shop.send("o-1").await;
         settled(&consumer, 2).await;
         assert_eq!(consumer.counters().duplicates, 1);
@@ -52,7 +52,7 @@ async fn writes_outbox_and_confirmation_commit_together() {
         let relay = OutboxRelay::builder(&shop.mq, shop.outbox.clone()).start();
         eventually("it went out", SOON, async || relay.published() == 1).await;
         consumer.close().await.unwrap();
-        // What was acknowledged does not come back.
+        // Acknowledged messages are not redelivered.
         assert_eq!(shop.ready("").await, 0);
         assert_eq!(shop.mq.inspect_queue(&shipped).await.unwrap().unwrap().messages, 1);
         shop.mq.delete_queue(&shipped).await.unwrap();
@@ -157,7 +157,7 @@ async fn handler_keeps_session_lock_wait_and_savepoints() {
                 return Err(HandlerError::fatal(format!("a wait of {wait}")));
             }
         }
-        // Dropped, a savepoint undoes what came after it.
+        // Dropping a savepoint rolls back its writes.
         let mut undone = transaction.begin().await?;
         sqlx::raw_sql("INSERT INTO effects (id) VALUES ('undone')").execute(&mut *undone).await?;
         drop(undone);
@@ -168,7 +168,7 @@ async fn handler_keeps_session_lock_wait_and_savepoints() {
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.send("o-1").await;
-    // A duplicate has looked for a lock, too.
+    // The claim of a duplicate also sets the lock timeout.
     shop.send("o-1").await;
     shop.send("o-2").await;
     settled(&consumer, 3).await;
@@ -207,7 +207,7 @@ async fn invalid_transactional_start_fails_with_reason() {
     let error = shop.consumer().start_in_transaction(missing.clone(), handle).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert!(error.to_string().contains("CREATE TABLE"), "{error}");
-    // An idempotent consumer's store is looked at just as well.
+    // An idempotent consumer's store is checked too.
     let accept = async |_: Message<String>| Ok::<_, HandlerError>(());
     let error = shop.consumer().idempotent(missing).start(accept).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);

@@ -1,4 +1,4 @@
-//! Consumers that are killed, as processes are: at once and anywhere.
+//! Consumer processes that are killed at arbitrary points.
 
 use std::{
     process::{Child, Command, Stdio},
@@ -14,7 +14,7 @@ use super::{Idempotency, Outbox, Pool, SOON, Shop, Transaction, take_effect};
 const CHILD: &str = "ACEMQ_TEST_TRANSACTION_CHILD";
 
 const ORDERS: u64 = 120;
-/// How much a child gets done before it is killed, at least.
+/// The minimum progress of a child before it is killed.
 const SHIFT: u64 = 9;
 
 fn start(mq: &Client, consumer: ConsumerBuilder<String>, pool: &Pool) -> StartConsumer {
@@ -63,7 +63,7 @@ async fn killed_consumers_apply_each_effect_once() {
     let Some(shop) = Shop::open_at(&broker).await else { return };
     let ids: Vec<_> = (0..ORDERS).map(|n| format!("o-{n}")).collect();
     for id in &ids {
-        // The sender was not sure.
+        // A resend, as after a lost confirm.
         shop.send(id).await;
         shop.send(id).await;
     }

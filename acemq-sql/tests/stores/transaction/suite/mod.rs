@@ -1,4 +1,4 @@
-//! What a handler in a transaction does on every database: the same.
+//! Transactional consumer tests that apply to every database.
 
 mod batches;
 mod claiming;
@@ -64,7 +64,7 @@ impl Shop {
         format!("{}/{id}", self.queue)
     }
 
-    /// Sends an order, and closes its consumer while the handler runs, which goes on then.
+    /// Sends an order, closes its consumer while the handler runs, then lets the handler continue.
     pub(super) async fn close_meanwhile(&self, consumer: &Consumer, begun: &Notify, go: &Notify) {
         self.send("o-1").await;
         tokio::time::timeout(SOON, begun.notified()).await.unwrap();
@@ -87,7 +87,7 @@ impl Shop {
         self.database.count("effects").await
     }
 
-    /// How many orders are written down as handled, and for how long: more than an hour.
+    /// The number of orders that are confirmed and retained for more than an hour.
     pub(super) async fn confirmed(&self) -> u64 {
         let future = database::FUTURE;
         let rest = format!(
@@ -102,7 +102,7 @@ impl Shop {
         self.mq.inspect_queue(&queue).await.unwrap().unwrap().messages
     }
 
-    /// The reason on the one message that was set aside.
+    /// The reason on the only dead letter.
     pub(super) async fn dead_letter_reason(&self) -> String {
         let (sender, mut reasons) = tokio::sync::mpsc::unbounded_channel();
         let look = move |message: Message<String>| {
@@ -124,8 +124,7 @@ impl Shop {
         }
     }
 
-    /// Every connection of the pool is usable, and none is in a transaction: what it does next
-    /// commits by itself.
+    /// Asserts that every connection of the pool is usable and in autocommit mode.
     pub(super) async fn assert_no_open_transaction(&self, pool: &Pool) {
         let mut all = Vec::new();
         for _ in 0..pool.options().get_max_connections() {
@@ -153,7 +152,7 @@ pub(super) async fn execute(transaction: &mut Transaction, sql: &str) -> sqlx::R
     sqlx::query(AssertSqlSafe(sql.to_owned())).execute(&mut **transaction).await.map(drop)
 }
 
-/// A handler that does what it should.
+/// A handler that succeeds.
 pub(super) async fn handle(message: Message<String>, mut transaction: Transaction) -> Handled {
     take_effect(&mut transaction, &message).await?;
     Ok(transaction)

@@ -1,4 +1,4 @@
-//! What a transactional consumer does while things go wrong around it.
+//! A transactional consumer under deadlocks, lost connections and cancellation.
 
 use std::{
     sync::{
@@ -62,7 +62,7 @@ async fn deadlock_reruns_handler_without_using_attempt() {
             let add = |id| format!("UPDATE stock SET n = n + 1 WHERE id = {id}");
             execute(&mut transaction, &add(first)).await?;
             if run < 2 {
-                // Now each has what the other wants.
+                // Each now holds the lock that the other needs.
                 both.wait().await;
             }
             execute(&mut transaction, &add(second)).await?;
@@ -168,7 +168,7 @@ async fn killed_session_uses_no_attempt_and_doubles_nothing() {
     shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
-/// A store that loses the database's answer to the first commit, before or after it took place.
+/// A store that loses the response to the first commit, before or after it takes effect.
 struct LosesAnswer {
     store: Idempotency,
     commits: bool,
@@ -227,7 +227,7 @@ async fn unknown_commit_outcome_is_resolved_on_redelivery() {
     }
 }
 
-/// Over a network slow enough that each drop meets another step of the way.
+/// The network is slow enough that each cancellation hits a different step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_begin_or_commit_keeps_connection_usable() {
     let Some(shop) = Shop::open().await else { return };
@@ -246,7 +246,7 @@ async fn cancelled_begin_or_commit_keeps_connection_usable() {
         };
         let patience = Duration::from_millis(step * 8 + 4);
         let _ = tokio::time::timeout(patience, work).await;
-        // What comes next commits by itself, and both parts of what was dropped, or neither.
+        // The next statement autocommits, and the cancelled transaction is atomic.
         shop.assert_no_open_transaction(&pool).await;
         assert_eq!(shop.effects().await, shop.confirmed().await, "step {step}");
     }

@@ -1,4 +1,4 @@
-//! The channels of a connection, of which there are only so many.
+//! Channel allocation and the `channel_max` limit.
 
 use futures_util::FutureExt as _;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
@@ -34,13 +34,13 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, most: &str) {
     }
 }
 
-/// Has all of the connection's channels used by consumers, and looks at what happens then.
+/// Fills the connection's channels with consumers, and checks the behaviour at the limit.
 async fn exhaust_channels(url: &str, most: usize) {
     let link = dial_without_publishing(url).await;
     let publishing = dial(url).await;
     let queue = declare(&link, Headers::new()).await;
     let mut channels = Vec::new();
-    // All at once, so that they and the questions are in each other's way.
+    // Concurrently, so that subscriptions and requests compete for channels.
     let asked = (0..most + 3).map(|_| async {
         let subscribed = link.subscribe(of(&queue)).await;
         let _ = link.inspect_queue(&queue).await;
@@ -54,7 +54,7 @@ async fn exhaust_channels(url: &str, most: usize) {
         }
     }
     assert_eq!(channels.len(), most);
-    // At once, not after the bound of a step.
+    // The error is immediate, not a step timeout.
     let start = std::time::Instant::now();
     refused(link.subscribe(of(&queue)).await, &shown);
     refused(link.inspect_queue(&queue).await, &shown);
@@ -62,13 +62,13 @@ async fn exhaust_channels(url: &str, most: usize) {
     refused(link.delete_queue(&queue).await, &shown);
     assert!(start.elapsed() < options().step_timeout / 2);
 
-    // Those that have theirs go on.
+    // Existing consumers keep receiving.
     for round in 0..2 {
         for id in 0..most {
             let id = format!("m-{round}-{id}");
             verdict(send(&publishing, message("", &queue, &id))).await.unwrap();
         }
-        // Each may have one at a time, so each has one.
+        // With a prefetch of 1, each consumer gets one message.
         let mut held = Vec::new();
         for channel in &mut channels {
             let ConsumeEvent::Delivery(delivery) = next(channel).await else { panic!("ended") };
@@ -78,7 +78,7 @@ async fn exhaust_channels(url: &str, most: usize) {
             assert!(settler.ack(tag));
         }
     }
-    // And what one gives back is there for the next, with nothing to wait for.
+    // A closed channel can be reused immediately.
     let closing = channels.pop().unwrap();
     closing.close().await.unwrap();
     assert_eq!(link.inspect_queue(&queue).await.unwrap().unwrap().consumers as usize, most - 1);
@@ -110,7 +110,7 @@ async fn broker_channel_max_rejects_only_extra_channel() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let Some(broker) = own(version, "channel_max = 8").await else { continue };
         exhaust_channels(&broker.url(), 8).await;
-        // The lower of the two counts.
+        // The lower of the client's and the broker's limit applies.
         exhaust_channels(&format!("{}?channel_max=3", broker.url()), 3).await;
         exhaust_channels(&format!("{}?channel_max=30", broker.url()), 8).await;
         exhaust_channels(&format!("{}?channel_max=0", broker.url()), 8).await;
@@ -156,8 +156,8 @@ async fn empty_queue_name_on_a_reused_channel_names_no_queue() {
     link.close().await;
 }
 
-/// Consumers that come and go, are given up half way, whose channels the broker closes; questions that
-/// are answered by yes and no, and that nobody waits for.
+/// Churns channels with consumers that are closed, cancelled midway or closed by the broker, and
+/// with requests that succeed, fail or are dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn channel_churn_leaks_no_channels() {
     const TURNS: usize = 5_000;
@@ -172,7 +172,7 @@ async fn channel_churn_leaks_no_channels() {
             0 => link.subscribe(of(&queue)).await.unwrap().close().await.unwrap(),
             1 => drop(link.subscribe(of(&queue)).await.unwrap()),
             2 => {
-                // For the first the broker closes the channel, and by the second we do.
+                // The broker closes the channel for the first, and the client for the second.
                 let channel = link.subscribe(of(&queue)).await.unwrap();
                 assert!(channel.settler().ack(42));
                 drop(channel);
@@ -184,7 +184,7 @@ async fn channel_churn_leaks_no_channels() {
             _ => drop(link.inspect_queue(&quiet).now_or_never()),
         };
         for turn in (0..TURNS).step_by(10) {
-            // More at once than there are channels, of which at most 11 are for consumers and publishing.
+            // More concurrent operations than channels, of which at most 11 consume or publish.
             futures_util::future::join_all((turn..turn + 10).map(&one)).await;
             if turn % 500 == 0 {
                 let id = format!("m-{turn}");
@@ -197,16 +197,17 @@ async fn channel_churn_leaks_no_channels() {
             }
         }
         assert_eq!(*link.state().borrow(), LinkState::Open);
-        // One publishes, one stays. The last of those that were given up may have theirs for a moment.
+        // One channel publishes and one stays open. Cancelled operations may still hold theirs
+        // briefly.
         let all = async {
             loop {
                 let subscribed = (0..10).map(|_| link.subscribe(of(&queue)));
-                // All are answered before the next are asked for: those that were given up would wait
-                // in line with them, more of them every time.
+                // Await each round before the next. Otherwise cancelled requests would pile up in
+                // the wait queue.
                 let answered = futures_util::future::join_all(subscribed).await;
                 match answered.into_iter().collect::<Result<Vec<_>>>() {
                     Ok(all) => break all,
-                    // Those in use, or behind questions that were given up.
+                    // The channels are in use, or still held by cancelled requests.
                     Err(error) => assert_eq!(error.kind(), ErrorKind::LimitReached, "{error}"),
                 }
             }
@@ -240,7 +241,7 @@ async fn vhost_limits_are_limit_reached_errors() {
         for part in ["one too many", "queue limit", "delete"] {
             assert!(error.to_string().contains(part), "{error}");
         }
-        // What is there may be declared again.
+        // An existing queue can still be redeclared.
         link.declare_queue(&another(&first)).await.unwrap();
         assert_eq!(*link.state().borrow(), LinkState::Open);
 
@@ -251,8 +252,8 @@ async fn vhost_limits_are_limit_reached_errors() {
             assert_eq!(error.kind(), ErrorKind::LimitReached, "{error:?}");
             assert!(error.to_string().contains("raise the limit"), "{error}");
             testkit::said_once(&error);
-            // It says more than a node that is down.
             let url = broker.url();
+            // The limit is reported in preference to an unreachable node.
             let nodes = ["amqp://127.0.0.1:1", &*url];
             let nodes = AmqpTransport::at(nodes, Access::default()).unwrap();
             let error = nodes.dial(options()).await.unwrap_err();

@@ -37,8 +37,8 @@ async fn requeued_after_close(
     }
     channel.close().await.unwrap();
     consuming.close().await;
-    // What comes back is ready again as soon as the broker has noticed the end of the channel;
-    // a purge goes through the queue's log, behind it.
+    // The broker requeues once it notices that the channel has closed. The purge is ordered after
+    // that in the queue's log.
     link.purge_queue(queue).await.unwrap()
 }
 
@@ -218,7 +218,7 @@ async fn broker_channel_close_is_lost_with_reason() {
         let link = dial(&url).await;
         let queue = declare(&link, Headers::new()).await;
         let mut channel = subscribe(&link, &queue, 1).await;
-        // An unknown tag is answered as an acknowledgement that came too late is.
+        // An unknown tag gets the same error as a late ack.
         assert!(channel.settler().ack(42));
         let end = next(&mut channel).await;
         let ConsumeEvent::Ended(ConsumeEnd::Lost(reason)) = end else { panic!("{end:?}") };
@@ -237,7 +237,7 @@ async fn channel_ids_are_reused_after_crossed_close() {
         let queue = declare(&link, Headers::new()).await;
         for _ in 0..20 {
             let channel = subscribe(&link, &queue, 1).await;
-            // For the first the broker closes the channel, and by the second we do.
+            // The broker closes the channel for the first, and the client for the second.
             channel.settler().ack(42);
             drop(channel);
         }

@@ -1,4 +1,4 @@
-//! What crosses on its way, which a real broker shows only now and then.
+//! Frames that cross on the wire, which is rare with a real broker.
 
 use super::{
     peer::{
@@ -31,7 +31,7 @@ async fn crossed_channel_close_completes_on_both_sides() {
     let mut both = close(number, 406, "PRECONDITION_FAILED");
     both.extend(method(number, CLOSE_OK, &[]));
     peer.say(&both).await;
-    // Without it the broker would take no more of what comes under the number.
+    // Without `close-ok`, the broker would ignore further frames on this channel number.
     assert_eq!(peer.hear(CLOSE_OK).await.channel, number);
     let exists = link.exchange_exists("somewhere");
     let answer = async {
@@ -59,7 +59,7 @@ async fn acks_during_cancel_are_flushed_with_round_trips() {
     };
     tokio::join!(channel.cancel(), script).0.unwrap();
     let script = async {
-        // One for each pause, and the last.
+        // One for each backoff delay, and the last attempt.
         for _ in 0..6 {
             peer.answer(QOS, &[]).await;
         }
@@ -94,8 +94,8 @@ async fn exchange_check_keeps_order_across_channel_close() {
     }
 }
 
-/// What becomes of a message that was written before the channel was closed, and that the broker
-/// refuses for this reason when it is its turn.
+/// The result of a publish that was written before its channel closed, and that the broker refuses
+/// with this reply when it is resent.
 async fn refuse_after_channel_close(code: u16, text: &str) -> Error {
     let (link, mut peer) = Peer::dialled(true).await;
     let sent = send(&link, message("", "orders", "m-1"));
@@ -112,7 +112,7 @@ async fn refuse_after_channel_close(code: u16, text: &str) -> Error {
 
 #[tokio::test]
 async fn refusal_after_write_may_have_been_published() {
-    // What is there, and who may use it, may have changed in between.
+    // The exchange and its permissions may have changed since the first write.
     for (code, text, maybe) in [
         (404, "NOT_FOUND", true),
         (403, "ACCESS_REFUSED", true),

@@ -19,7 +19,7 @@ fn ttl(milliseconds: i32) -> Headers {
     Headers::from([("x-message-ttl".to_owned(), HeaderValue::I32(milliseconds))])
 }
 
-/// What differs, as the error says.
+/// The conflict that the error reports.
 fn conflict(error: &Error) -> (&str, &str, &str) {
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error:?}");
     let conflict = error.conflict().unwrap();
@@ -51,7 +51,7 @@ async fn queue_conflict_names_differing_property() {
         let error = link.declare_queue(&other).await.unwrap_err();
         let (argument, declared, existing) = conflict(&error);
         assert_eq!((argument, declared), ("x-queue-type", "quorum"));
-        // RabbitMQ 4 writes the type into a queue that did not name one.
+        // RabbitMQ 4 records a type for a queue that was declared without one.
         assert!(["none", "classic"].contains(&existing), "{existing}");
         link.delete_queue(&name).await.unwrap();
         link.close().await;
@@ -186,7 +186,7 @@ async fn cancelled_requests_leak_no_channels() {
 #[tokio::test(flavor = "multi_thread")]
 async fn not_found_does_not_leak_to_reused_channel() {
     let Some(url) = testkit::amqp_url() else { return };
-    // So few numbers that they come round again and again.
+    // So few channel numbers that they are reused constantly.
     let link = dial(&format!("{url}?channel_max=20")).await;
     for _ in 0..100 {
         assert!(!link.exchange_exists("amq.nothing").await.unwrap());

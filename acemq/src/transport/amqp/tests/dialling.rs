@@ -20,7 +20,7 @@ async fn refused(url: &str) -> Error {
 /// Reads until the other side has closed.
 async fn closed(mut socket: TcpStream) {
     let mut bytes = Vec::new();
-    // A reset is an end as well.
+    // A reset also counts as closed.
     let end = timeout(BOUND, socket.read_to_end(&mut bytes)).await;
     assert!(end.is_ok(), "the socket is still open");
 }
@@ -127,7 +127,7 @@ const CHILD: &str = "ACEMQ_TEST_TLS_CHILD_URL";
 #[tokio::test]
 async fn server_certificate_needs_host_and_trusted_ca() {
     if let Ok(url) = std::env::var(CHILD) {
-        // In the child, which trusts the broker's authority.
+        // In the child process, which trusts the broker's CA.
         let link = dial(&url).await;
         assert!(link.exchange_exists("amq.topic").await.unwrap());
         link.close().await;
@@ -221,7 +221,7 @@ async fn dropped_or_closed_link_closes_socket() {
     let Some(url) = testkit::amqp_url() else { return };
     let broker = url.split_once('@').unwrap().1.split('/').next().unwrap().to_owned();
     for close in [true, false] {
-        // A relay of our own, to see both sockets' ends.
+        // A local proxy, to observe both sockets closing.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let to = format!("amqp://guest:guest@{}", listener.local_addr().unwrap());
         let broker = broker.clone();

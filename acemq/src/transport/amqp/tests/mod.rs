@@ -1,4 +1,4 @@
-//! What only a real broker can show.
+//! Tests of the AMQP driver against real and scripted brokers.
 
 mod ack_timeout;
 mod channels;

@@ -1,4 +1,4 @@
-//! How a connection by TLS ends.
+//! TLS connection shutdown.
 
 use std::{
     io,
@@ -34,8 +34,7 @@ fn acceptor(files: &TlsFiles) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-/// Passes a connection by TLS on to a plain broker, and gives how the client's side of it ended: without
-/// an error only after TLS's own farewell.
+/// Proxies a TLS connection to a plain broker. Fails unless the client ends it with `close_notify`.
 async fn pass_on(client: TlsStream<TcpStream>, broker: TcpStream) -> io::Result<()> {
     let (mut from_client, mut to_client) = split(client);
     let (mut from_broker, mut to_broker) = broker.into_split();

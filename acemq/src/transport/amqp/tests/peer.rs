@@ -1,4 +1,4 @@
-//! A broker of which the test writes every word.
+//! A scripted broker.
 
 use bytes::BufMut as _;
 use tokio::{
@@ -52,7 +52,7 @@ impl Frame {
 }
 
 impl Peer {
-    /// A link to a peer, and the peer. Where it publishes its channel has the number 1.
+    /// A link and its peer. The publishing channel, if any, has the number 1.
     pub(super) async fn dialled(publishes: bool) -> (Arc<dyn Link>, Self) {
         Self::dialled_with(DialOptions { publishes, ..options() }).await
     }
@@ -103,7 +103,7 @@ impl Peer {
         self.answer(OPEN_CONNECTION, &[0]).await;
     }
 
-    /// Opens the next channel that is asked for; gives its number.
+    /// Accepts the next `channel.open`, and returns its channel number.
     pub(super) async fn open_channel(&mut self) -> u16 {
         self.answer(OPEN, &[0; 4]).await.channel
     }
@@ -114,14 +114,14 @@ impl Peer {
         self.answer(SELECT, &[]).await;
     }
 
-    /// Hears a method and says that it is done, which has the next number.
+    /// Expects a method and replies with its `-ok`, whose method id is one higher.
     pub(super) async fn answer(&mut self, (class, name): Name, arguments: &[u8]) -> Frame {
         let asked = self.hear((class, name)).await;
         self.say(&method(asked.channel, (class, name + 1), arguments)).await;
         asked
     }
 
-    /// The next method, which has to be this one. Channels that open or close meanwhile do so.
+    /// Expects this method next. Channel opens and closes before it are answered automatically.
     pub(super) async fn hear(&mut self, name: Name) -> Frame {
         loop {
             let frame = tokio::time::timeout(BOUND, self.frame()).await.expect("a frame in time");

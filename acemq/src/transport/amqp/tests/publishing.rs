@@ -30,7 +30,7 @@ async fn published_message_arrives_unchanged() {
     }
 }
 
-/// Every third of `COUNT` publishes in flight is unroutable; nothing may be said of another.
+/// Every third of `COUNT` publishes in flight is unroutable, and only those may be returned.
 async fn assert_returns_match_publishes(
     link: &Arc<dyn Link>,
     queue: &str,
@@ -151,7 +151,7 @@ async fn delete_exchange_while_publishing(url: &str, link: &Arc<dyn Link>) {
                 assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
                 refused += 1;
             }
-            // The bindings go before the exchange does.
+            // The broker removes the bindings before the exchange.
             Err(PublishFailure::Unroutable { .. }) if victim => {}
             Err(other) => panic!("message {number}, victim: {victim}: {other:?}"),
         }
@@ -235,7 +235,7 @@ async fn every_header_type_round_trips() {
     }
 }
 
-/// Sends `poison` between neighbours; gives its error and what the queue held.
+/// Sends `poison` between valid messages. Returns its error and what the queue received.
 async fn between_neighbours(link: &Arc<dyn Link>, queue: &str, poison: Outgoing) -> (Error, u64) {
     let mut before: Vec<_> =
         (0..100).map(|number| send(link, message("", queue, &format!("a-{number}")))).collect();
@@ -349,7 +349,7 @@ async fn broker_refusal_fails_only_offending_publish() {
             let (error, held) = between_neighbours(&link, &queue, poison).await;
             assert_eq!(error.kind(), kind, "{error:?}");
             assert_eq!(error.message_id(), Some("poison"));
-            // Those in flight may have been there already.
+            // Messages that were in flight may be duplicated.
             assert!((200..=400).contains(&held), "{held}: {error}");
         }
         link.delete_exchange(&internal.name).await.unwrap();

@@ -1,4 +1,4 @@
-//! A peer that falls silent at some step, or closes a channel for some reason.
+//! A peer that stops responding at some step, or closes a channel.
 
 use std::time::Instant;
 
@@ -21,7 +21,7 @@ async fn dialled() -> (Arc<dyn Link>, Peer) {
     Peer::dialled_with(DialOptions { publishes: false, step_timeout: STEP, ..options() }).await
 }
 
-/// Costs the bound, and no more.
+/// Asserts that the step fails at its timeout, and no later.
 async fn times_out<T>(step: impl Future<Output = Result<T>>) {
     let start = Instant::now();
     let Err(error) = step.await else { panic!("nobody has answered") };
@@ -31,7 +31,7 @@ async fn times_out<T>(step: impl Future<Output = Result<T>>) {
 
 #[tokio::test]
 async fn each_subscribe_step_times_out() {
-    // The channel is not opened, its prefetch not taken, the consumer not begun.
+    // No reply to `channel.open`, `basic.qos` or `basic.consume`.
     join_all((0..3).map(async |answered| {
         let (link, mut peer) = dialled().await;
         let script = async {
@@ -144,7 +144,7 @@ async fn broker_channel_close_ends_consumer_not_link() {
         let ConsumeEvent::Ended(ConsumeEnd::Lost(reason)) = event else { panic!("{event:?}") };
         assert!(reason.contains(text) && reason.contains(&code.to_string()), "{reason}");
         assert_eq!(reason.contains("handler_timeout"), !advice.is_empty(), "{reason}");
-        // What is settled late is not written anywhere.
+        // A late settlement is not written.
         assert!(!settler.is_open() && !settler.ack(1) && !settler.nack(1, true));
         assert_eq!(*link.state().borrow(), LinkState::Open);
         consume(&link, &mut peer).await;
