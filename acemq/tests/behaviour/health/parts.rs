@@ -291,7 +291,7 @@ async fn failed_purge_degrades_maintenance() {
     eventually("a purge has failed", long, async || {
         words(&mq, ComponentKind::Maintenance, "maintenance")
             .await
-            .starts_with("degraded: purge the published records")
+            .starts_with("degraded: cannot purge the published records")
     })
     .await;
     mq.close().await.unwrap();
