@@ -81,7 +81,7 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         In: DeserializeOwned,
         N: Serialize,
         F: Fn(In, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<N, HandlerError>> + Send + 'static,
+        Fut: Future<Output = std::result::Result<N, HandlerError>> + Send + 'static,
     {
         self.draft.add_step(name.into(), step_fn::local(function))
     }
@@ -98,7 +98,9 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         N: Serialize + Send + 'static,
         S: TransactionalSagaStore,
         F: Fn(In, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<(N, S::Transaction), HandlerError>> + Send + 'static,
+        Fut: Future<Output = std::result::Result<(N, S::Transaction), HandlerError>>
+            + Send
+            + 'static,
     {
         self.draft.add_step(name.into(), step_fn::transactional(function))
     }
@@ -115,7 +117,7 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         N: DeserializeOwned,
         R: IntoIterator<Item = OutboxRecord>,
         F: Fn(In, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
+        Fut: Future<Output = std::result::Result<R, HandlerError>> + Send + 'static,
     {
         self.draft.add_message_step(name.into(), step_fn::message(function))
     }
