@@ -37,7 +37,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// expiry: a claim counts as abandoned after 5 minutes, and no key as expired.
     ///
     /// ```
-    /// # use acemq_sql::{SqlDatabase, SqlIdempotency, sql::IdempotencySql};
+    /// # use acemq_sql::{SqlDatabase, SqlIdempotency};
     /// # async fn example(store: SqlIdempotency<impl SqlDatabase>) -> acemq::Result<()> {
     /// println!("{} messages are being handled", store.counts().await?.claimed);
     /// # Ok(()) }
