@@ -4,7 +4,10 @@ use std::{fmt, sync::Arc};
 
 use tokio::{sync::watch, time::Instant};
 
-use super::{component::shutdown, order::HaltedKey, settings::NO_PREFETCH, shared::Shared};
+use super::{
+    component::shutdown, control::DesiredState, order::HaltedKey, settings::NO_PREFETCH,
+    shared::Shared,
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerCounters, ConsumerState},
@@ -95,14 +98,15 @@ impl Consumer {
     /// # Cancellation
     /// The operation continues if the future is dropped.
     pub async fn resume(&self) -> Result<()> {
-        self.shared
-            .control
-            .request(|desired| (desired.paused, desired.halted) = (false, None))
-            .await;
-        if self.shared.settings.is_partition() {
-            // It may not have unsubscribed yet. A partition's key is empty.
-            self.resume_key("");
-        }
+        let resume = |desired: &mut DesiredState| {
+            (desired.paused, desired.halted) = (false, None);
+            // It may not have unsubscribed yet. Done after the wait, this could undo the next halt.
+            if self.shared.settings.is_partition() {
+                // A partition's key is empty.
+                self.resume_key("");
+            }
+        };
+        self.shared.control.request(resume).await;
         self.unless_closed("resume")?;
         match self.state() {
             ConsumerState::Recovering { reason, .. } => Err(self.error(
