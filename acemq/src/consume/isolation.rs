@@ -48,8 +48,9 @@ impl Probation {
     }
 }
 
-/// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. Returns
-/// whether it has moved any. `started` is when the consumer started.
+/// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. While the
+/// client has suspects, redelivered messages become suspects and move too. Returns whether it has
+/// moved any. `started` is when the consumer started.
 pub(super) async fn isolate(
     shared: &Arc<Shared>,
     subscribed: &mut Subscribed,

@@ -24,20 +24,20 @@ const MOMENT: Duration = Duration::from_millis(10);
 struct Fails {
     log: Log,
     at: &'static str,
-    mended: Arc<AtomicBool>,
+    fixed: Arc<AtomicBool>,
 }
 
 impl Fails {
     fn at(at: &'static str) -> Self {
-        Self { log: Log::default(), at, mended: Arc::default() }
+        Self { log: Log::default(), at, fixed: Arc::default() }
     }
 
-    fn mend(&self) {
-        self.mended.store(true, Ordering::SeqCst);
+    fn fix(&self) {
+        self.fixed.store(true, Ordering::SeqCst);
     }
 
     async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
-        let fails = message.payload() == self.at && !self.mended.load(Ordering::SeqCst);
+        let fails = message.payload() == self.at && !self.fixed.load(Ordering::SeqCst);
         self.log.handle(message).await?;
         if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
     }
@@ -78,7 +78,7 @@ on_every_broker! {
         assert!(consumer.resume_key("1"));
         eventually("it halts again", SOON, async || fails.log.numbers("1").len() == 4).await;
         eventually("it is listed", SOON, async || !consumer.halted().is_empty()).await;
-        fails.mend();
+        fails.fix();
         assert!(consumer.resume_key("1"));
         settled(&consumer, 15).await;
         assert_eq!(fails.log.numbers("1"), [0, 1, 2, 2, 2, 3, 4]);
@@ -115,7 +115,7 @@ on_every_broker! {
         assert_eq!(*attempts.lock().unwrap(), [1, 2, 3]);
         assert_eq!(consumer.halted()[0].attempts, 3);
         assert_eq!(consumer.counters().retried, 2);
-        fails.mend();
+        fails.fix();
         assert!(consumer.resume_key("0"));
         settled(&consumer, 6).await;
         assert_eq!(fails.log.numbers("0"), [0, 1, 1, 1, 1, 2]);
@@ -213,7 +213,7 @@ on_every_broker! {
         consumer.close().await.unwrap();
         assert!(consumer.halted().is_empty() && !consumer.resume_key("0"));
         bench.eventually_ready(&bench.queue, 4).await;
-        fails.mend();
+        fails.fix();
         let again = start().await;
         settled(&again, 4).await;
         assert_eq!(fails.log.numbers("0"), [0, 1, 2, 2, 3, 4, 5]);
@@ -283,7 +283,7 @@ async fn reconnect_retries_halted_key() {
     let consumer = mq.consumer::<String>("orders").ordered_by_header("x-key");
     let consumer = consumer.start(fails.handler()).await.unwrap();
     eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
-    fails.mend();
+    fails.fix();
     broker.drop_connections();
     settled(&consumer, 3).await;
     assert_eq!(fails.log.numbers("0"), [0, 1, 1, 2]);

@@ -20,7 +20,7 @@ struct Two {
     mq: acemq::Client,
     orders: Partitions,
     log: Log,
-    mended: Arc<AtomicBool>,
+    fixed: Arc<AtomicBool>,
 }
 
 impl Two {
@@ -34,15 +34,15 @@ impl Two {
                 publisher.send(key, &payload(key, number)).await.unwrap();
             }
         }
-        Self { mq, orders, log: Log::default(), mended: Arc::default() }
+        Self { mq, orders, log: Log::default(), fixed: Arc::default() }
     }
 
     async fn start(&self, on_failure: OnFailure) -> PartitionedConsumer {
-        let (log, mended) = (self.log.clone(), Arc::clone(&self.mended));
+        let (log, fixed) = (self.log.clone(), Arc::clone(&self.fixed));
         let handler = move |message: Message<String>| {
-            let (log, mended) = (log.clone(), Arc::clone(&mended));
+            let (log, fixed) = (log.clone(), Arc::clone(&fixed));
             async move {
-                let fails = message.payload() == "a:2" && !mended.load(Ordering::SeqCst);
+                let fails = message.payload() == "a:2" && !fixed.load(Ordering::SeqCst);
                 log.handle(message).await?;
                 if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
             }
@@ -50,8 +50,8 @@ impl Two {
         self.orders.consumer::<String>().on_failure(on_failure).start(handler).await.unwrap()
     }
 
-    fn mend(&self) {
-        self.mended.store(true, Ordering::SeqCst);
+    fn fix(&self) {
+        self.fixed.store(true, Ordering::SeqCst);
     }
 
     async fn ready(&self, queue: &str) -> u64 {
@@ -94,7 +94,7 @@ on_every_broker! {
         assert!(consumer.resume(0).await.unwrap());
         eventually("it halts again", SOON, async || two.log.numbers("a").len() == 4).await;
         eventually("it is listed", SOON, async || !consumer.halted().is_empty()).await;
-        two.mend();
+        two.fix();
         assert!(consumer.resume(0).await.unwrap());
         until(&consumer, 10).await;
         assert_eq!(two.log.numbers("a"), [0, 1, 2, 2, 2, 3, 4]);
@@ -112,7 +112,7 @@ on_every_broker! {
             while consumer.counters().acknowledged < 10 {
                 partition.resume().await.unwrap();
                 if two.log.numbers("a").len() > 9 {
-                    two.mend();
+                    two.fix();
                 }
                 tokio::task::yield_now().await;
             }
@@ -149,7 +149,7 @@ on_every_broker! {
         until(&consumer, 7).await;
         consumer.close().await.unwrap();
         assert!(consumer.halted().is_empty() && !consumer.resume(0).await.unwrap());
-        two.mend();
+        two.fix();
         let again = two.start(OnFailure::stop()).await;
         until(&again, 3).await;
         assert_eq!(two.log.numbers("a"), [0, 1, 2, 2, 2, 3, 4]);

@@ -1,11 +1,11 @@
 use super::*;
 
-/// A saga whose third step fails, and whose second compensation fails while `mended` is zero.
-fn stuck(store: MemorySagaStore, trace: &Trace, mended: &Arc<AtomicU32>) -> Numbers {
-    let (noting, mended) = (trace.clone(), Arc::clone(mended));
+/// A saga whose third step fails, and whose second compensation fails while `fixed` is zero.
+fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbers {
+    let (noting, fixed) = (trace.clone(), Arc::clone(fixed));
     let release = move |given: u32, step: StepContext| {
         noting.note(format!("undo {} {given} #{}", step.step(), step.attempt()));
-        std::future::ready(match mended.load(Ordering::Relaxed) {
+        std::future::ready(match fixed.load(Ordering::Relaxed) {
             0 => Err(HandlerError::transient("the hotel does not answer")),
             _ => Ok(()),
         })
@@ -24,8 +24,8 @@ fn stuck(store: MemorySagaStore, trace: &Trace, mended: &Arc<AtomicU32>) -> Numb
 // promise: SG-8
 #[tokio::test(start_paused = true)]
 async fn unresolved_step_is_resolved_or_recompensated() {
-    let (store, trace, mended) = (MemorySagaStore::new(), Trace::default(), Arc::default());
-    let saga = stuck(store.clone(), &trace, &mended);
+    let (store, trace, fixed) = (MemorySagaStore::new(), Trace::default(), Arc::default());
+    let saga = stuck(store.clone(), &trace, &fixed);
     let result = saga.run("o-1", &1).await.unwrap();
     assert!(result.needs_attention() && result.has_unresolved());
     let instances = SagaInstances::of("order", &store);
@@ -50,7 +50,7 @@ async fn unresolved_step_is_resolved_or_recompensated() {
     );
     assert_eq!(find().await.status, SagaStatus::Unresolved, "one is left");
 
-    mended.store(1, Ordering::Relaxed);
+    fixed.store(1, Ordering::Relaxed);
     assert_eq!(
         saga.instances().retry_compensation("o-1", "reserve").await.unwrap(),
         SagaResolution::Done
