@@ -18,12 +18,12 @@ use crate::{
 const SOON: Duration = Duration::from_secs(30);
 const MOMENT: Duration = Duration::from_millis(10);
 
-struct Bench {
+struct Fixture {
     mq: Client,
     queue: String,
 }
 
-impl Bench {
+impl Fixture {
     async fn new(broker: &Broker) -> Self {
         let mq = crate::connect(&*broker.url).await.unwrap();
         let queue = broker.name("raw");
@@ -86,7 +86,7 @@ fn with_headers<const N: usize>(headers: [(&str, HeaderValue); N]) -> Properties
 
 on_every_broker! {
     async fn copies_keep_properties_except_routing_ones(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let arrived = Properties {
             content_type: Some("application/json".into()),
             content_encoding: Some("identity".to_owned()),
@@ -118,15 +118,15 @@ on_every_broker! {
         };
         // The memory broker refuses priorities instead of ignoring them.
         let priority = broker.memory.is_none().then_some(3);
-        bench.publish(Properties { priority, ..arrived.clone() }, b"\"o-1\"").await;
-        let consumer = bench
+        fixture.publish(Properties { priority, ..arrived.clone() }, b"\"o-1\"").await;
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(3, MOMENT))
             .start(always_fails)
             .await
             .unwrap();
-        let dead = bench.take(&bench.dead_letters()).await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         consumer.close().await.unwrap();
 
         assert_eq!(&dead.body[..], b"\"o-1\"");
@@ -152,37 +152,37 @@ on_every_broker! {
         }
         assert_eq!(headers["x-acemq-attempt"], HeaderValue::I32(3));
         assert_eq!(headers["x-acemq-error"].as_str(), Some("exhausted 3 attempts: no"));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-2
     async fn undecodable_parked_message_keeps_raw_headers(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let arrived = with_headers([
             ("x-acemq-attempt", "abc".into()),
             ("x-acemq-version", (-1).into()),
             ("x-tenant", "acme".into()),
         ]);
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).start(always_fails).await.unwrap();
-        bench.publish(arrived.clone(), b"{\"a").await;
-        let parked = bench.take(&bench.parked()).await;
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(always_fails).await.unwrap();
+        fixture.publish(arrived.clone(), b"{\"a").await;
+        let parked = fixture.take(&fixture.parked()).await;
         let mut headers = parked.properties.headers;
         let error = headers.remove("x-acemq-error").unwrap();
         assert!(error.as_str().unwrap().starts_with("could not be decoded: "), "{error:?}");
         assert_eq!(headers.remove("x-acemq-original-exchange"), Some("".into()));
-        assert_eq!(headers.remove("x-acemq-original-routing-key"), Some((&*bench.queue).into()));
+        assert_eq!(headers.remove("x-acemq-original-routing-key"), Some((&*fixture.queue).into()));
         assert_eq!(headers, arrived.headers);
         assert_eq!(&parked.body[..], b"{\"a");
         assert_eq!(parked.properties.content_type, None);
         consumer.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn forged_attempt_header_does_not_loop_consumer(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let consumer = bench
+        let fixture = Fixture::new(&broker).await;
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(2, MOMENT))
             .start(always_fails)
             .await
@@ -196,40 +196,40 @@ on_every_broker! {
             (i32::MAX.into(), i32::MAX),
         ];
         for (attempt, at_last) in forged {
-            bench.publish(with_headers([("x-acemq-attempt", attempt.clone())]), b"\"o-1\"").await;
-            let dead = bench.take(&bench.dead_letters()).await;
+            fixture.publish(with_headers([("x-acemq-attempt", attempt.clone())]), b"\"o-1\"").await;
+            let dead = fixture.take(&fixture.dead_letters()).await;
             let headers = dead.properties.headers;
             assert_eq!(headers["x-acemq-attempt"], HeaderValue::I32(at_last), "{attempt:?}");
         }
         consumer.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn foreign_message_gets_envelope_on_first_copy(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let consumer = bench
+        let fixture = Fixture::new(&broker).await;
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(MemoryIdempotencyStore::new())
             .retry(RetryPolicy::fixed(2, MOMENT))
             .start(always_fails)
             .await
             .unwrap();
-        bench.publish(Properties::default(), b"\"o-1\"").await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.publish(Properties::default(), b"\"o-1\"").await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         let headers = &dead.properties.headers;
         let id = headers["x-acemq-id"].as_str().unwrap();
         assert_eq!(dead.properties.message_id.as_deref(), Some(id));
         assert_eq!(headers["x-acemq-correlation"].as_str(), Some(id));
-        assert_eq!(headers["x-acemq-type"].as_str(), Some(&*bench.queue));
+        assert_eq!(headers["x-acemq-type"].as_str(), Some(&*fixture.queue));
         assert!(matches!(headers["x-acemq-first-seen"], HeaderValue::I64(ms) if ms > 1_700_000_000_000));
         assert_eq!(headers["x-acemq-attempt"], HeaderValue::I32(2));
         consumer.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn retry_drops_stale_error_header(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             if message.attempt() == 1 {
                 return Err(HandlerError::transient("no"));
@@ -237,20 +237,20 @@ on_every_broker! {
             assert_eq!(message.envelope().error(), None);
             Ok(())
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(2, MOMENT))
             .start(handler)
             .await
             .unwrap();
-        bench.publish(with_headers([("x-acemq-error", "long ago".into())]), b"\"o-1\"").await;
+        fixture.publish(with_headers([("x-acemq-error", "long ago".into())]), b"\"o-1\"").await;
         testkit::eventually("it is acknowledged", SOON, async || {
             consumer.counters().acknowledged == 1
         })
         .await;
         assert_eq!(consumer.counters().retried, 1);
         consumer.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -15,13 +15,13 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(30);
 
-struct Bench {
+struct Fixture {
     mq: Client,
     queue: String,
     requester: Requester,
 }
 
-impl Bench {
+impl Fixture {
     async fn new(broker: &Broker) -> Self {
         let mq = crate::connect(&*broker.url).await.unwrap();
         let queue = broker.name("requests");
@@ -71,52 +71,52 @@ async fn shout(message: Message<String>) -> Result<String, HandlerError> {
 
 on_every_broker! {
     async fn unmatched_replies_are_counted_and_ignored(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.mq.consumer::<String>(&*bench.queue).respond(shout).await.unwrap();
-        bench.reply([], b"\"no correlation\"").await;
-        bench.reply([("x-acemq-correlation", "nobody's".into())], b"\"unknown\"").await;
-        bench.reply([("x-acemq-correlation", 7.into())], b"\xff\x00").await;
-        bench.reply([("x-acemq-correlation", HeaderValue::Null)], b"").await;
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(shout).await.unwrap();
+        fixture.reply([], b"\"no correlation\"").await;
+        fixture.reply([("x-acemq-correlation", "nobody's".into())], b"\"unknown\"").await;
+        fixture.reply([("x-acemq-correlation", 7.into())], b"\xff\x00").await;
+        fixture.reply([("x-acemq-correlation", HeaderValue::Null)], b"").await;
         let bytes = HeaderValue::Bytes(Bytes::from_static(b"\xff\xfe"));
-        bench.reply([("x-acemq-correlation", bytes)], b"").await;
-        bench.reply([("acemq-error", "of nobody's request".into())], b"").await;
-        bench.eventually_unmatched(6).await;
+        fixture.reply([("x-acemq-correlation", bytes)], b"").await;
+        fixture.reply([("acemq-error", "of nobody's request".into())], b"").await;
+        fixture.eventually_unmatched(6).await;
 
-        let requests = bench.requester.to::<String, String>("", &*bench.queue);
+        let requests = fixture.requester.to::<String, String>("", &*fixture.queue);
         assert_eq!(requests.request(&"r-1".to_owned()).await.unwrap(), "R-1");
-        assert_eq!(bench.ready(&bench.requester.reply_queue()).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.requester.reply_queue()).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn first_of_duplicate_replies_wins(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requests = bench.requester.to::<String, String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let requests = fixture.requester.to::<String, String>("", &*fixture.queue);
         let payload = "r-1".to_owned();
         let asking = requests.request(&payload).id("the-request").into_future();
         let answering = async {
-            eventually("it waits", SOON, async || bench.requester.counters().in_flight == 1).await;
+            eventually("it waits", SOON, async || fixture.requester.counters().in_flight == 1).await;
             // Without a content type, an id, or anything but what it is matched by.
-            bench.reply([("x-acemq-correlation", "the-request".into())], b"\"first\"").await;
-            bench.reply([("x-acemq-correlation", "the-request".into())], b"\"second\"").await;
+            fixture.reply([("x-acemq-correlation", "the-request".into())], b"\"first\"").await;
+            fixture.reply([("x-acemq-correlation", "the-request".into())], b"\"second\"").await;
         };
         let (asked, ()) = tokio::join!(asking, answering);
         assert_eq!(asked.unwrap(), "first");
-        bench.eventually_unmatched(1).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_unmatched(1).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn bad_reply_fails_only_its_own_request(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
-        let requests = bench.requester.to::<String, String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let requests = fixture.requester.to::<String, String>("", &*fixture.queue);
         let (one, two, three) = ("r-1".to_owned(), "r-2".to_owned(), "r-3".to_owned());
         let answering = async {
-            eventually("all wait", SOON, async || bench.requester.counters().in_flight == 3).await;
-            bench.reply([("x-acemq-correlation", "r-1".into())], b"\xff{").await;
+            eventually("all wait", SOON, async || fixture.requester.counters().in_flight == 3).await;
+            fixture.reply([("x-acemq-correlation", "r-1".into())], b"\xff{").await;
             let error = ("acemq-error", "no such article".into());
-            bench.reply([("x-acemq-correlation", "r-2".into()), error], b"\xff{").await;
-            bench.reply([("x-acemq-correlation", "r-3".into())], b"\"fine\"").await;
+            fixture.reply([("x-acemq-correlation", "r-2".into()), error], b"\xff{").await;
+            fixture.reply([("x-acemq-correlation", "r-3".into())], b"\"fine\"").await;
         };
         let (unread, failed, fine, ()) = tokio::join!(
             requests.request(&one).id("r-1").into_future(),
@@ -127,32 +127,32 @@ on_every_broker! {
         assert_eq!(unread.unwrap_err().kind(), ErrorKind::Decode);
         assert_eq!(failed.unwrap_err().kind(), ErrorKind::Responder);
         assert_eq!(fine.unwrap(), "fine");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn reply_to_header_takes_precedence_over_property(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.mq.consumer::<String>(&*bench.queue).respond(shout).await.unwrap();
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(shout).await.unwrap();
         let (by_header, by_property) = (broker.name("header"), broker.name("property"));
         for queue in [&by_header, &by_property] {
-            bench.mq.declare_queue(&Queue::new(&**queue)).await.unwrap();
+            fixture.mq.declare_queue(&Queue::new(&**queue)).await.unwrap();
         }
         let property =
             || Properties { reply_to: Some(by_property.clone()), ..Properties::default() };
         let address = || ("acemq-reply-to", HeaderValue::from(&*by_header));
         let bytes = HeaderValue::Bytes(Bytes::from(by_header.clone()));
-        bench.publish(&bench.queue, [], property(), b"\"property\"").await;
-        bench.publish(&bench.queue, [address()], Properties::default(), b"\"header\"").await;
-        bench.publish(&bench.queue, [address()], property(), b"\"both\"").await;
-        bench.publish(&bench.queue, [("acemq-reply-to", bytes)], property(), b"\"bytes\"").await;
+        fixture.publish(&fixture.queue, [], property(), b"\"property\"").await;
+        fixture.publish(&fixture.queue, [address()], Properties::default(), b"\"header\"").await;
+        fixture.publish(&fixture.queue, [address()], property(), b"\"both\"").await;
+        fixture.publish(&fixture.queue, [("acemq-reply-to", bytes)], property(), b"\"bytes\"").await;
         // An empty one is none.
-        bench.publish(&bench.queue, [("acemq-reply-to", "".into())], property(), b"\"empty\"").await;
+        fixture.publish(&fixture.queue, [("acemq-reply-to", "".into())], property(), b"\"empty\"").await;
         for (queue, count) in [(&by_property, 2), (&by_header, 3)] {
             let what = format!("{count} replies are in {queue}");
-            eventually(&what, SOON, async || bench.ready(queue).await == count).await;
+            eventually(&what, SOON, async || fixture.ready(queue).await == count).await;
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

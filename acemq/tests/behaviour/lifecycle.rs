@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use testkit::eventually;
 use tokio::runtime::Handle;
 
-use crate::{consumer::bench::SOON, support::Broker};
+use crate::{consumer::fixture::SOON, support::Broker};
 
 const COMPONENTS: [&str; 7] =
     ["consumer", "stream consumer", "relay", "saga worker", "maintenance", "replay", "requester"];

@@ -80,9 +80,9 @@ async fn cycles(version: BrokerVersion, count: usize) {
         );
         summary.add(fault, over.elapsed());
     }
-    let books = load.end(&site.broker).await;
+    let totals = load.end(&site.broker).await;
     println!("{count} cycles in {:?}, seed {seed}\n{summary}", began.elapsed());
-    assert!(books.confirmed > 0 && books.redelivered > 0, "nothing was at stake: {books}");
+    assert!(totals.confirmed > 0 && totals.redelivered > 0, "nothing was at stake: {totals}");
     drop(site);
     eventually("all tasks have ended", SOON, async || alive_tasks() <= before).await;
 }

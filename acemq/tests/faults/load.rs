@@ -19,10 +19,10 @@ use tokio::{
 };
 
 use crate::{
-    books::Books,
     ledger::{Ledger, Told},
     line::Connections,
     node::SOON,
+    totals::Totals,
 };
 
 /// How often each publisher of single messages sends one.
@@ -189,7 +189,7 @@ impl Load {
     /// # Panics
     /// If the ledger is inconsistent, a queue is not empty, or a consumer is not
     /// receiving.
-    pub(crate) async fn end(mut self, broker: &(impl Remains + ?Sized)) -> Books {
+    pub(crate) async fn end(mut self, broker: &(impl Remains + ?Sized)) -> Totals {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.publishers.join_next().await {
             ended.unwrap();
@@ -221,9 +221,9 @@ impl Load {
         }
         let remains = broker.remains(&queue).await;
         assert!(remains.is_empty(), "the consumers gave back what they had settled: {remains:?}");
-        let books = self.ledger.close().unwrap_or_else(|broken| panic!("{broken}"));
-        println!("{books}, {duplicates} duplicates recognised");
-        books
+        let totals = self.ledger.close().unwrap_or_else(|broken| panic!("{broken}"));
+        println!("{totals}, {duplicates} duplicates recognised");
+        totals
     }
 }
 

@@ -18,7 +18,6 @@
 
 mod access;
 mod alarms;
-mod books;
 mod cycles;
 mod fault;
 mod ledger;
@@ -27,3 +26,4 @@ mod load;
 mod network;
 mod node;
 mod queues;
+mod totals;

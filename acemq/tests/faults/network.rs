@@ -168,9 +168,9 @@ async fn one_way_blackhole_is_detected_by_heartbeats() {
             }
             load.flows().await;
         }
-        let books = load.end(&*shared.url).await;
+        let totals = load.end(&*shared.url).await;
         // The stall must have swallowed both publishes and acks.
-        assert!(books.ambiguous > 0 && books.redelivered > 0, "{books}");
+        assert!(totals.ambiguous > 0 && totals.redelivered > 0, "{totals}");
         shared.delete().await;
     }
 }
@@ -221,8 +221,8 @@ async fn cuts_and_stalls_under_load_lose_nothing() {
             consuming.restore().await;
             load.flows().await;
         }
-        let books = load.end(&*shared.url).await;
-        assert!(books.ambiguous > 0, "{books}");
+        let totals = load.end(&*shared.url).await;
+        assert!(totals.ambiguous > 0, "{totals}");
         shared.delete().await;
     }
 }

@@ -81,9 +81,9 @@ on_both! {
         load.is_lost().await;
         broker.restart().await;
         load.flows().await;
-        let books = load.end(&broker).await;
+        let totals = load.end(&broker).await;
         // In flight when the node died.
-        assert!(books.ambiguous > 0, "{books}");
+        assert!(totals.ambiguous > 0, "{totals}");
     }
 
     // promise: BX-9
@@ -116,8 +116,8 @@ on_both! {
         load.flows().await;
         assert!(paused.elapsed() >= HEARTBEAT);
         assert!(!load.was_lost().await, "a connection was given up too early");
-        let books = load.end(&broker).await;
-        assert_eq!((books.ambiguous, books.refused), (0, 0), "{books}");
+        let totals = load.end(&broker).await;
+        assert_eq!((totals.ambiguous, totals.refused), (0, 0), "{totals}");
     }
 
     // promise: BX-9

@@ -72,12 +72,12 @@ enum Stage {
 enum Mark {
     Published,
     Failed,
-    GivenBack,
+    Released,
 }
 
 /// The outcome of a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Outcome {
     /// Queued and confirmed.
     Confirmed,
     /// Queued, and the confirm is lost.
@@ -96,7 +96,7 @@ pub enum Action {
     /// The update claims the row if it is still free.
     Take(u8),
     /// The record is published, whether or not the lease still holds.
-    Publish(u8, Fate),
+    Publish(u8, Outcome),
     /// A renewal reaches the database, even after the mark.
     Renew(u8),
     /// The mark reaches the database, possibly as a retry.
@@ -124,16 +124,18 @@ impl Outbox {
         !row.published && row.attempts < MAX_ATTEMPTS && row.lease.is_none_or(has_run_out)
     }
 
-    fn publish(self, state: &mut State, fate: Fate) -> Mark {
-        if matches!(fate, Fate::Confirmed | Fate::Unconfirmed) {
+    fn publish(self, state: &mut State, outcome: Outcome) -> Mark {
+        if matches!(outcome, Outcome::Confirmed | Outcome::Unconfirmed) {
             state.queued = (state.queued + 1).min(2);
         }
-        state.disturbed |= fate == Fate::Unconfirmed;
-        match fate {
-            Fate::Confirmed => Mark::Published,
-            Fate::Refused => Mark::Failed,
-            Fate::Unconfirmed | Fate::Lost if self.has(Flaw::MarkWithoutConfirm) => Mark::Published,
-            Fate::Unconfirmed | Fate::Lost => Mark::GivenBack,
+        state.disturbed |= outcome == Outcome::Unconfirmed;
+        match outcome {
+            Outcome::Confirmed => Mark::Published,
+            Outcome::Refused => Mark::Failed,
+            Outcome::Unconfirmed | Outcome::Lost if self.has(Flaw::MarkWithoutConfirm) => {
+                Mark::Published
+            }
+            Outcome::Unconfirmed | Outcome::Lost => Mark::Released,
         }
     }
 
@@ -149,7 +151,7 @@ impl Outbox {
                 let attempts = (row.attempts + 1).min(MAX_ATTEMPTS);
                 Row { attempts, lease: Some(Lease::UNHELD), ..row }
             }
-            Mark::GivenBack if has_token || self.has(Flaw::UnfencedGiveBack) => {
+            Mark::Released if has_token || self.has(Flaw::UnfencedGiveBack) => {
                 Row { lease: None, ..row }
             }
             _ => row,
@@ -159,7 +161,7 @@ impl Outbox {
     /// Whether one new pass publishes the record after all relays are killed and the lease expires.
     fn recovers(self, state: &State) -> bool {
         use Action::*;
-        let pass = [ClockAhead, Pick(0), Take(0), Publish(0, Fate::Confirmed), Write(0)];
+        let pass = [ClockAhead, Pick(0), Take(0), Publish(0, Outcome::Confirmed), Write(0)];
         let steps = (0..TASKS).map(Stop).chain(pass);
         let end = steps.fold(*state, |state, step| self.next_state(&state, step).unwrap_or(state));
         end.row.published && end.queued > 0
@@ -201,15 +203,15 @@ impl Model for Outbox {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        use {Action::*, Fate::*};
+        use {Action::*, Outcome::*};
         actions.extend([ClockAhead, ClockBack]);
         for (task, stage) in (0..).zip(state.stages) {
             match stage {
                 Stage::Idle => actions.push(Pick(task)),
                 Stage::Picked => actions.extend([Take(task), Stop(task)]),
                 Stage::Claimed => {
-                    let fates = [Confirmed, Unconfirmed, Lost, Refused];
-                    actions.extend(fates.map(|fate| Publish(task, fate)));
+                    let outcomes = [Confirmed, Unconfirmed, Lost, Refused];
+                    actions.extend(outcomes.map(|outcome| Publish(task, outcome)));
                     actions.extend([Renew(task), Stop(task)]);
                 }
                 Stage::Marking(_) => actions.extend([Write(task), Renew(task), Stop(task)]),
@@ -231,8 +233,8 @@ impl Model for Outbox {
                 state.stages[usize::from(task)] = Stage::Claimed;
                 state.tenures.grant(task);
             }
-            Action::Publish(task, fate) if at(task) == Stage::Claimed => {
-                state.stages[usize::from(task)] = Stage::Marking(self.publish(&mut state, fate));
+            Action::Publish(task, outcome) if at(task) == Stage::Claimed => {
+                state.stages[usize::from(task)] = Stage::Marking(self.publish(&mut state, outcome));
             }
             Action::Renew(task) if last.row.has_token_of(task) => {
                 state.row.lease = Some(Lease::of(task));
@@ -299,7 +301,7 @@ impl Model for Outbox {
             sometimes("a record is exhausted", |_, state| state.row.attempts == MAX_ATTEMPTS),
             sometimes("a mark comes late", |_, state| state.is_late_with(Mark::Published)),
             sometimes("a failure comes late", |_, state| state.is_late_with(Mark::Failed)),
-            sometimes("a give-back comes late", |_, state| state.is_late_with(Mark::GivenBack)),
+            sometimes("a give-back comes late", |_, state| state.is_late_with(Mark::Released)),
         ]
     }
 }

@@ -1,10 +1,10 @@
 //! The commands on the tables of stores, on every database.
 
+mod faults;
 mod idempotency;
 mod outbox;
 mod saga;
 mod schemas;
-mod trouble;
 
 use std::{
     fmt::Write as _,

@@ -2,7 +2,7 @@
 
 use testkit::eventually;
 
-use super::{Bench, SOON, arrivals, shout, with_headers};
+use super::{Fixture, SOON, arrivals, shout, with_headers};
 use crate::{Itinerary, Queue, RetryPolicy, envelope::HeaderValue, on_every_broker};
 
 const SLIP: &str = "acemq-routing-slip";
@@ -24,26 +24,26 @@ fn without_times(slip: &str) -> String {
 on_every_broker! {
     // promises: PL-9, PL-10
     async fn step_forwards_to_next_stop_of_foreign_slip(broker: Broker) {
-        let bench = Bench::new(&broker, &["charge", "ship"]).await;
+        let fixture = Fixture::new(&broker, &["charge", "ship"]).await;
         let (arrived, seen) = arrivals();
         // The slip overrides the next declared step.
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("charge", shout)
             .last("ship", arrived)
             .start()
             .await
             .unwrap();
         let invoices = broker.name("invoices");
-        bench.mq.declare_queue(&Queue::new(&*invoices)).await.unwrap();
-        let here = format!(r#""exchange":"{}","routingKey":"charge""#, bench.name);
+        fixture.mq.declare_queue(&Queue::new(&*invoices)).await.unwrap();
+        let here = format!(r#""exchange":"{}","routingKey":"charge""#, fixture.name);
         let go_ruby_java = format!(
             r#"{{"steps":[{{{here},"name":"charge"}},{{"exchange":"","routingKey":"{invoices}"}}],"done":[{{"exchange":"orders-events","routingKey":"order.validate","name":"validate","completedAt":"2026-09-09T14:03:11Z"}}]}}"#
         );
         let python = format!(
             r#"{{"steps": [{{"exchange": "{}", "routingKey": "charge", "name": "charge"}}, {{"exchange": "", "routingKey": "{invoices}"}}], "done": [{{"exchange": "orders-events", "routingKey": "order.validate", "name": "validate", "completedAt": "2026-09-09T14:03:11.000123+00:00"}}]}}"#,
-            bench.name
+            fixture.name
         );
         for slip in [go_ruby_java, python] {
             let arrived = with_headers([
@@ -53,8 +53,8 @@ on_every_broker! {
                 (SLIP, slip.into()),
                 ("x-tenant", "acme".into()),
             ]);
-            bench.publish("charge", arrived, "\"o-1\"").await;
-            let onward = bench.take(&invoices).await;
+            fixture.publish("charge", arrived, "\"o-1\"").await;
+            let onward = fixture.take(&invoices).await;
             assert_eq!(onward.body, "\"O-1\"");
             let headers = onward.properties.headers;
             assert_eq!(
@@ -73,54 +73,54 @@ on_every_broker! {
         }
         assert!(seen.lock().unwrap().is_empty());
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-9
     async fn send_along_carries_itinerary_without_route(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
+        let fixture = Fixture::new(&broker, &["a"]).await;
         let (arrived, _) = arrivals();
-        let line = bench.mq.pipeline(&*bench.name).last("a", arrived).start().await.unwrap();
+        let line = fixture.mq.pipeline(&*fixture.name).last("a", arrived).start().await.unwrap();
         let queue = broker.name("elsewhere");
-        bench.mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
-        let slip = Itinerary::empty().then("", &*queue, "first").then(&*bench.name, "a", "a");
+        fixture.mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
+        let slip = Itinerary::empty().then("", &*queue, "first").then(&*fixture.name, "a", "a");
         let sent = line.send(&"o-1".to_owned()).along(slip.clone()).await.unwrap();
 
-        let headers = bench.take(&queue).await.properties.headers;
+        let headers = fixture.take(&queue).await.properties.headers;
         assert_eq!(headers[SLIP].as_str(), Some(&*slip.to_header()));
         assert!(headers.keys().all(|name| !name.starts_with("x-acemq-route")));
         assert_eq!(headers["x-acemq-correlation"].as_str(), Some(&*sent.run_id));
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn itinerary_takes_precedence_over_route(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         for step in ["a", "b", "c"] {
-            bench.declare_elsewhere(step).await;
+            fixture.declare_elsewhere(step).await;
         }
-        let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();
-        let slip = Itinerary::empty().then(&*bench.name, "a", "").then(&*bench.name, "c", "");
+        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let slip = Itinerary::empty().then(&*fixture.name, "a", "").then(&*fixture.name, "c", "");
         let both = with_headers([
             ("x-acemq-route", "a,b".into()),
             ("x-acemq-route-position", 0.into()),
             (SLIP, slip.to_header().into()),
         ]);
-        bench.publish("a", both, "\"o-1\"").await;
-        let headers = bench.take_at("c").await.properties.headers;
+        fixture.publish("a", both, "\"o-1\"").await;
+        let headers = fixture.take_at("c").await.properties.headers;
         // The declared route is left untouched.
         assert_eq!(headers["x-acemq-route-position"], HeaderValue::I32(0));
         step.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-12
     async fn malformed_slip_is_dead_lettered_without_retry(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        bench.declare_elsewhere("a").await;
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        fixture.declare_elsewhere("a").await;
         let policy = RetryPolicy::fixed(5, SOON);
         let step =
-            bench.mq.pipeline(&*bench.name).join("a", shout).retry(policy).start().await.unwrap();
+            fixture.mq.pipeline(&*fixture.name).join("a", shout).retry(policy).start().await.unwrap();
         for slip in [
             "".into(),
             "a,b".into(),
@@ -140,8 +140,8 @@ on_every_broker! {
                 ("x-acemq-route", "a,b".into()),
                 ("x-acemq-route-position", 0.into()),
             ]);
-            bench.publish("a", properties, "\"o-1\"").await;
-            let (dead, reason) = bench.take_dead("a").await;
+            fixture.publish("a", properties, "\"o-1\"").await;
+            let (dead, reason) = fixture.take_dead("a").await;
             let expected = "the handler rejected it: read the routing slip: ";
             assert!(reason.starts_with(expected), "{slip:?}: {reason}");
             let headers = dead.properties.headers;
@@ -149,25 +149,25 @@ on_every_broker! {
             assert_eq!(headers[SLIP], slip);
         }
         step.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn empty_slip_completes_run(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        bench.declare_elsewhere("a").await;
-        let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        fixture.declare_elsewhere("a").await;
+        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
         for slip in [r#"{"steps":[]}"#, r#"{"steps":null,"done":null}"#] {
-            bench.publish("a", with_headers([(SLIP, slip.into())]), "\"o-1\"").await;
+            fixture.publish("a", with_headers([(SLIP, slip.into())]), "\"o-1\"").await;
         }
         eventually("both are done", SOON, async || step.stats().await.unwrap().completed == 2).await;
         step.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unroutable_stop_is_named_in_dead_letter(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        bench.declare_elsewhere("a").await;
-        let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        fixture.declare_elsewhere("a").await;
+        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
         let nobody = testkit::unique("nobody");
         let long = "k".repeat(300);
         for (slip, named) in [
@@ -180,8 +180,8 @@ on_every_broker! {
             (Itinerary::empty().then("", "", "a").then("", long, "long"), "the step \"long\"".into()),
         ] {
             let header = slip.to_header();
-            bench.publish("a", with_headers([(SLIP, (&*header).into())]), "\"o-1\"").await;
-            let (dead, reason) = bench.take_dead("a").await;
+            fixture.publish("a", with_headers([(SLIP, (&*header).into())]), "\"o-1\"").await;
+            let (dead, reason) = fixture.take_dead("a").await;
             assert!(
                 reason.contains(&format!("it was handled and did not arrive at {named}: ")),
                 "{reason}"
@@ -190,6 +190,6 @@ on_every_broker! {
             assert_eq!(dead.properties.headers[SLIP].as_str(), Some(&*header));
         }
         step.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

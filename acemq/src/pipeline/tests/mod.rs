@@ -24,12 +24,12 @@ use crate::{
 const SOON: Duration = Duration::from_secs(30);
 
 /// A client and a unique pipeline name.
-struct Bench {
+struct Fixture {
     mq: Client,
     name: String,
 }
 
-impl Bench {
+impl Fixture {
     async fn new(broker: &Broker, steps: &[&str]) -> Self {
         let mq = crate::connect(&*broker.url).await.unwrap();
         Self { mq, name: broker.pipeline(steps) }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Bench, arrivals, shout, with_headers};
+use super::{Fixture, arrivals, shout, with_headers};
 use crate::{envelope::HeaderValue, on_every_broker, support::Broker, transport::Properties};
 
 fn arriving(broker: &Broker) -> Properties {
@@ -60,27 +60,27 @@ fn expected(arrived: &Properties) -> Properties {
 
 on_every_broker! {
     async fn hop_keeps_properties_except_per_delivery_ones(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
-        bench.declare_elsewhere("a").await;
-        bench.declare_elsewhere("b").await;
-        let step = bench.mq.pipeline(&*bench.name).join("a", shout).start().await.unwrap();
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
+        fixture.declare_elsewhere("a").await;
+        fixture.declare_elsewhere("b").await;
+        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
         let arrived = arriving(&broker);
-        bench.publish("a", arrived.clone(), "\"o-1\"").await;
-        let onward = bench.take_at("b").await;
+        fixture.publish("a", arrived.clone(), "\"o-1\"").await;
+        let onward = fixture.take_at("b").await;
         // The content encoding described the old body.
         let expected = Properties { content_encoding: None, ..expected(&arrived) };
         assert_eq!(onward.properties, expected);
         assert_eq!(onward.body, "\"O-1\"");
         step.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn filter_forwards_body_unchanged(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let (arrived, _) = arrivals();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline::<String>(&*bench.name)
+            .pipeline::<String>(&*fixture.name)
             .filter("a", async |_| Ok(true))
             .last("b", arrived)
             .start()
@@ -89,16 +89,16 @@ on_every_broker! {
         line.step("b").unwrap().close().await.unwrap();
         let mut arrived = arriving(&broker);
         arrived.content_type = Some("application/json; charset=utf-8".into());
-        bench.publish("a", arrived.clone(), " \"\\u006f-1\" ").await;
-        let onward = bench.take_at("b").await;
+        fixture.publish("a", arrived.clone(), " \"\\u006f-1\" ").await;
+        let onward = fixture.take_at("b").await;
         assert_eq!(onward.body, " \"\\u006f-1\" ");
         assert_eq!(onward.properties, expected(&arrived));
 
         // A missing content type stays missing.
         arrived.content_type = None;
-        bench.publish("a", arrived.clone(), "\"o-1\"").await;
-        assert_eq!(bench.take_at("b").await.properties, expected(&arrived));
+        fixture.publish("a", arrived.clone(), "\"o-1\"").await;
+        assert_eq!(fixture.take_at("b").await.properties, expected(&arrived));
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{
 
 use testkit::eventually;
 
-use super::{Bench, SOON, arrivals, shout};
+use super::{Fixture, SOON, arrivals, shout};
 use crate::{
     Client, HandlerError, Itinerary, Message,
     envelope::HeaderValue,
@@ -36,7 +36,7 @@ async fn replay(mq: &Client, queue: &str, dead: Delivery) {
 on_every_broker! {
     // promise: PL-13
     async fn replayed_run_resumes_at_failed_step_with_run_id(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let (arrived, seen) = arrivals();
         let (works, runs) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
         let first = {
@@ -57,9 +57,9 @@ on_every_broker! {
                 }
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", first)
             .step("b", second)
             .last("c", arrived)
@@ -67,22 +67,22 @@ on_every_broker! {
             .await
             .unwrap();
         let run = line.send(&"o-1".to_owned()).await.unwrap().run_id;
-        let (dead, _) = bench.take_dead("b").await;
+        let (dead, _) = fixture.take_dead("b").await;
         assert_eq!(dead.properties.headers["x-acemq-route-id"].as_str(), Some(&*run));
 
         works.store(true, Ordering::SeqCst);
-        replay(&bench.mq, &bench.queue("b"), dead).await;
+        replay(&fixture.mq, &fixture.queue("b"), dead).await;
         eventually("it arrived", SOON, async || *seen.lock().unwrap() == ["O-1"]).await;
         let at_second = format!("b {run}");
         assert_eq!(*runs.lock().unwrap(), ["a", &*at_second, &*at_second]);
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-13
     async fn replayed_itinerary_resumes_at_failed_stop(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c", "end"]).await;
-        bench.declare_elsewhere("c").await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c", "end"]).await;
+        fixture.declare_elsewhere("c").await;
         let works = Arc::new(AtomicBool::new(false));
         let second = {
             let works = Arc::clone(&works);
@@ -92,9 +92,9 @@ on_every_broker! {
             }
         };
         let (arrived, _) = arrivals();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", shout)
             .step("b", second)
             .last("end", arrived)
@@ -103,10 +103,10 @@ on_every_broker! {
             .unwrap();
         let mut slip = Itinerary::empty();
         for step in ["a", "b", "c"] {
-            slip = slip.then(&*bench.name, step, step);
+            slip = slip.then(&*fixture.name, step, step);
         }
         line.send(&"o-1".to_owned()).along(slip).await.unwrap();
-        let (dead, _) = bench.take_dead("b").await;
+        let (dead, _) = fixture.take_dead("b").await;
         let HeaderValue::Text(slip) = &dead.properties.headers[Itinerary::HEADER] else {
             panic!("{dead:?}")
         };
@@ -114,11 +114,11 @@ on_every_broker! {
         assert_eq!(Itinerary::parse(slip).unwrap().to_string(), "done: a, next: b -> c");
 
         works.store(true, Ordering::SeqCst);
-        replay(&bench.mq, &bench.queue("b"), dead).await;
-        let last = bench.take_at("c").await;
+        replay(&fixture.mq, &fixture.queue("b"), dead).await;
+        let last = fixture.take_at("c").await;
         let slip = last.properties.headers[Itinerary::HEADER].as_str().unwrap();
         assert_eq!(Itinerary::parse(slip).unwrap().to_string(), "done: a -> b, next: c");
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

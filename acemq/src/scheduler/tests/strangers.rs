@@ -24,13 +24,13 @@ const DUE: &str = "acemq.schedule.due";
 const DEAD: &str = "acemq.schedule.due.dlq";
 
 /// A scheduler, and a queue of the test's own that messages are to be delivered to.
-struct Bench {
+struct Fixture {
     mq: Client,
     _scheduler: Scheduler,
     queue: String,
 }
 
-impl Bench {
+impl Fixture {
     async fn new(broker: &Broker) -> Self {
         let mq = crate::connect(&*broker.url).await.unwrap();
         let queue = broker.name("later");
@@ -107,9 +107,9 @@ fn text<'a>(delivery: &'a Delivery, name: &str) -> &'a str {
 on_every_broker! {
     // promise: SC-5
     async fn foreign_scheduled_message_is_delivered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         // As they write it: an envelope of its own, and a number of any width or a text.
-        let headers = bench.headers([
+        let headers = fixture.headers([
             ("x-acemq-id", "their-id".into()),
             ("x-acemq-type", "ScheduledMessage".into()),
             ("x-acemq-correlation", "their-correlation".into()),
@@ -126,8 +126,8 @@ on_every_broker! {
             headers: headers.into(),
             ..Properties::default()
         };
-        bench.publish(DUE, properties).await;
-        let delivery = bench.delivered().await;
+        fixture.publish(DUE, properties).await;
+        let delivery = fixture.delivered().await;
         assert_eq!(&*delivery.body, b"\xff\x00 as it came");
         assert_eq!(delivery.properties.content_type.as_deref(), Some("text/plain"));
         assert_eq!(delivery.properties.message_id.as_deref(), Some("their-id"));
@@ -140,15 +140,15 @@ on_every_broker! {
         assert!(age < 60_000, "it is as old as if it had been waited for: {age} ms");
         let left = delivery.properties.headers.keys().find(|name| name.starts_with("x-schedule-"));
         assert_eq!(left, None);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn message_without_envelope_gets_one_on_delivery(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let mut headers = bench.headers([
+        let fixture = Fixture::new(&broker).await;
+        let mut headers = fixture.headers([
             ("x-tenant", "acme".into()),
             ("x-schedule-exchange", Bytes::new().into()),
-            ("x-schedule-routing-key", Bytes::copy_from_slice(bench.queue.as_bytes()).into()),
+            ("x-schedule-routing-key", Bytes::copy_from_slice(fixture.queue.as_bytes()).into()),
             // Copies that a broker would make, and a death that it did not see.
             ("CC", vec![HeaderValue::from("nobody")].into()),
             ("x-death", vec![HeaderValue::from(Headers::new())].into()),
@@ -162,8 +162,8 @@ on_every_broker! {
             ..with(headers)
         };
         // By way of a queue in which it waits, so that there is a death that the broker saw.
-        bench.publish("acemq.schedule.quorum.1s", properties).await;
-        let delivery = bench.delivered().await;
+        fixture.publish("acemq.schedule.quorum.1s", properties).await;
+        let delivery = fixture.delivered().await;
         let properties = &delivery.properties;
         assert_eq!(properties.content_type.as_deref(), Some("application/json"));
         assert_eq!(properties.content_encoding.as_deref(), Some("gzip"));
@@ -177,14 +177,14 @@ on_every_broker! {
         for gone in ["CC", "x-death", "x-first-death-queue", "x-last-death-queue"] {
             assert!(!properties.headers.contains_key(gone), "{gone}: {properties:?}");
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: SC-7
     async fn unscheduled_message_is_dead_lettered_unchanged(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mark = uuid::Uuid::new_v4().to_string();
         let long = "é".repeat(128);
         let strangers: [(&str, HeaderValue, &str); 9] = [
@@ -200,17 +200,17 @@ on_every_broker! {
         ];
         for (number, (name, value, _)) in strangers.iter().enumerate() {
             let which = format!("{mark}-{number}");
-            let headers = bench.headers([("x-mark", which.into()), (name, value.clone())]);
-            bench.publish(DUE, with(headers)).await;
+            let headers = fixture.headers([("x-mark", which.into()), (name, value.clone())]);
+            fixture.publish(DUE, with(headers)).await;
         }
         let bare = Properties { message_id: Some(mark.clone().into()), ..Properties::default() };
-        bench.publish(DUE, bare).await;
-        bench.publish(DUE, with(bench.headers([("x-tenant", "last".into())]))).await;
-        assert_eq!(text(&bench.delivered().await, "x-tenant"), "last");
+        fixture.publish(DUE, bare).await;
+        fixture.publish(DUE, with(fixture.headers([("x-tenant", "last".into())]))).await;
+        assert_eq!(text(&fixture.delivered().await, "x-tenant"), "last");
 
         for (number, (name, value, reason)) in strangers.iter().enumerate() {
             let which = format!("{mark}-{number}");
-            let dead = bench.take(DEAD, |dead| text(dead, "x-mark") == which).await;
+            let dead = fixture.take(DEAD, |dead| text(dead, "x-mark") == which).await;
             let headers = &dead.properties.headers;
             assert_eq!(headers.get(name), Some(value), "{name}");
             let error = text(&dead, "x-acemq-error");
@@ -219,32 +219,32 @@ on_every_broker! {
             assert_eq!(&*dead.body, b"\xff\x00 as it came");
         }
         let is_bare = |dead: &Delivery| dead.properties.message_id.as_deref() == Some(&*mark);
-        let dead = bench.take(DEAD, is_bare).await;
+        let dead = fixture.take(DEAD, is_bare).await;
         let error = text(&dead, "x-acemq-error");
         assert!(error.contains("it has no header x-schedule-exchange"), "{error}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: SC-7
     async fn oversized_id_or_headers_do_not_block_scheduler(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let long = "x".repeat(300);
-        let headers = bench.headers([("x-acemq-id", (&*long).into())]);
-        bench.publish(DUE, with(headers)).await;
-        let delivery = bench.delivered().await;
+        let headers = fixture.headers([("x-acemq-id", (&*long).into())]);
+        fixture.publish(DUE, with(headers)).await;
+        let delivery = fixture.delivered().await;
         assert_eq!(text(&delivery, "x-acemq-id"), long);
         assert_eq!(delivery.properties.message_id, None);
 
         // Its headers fill a frame, so that neither an envelope nor a reason fits on it.
-        let frame = bench.mq.frame_max().unwrap();
+        let frame = fixture.mq.frame_max().unwrap();
         let mark = uuid::Uuid::new_v4().to_string();
-        let mut headers = bench.headers([("x-mark", (&*mark).into())]);
+        let mut headers = fixture.headers([("x-mark", (&*mark).into())]);
         let room = frame - crate::envelope::encoded_len(&headers) - 80;
         headers.insert("x-large".to_owned(), "x".repeat(room).into());
-        bench.publish(DUE, with(headers)).await;
-        let dead = bench.take(DEAD, |dead| text(dead, "x-mark") == mark).await;
+        fixture.publish(DUE, with(headers)).await;
+        let dead = fixture.take(DEAD, |dead| text(dead, "x-mark") == mark).await;
         assert_eq!(text(&dead, "x-large").len(), room);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -2,7 +2,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     error::ErrorKind,
     transport::{ConsumeEnd, ConsumeEvent},
@@ -31,16 +31,16 @@ conformance!(
 /// Long enough for an unexpected delivery to arrive.
 const MOMENT: Duration = Duration::from_millis(300);
 
-async fn fill(bench: &Bench, queue: &str, count: usize) {
+async fn fill(fixture: &Fixture, queue: &str, count: usize) {
     for number in 0..count {
-        bench.send(queue, &number.to_string()).await;
+        fixture.send(queue, &number.to_string()).await;
     }
 }
 
-async fn prefetch_limits_unacked_deliveries(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 10).await;
-    let mut channel = bench.consume(&queue, 3).await;
+async fn prefetch_limits_unacked_deliveries(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 10).await;
+    let mut channel = fixture.consume(&queue, 3).await;
     let first = delivery(&mut channel).await;
     delivery(&mut channel).await;
     delivery(&mut channel).await;
@@ -50,13 +50,13 @@ async fn prefetch_limits_unacked_deliveries(bench: Arc<Bench>) {
     assert_eq!(delivery(&mut channel).await.body, "3");
     assert!(!gives_within(&mut channel, MOMENT).await, "more than one in place of one");
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 9).await;
+    fixture.until_ready(&queue, 9).await;
 }
 
-async fn cancelled_consumer_resumes_and_acks_old_tags(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 4).await;
-    let mut channel = bench.consume(&queue, 1).await;
+async fn cancelled_consumer_resumes_and_acks_old_tags(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 4).await;
+    let mut channel = fixture.consume(&queue, 1).await;
     let held = delivery(&mut channel).await;
     channel.cancel().await.unwrap();
     assert_eq!(end(&mut channel).await, ConsumeEnd::Cancelled);
@@ -67,24 +67,24 @@ async fn cancelled_consumer_resumes_and_acks_old_tags(bench: Arc<Bench>) {
     assert_eq!((&*held.body, &*next.body), (&b"0"[..], &b"1"[..]));
     assert!(channel.settler().ack(held.tag) && channel.settler().ack(next.tag));
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 2).await;
-    assert_eq!(bodies(&bench.drain(&queue).await), ["2", "3"]);
+    fixture.until_ready(&queue, 2).await;
+    assert_eq!(bodies(&fixture.drain(&queue).await), ["2", "3"]);
 }
 
-async fn resume_on_deleted_queue_is_not_found(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    let mut channel = bench.consume(&queue, 1).await;
+async fn resume_on_deleted_queue_is_not_found(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    let mut channel = fixture.consume(&queue, 1).await;
     channel.cancel().await.unwrap();
-    bench.link.delete_queue(&queue).await.unwrap();
+    fixture.link.delete_queue(&queue).await.unwrap();
     assert_eq!(kind(channel.resume(1).await), ErrorKind::NotFound);
     assert!(!channel.settler().is_open());
     assert!(channel.set_prefetch(1).await.is_err());
 }
 
-async fn prefetch_change_loses_and_duplicates_nothing(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 20).await;
-    let mut channel = bench.consume(&queue, 2).await;
+async fn prefetch_change_loses_and_duplicates_nothing(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 20).await;
+    let mut channel = fixture.consume(&queue, 2).await;
     let (mut held, mut seen) = (Vec::new(), Vec::new());
     for (prefetch, least, most) in [(6, 6, 8), (3, 3, 9)] {
         held.push(delivery(&mut channel).await);
@@ -111,13 +111,13 @@ async fn prefetch_change_loses_and_duplicates_nothing(bench: Arc<Bench>) {
     let sent: Vec<_> = (0..20).map(|number| number.to_string()).collect();
     assert_eq!(seen, sent);
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 0).await;
+    fixture.until_ready(&queue, 0).await;
 }
 
-async fn requeued_message_keeps_position(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 5).await;
-    let mut channel = bench.consume(&queue, 3).await;
+async fn requeued_message_keeps_position(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 5).await;
+    let mut channel = fixture.consume(&queue, 3).await;
     let mut held = Vec::new();
     for _ in 0..3 {
         let delivery = delivery(&mut channel).await;
@@ -132,26 +132,26 @@ async fn requeued_message_keeps_position(bench: Arc<Bench>) {
     assert_ne!(again.tag, held[1].tag);
 
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 5).await;
-    let deliveries = bench.drain(&queue).await;
+    fixture.until_ready(&queue, 5).await;
+    let deliveries = fixture.drain(&queue).await;
     assert_eq!(bodies(&deliveries), ["0", "1", "2", "3", "4"]);
     let redelivered: Vec<bool> = deliveries.iter().map(|delivery| delivery.redelivered).collect();
     assert_eq!(redelivered, [true, true, true, false, false]);
 }
 
-async fn resubscribe_keeps_unacked_and_renews_prefetch(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    renewed_twice(&bench, &queue).await;
+async fn resubscribe_keeps_unacked_and_renews_prefetch(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    renewed_twice(&fixture, &queue).await;
 }
 
-async fn resubscribe_keeps_unacked_on_quorum_queue(bench: Arc<Bench>) {
-    let queue = bench.queue_with([("x-queue-type", "quorum".into())]).await;
-    renewed_twice(&bench, &queue).await;
+async fn resubscribe_keeps_unacked_on_quorum_queue(fixture: Arc<Fixture>) {
+    let queue = fixture.queue_with([("x-queue-type", "quorum".into())]).await;
+    renewed_twice(&fixture, &queue).await;
 }
 
-async fn renewed_twice(bench: &Bench, queue: &str) {
-    fill(bench, queue, 8).await;
-    let mut channel = bench.consume(queue, 2).await;
+async fn renewed_twice(fixture: &Fixture, queue: &str) {
+    fill(fixture, queue, 8).await;
+    let mut channel = fixture.consume(queue, 2).await;
     let mut held = vec![delivery(&mut channel).await, delivery(&mut channel).await];
     for prefetch in [3, 1] {
         assert!(!gives_within(&mut channel, MOMENT).await, "more than there was room for");
@@ -175,30 +175,30 @@ async fn renewed_twice(bench: &Bench, queue: &str) {
         assert!(settler.nack(kept.tag, true));
     }
     channel.close().await.unwrap();
-    bench.until_ready(queue, 6).await;
+    fixture.until_ready(queue, 6).await;
     // Nacked messages keep the order of the nacks. Those requeued by the close may be anywhere.
-    let left = bench.drain(queue).await;
+    let left = fixture.drain(queue).await;
     let mut bodies = bodies(&left);
     assert_eq!(bodies.iter().filter(|body| "1234".contains(**body)).count(), 4);
     bodies.sort_unstable();
     assert_eq!(bodies, ["1", "2", "3", "4", "6", "7"]);
 }
 
-async fn reject_without_dead_letter_exchange_drops(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 2).await;
-    let mut channel = bench.consume(&queue, 1).await;
+async fn reject_without_dead_letter_exchange_drops(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 2).await;
+    let mut channel = fixture.consume(&queue, 1).await;
     let first = delivery(&mut channel).await;
     assert!(channel.settler().nack(first.tag, false));
     assert_eq!(delivery(&mut channel).await.body, "1");
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 1).await;
+    fixture.until_ready(&queue, 1).await;
 }
 
-async fn unacked_messages_requeue_on_channel_close(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 6).await;
-    let mut channel = bench.consume(&queue, 4).await;
+async fn unacked_messages_requeue_on_channel_close(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 6).await;
+    let mut channel = fixture.consume(&queue, 4).await;
     for number in 0..2 {
         let delivery = delivery(&mut channel).await;
         assert_eq!(delivery.body, number.to_string());
@@ -207,26 +207,26 @@ async fn unacked_messages_requeue_on_channel_close(bench: Arc<Bench>) {
         }
     }
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 5).await;
-    assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "3", "4", "5"]);
+    fixture.until_ready(&queue, 5).await;
+    assert_eq!(bodies(&fixture.drain(&queue).await), ["1", "2", "3", "4", "5"]);
 }
 
-async fn unacked_messages_requeue_on_channel_drop(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 2).await;
-    let mut channel = bench.consume(&queue, 10).await;
+async fn unacked_messages_requeue_on_channel_drop(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 2).await;
+    let mut channel = fixture.consume(&queue, 10).await;
     delivery(&mut channel).await;
     drop(channel);
-    bench.until_ready(&queue, 2).await;
-    let deliveries = bench.drain(&queue).await;
+    fixture.until_ready(&queue, 2).await;
+    let deliveries = fixture.drain(&queue).await;
     assert_eq!(bodies(&deliveries), ["0", "1"]);
     assert!(deliveries[0].redelivered);
 }
 
-async fn unacked_messages_requeue_on_link_close(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 4).await;
-    let link = bench.another_link().await;
+async fn unacked_messages_requeue_on_link_close(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 4).await;
+    let link = fixture.another_link().await;
     let mut one = consume(&link, &queue, 1).await;
     let mut two = consume(&link, &queue, 1).await;
     delivery(&mut one).await;
@@ -234,14 +234,14 @@ async fn unacked_messages_requeue_on_link_close(bench: Arc<Bench>) {
     link.close().await;
     assert!(matches!(end(&mut one).await, ConsumeEnd::Lost(_)));
     assert!(matches!(end(&mut two).await, ConsumeEnd::Lost(_)));
-    bench.until_ready(&queue, 4).await;
-    assert_eq!(bodies(&bench.drain(&queue).await), ["0", "1", "2", "3"]);
+    fixture.until_ready(&queue, 4).await;
+    assert_eq!(bodies(&fixture.drain(&queue).await), ["0", "1", "2", "3"]);
 }
 
-async fn settling_after_channel_close_returns_false(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 2).await;
-    let mut channel = bench.consume(&queue, 2).await;
+async fn settling_after_channel_close_returns_false(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 2).await;
+    let mut channel = fixture.consume(&queue, 2).await;
     let (first, second) = (delivery(&mut channel).await, delivery(&mut channel).await);
     let settler = channel.settler();
     assert!(settler.is_open());
@@ -252,21 +252,21 @@ async fn settling_after_channel_close_returns_false(bench: Arc<Bench>) {
     assert!(!settler.is_open());
     assert!(!settler.ack(second.tag));
     assert!(!settler.nack(second.tag, true));
-    bench.until_ready(&queue, 1).await;
+    fixture.until_ready(&queue, 1).await;
 }
 
-async fn acks_before_close_are_kept(bench: Arc<Bench>) {
+async fn acks_before_close_are_kept(fixture: Arc<Fixture>) {
     for kind in ["classic", "quorum"] {
-        let queue = bench.queue_with([("x-queue-type", kind.into())]).await;
+        let queue = fixture.queue_with([("x-queue-type", kind.into())]).await;
         let verdicts: Vec<_> = (0..2_000)
-            .map(|number: u32| hand_over(&bench.link, message("", &queue, &number.to_string())))
+            .map(|number: u32| hand_over(&fixture.link, message("", &queue, &number.to_string())))
             .collect();
         for handed_over in verdicts {
             verdict(handed_over).await.unwrap();
         }
         let mut handled = HashSet::new();
         while handled.len() < 2_000 {
-            let mut channel = bench.consume(&queue, 100).await;
+            let mut channel = fixture.consume(&queue, 100).await;
             for _ in 0..500 {
                 let delivery = delivery(&mut channel).await;
                 assert!(handled.insert(delivery.body.clone()), "{delivery:?} came again");
@@ -274,19 +274,19 @@ async fn acks_before_close_are_kept(bench: Arc<Bench>) {
             }
             channel.close().await.unwrap();
         }
-        bench.until_ready(&queue, 0).await;
+        fixture.until_ready(&queue, 0).await;
     }
 }
 
-async fn cancel_yields_buffered_deliveries_then_ends(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 3).await;
-    let mut channel = bench.consume(&queue, 2).await;
+async fn cancel_yields_buffered_deliveries_then_ends(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 3).await;
+    let mut channel = fixture.consume(&queue, 2).await;
     let first = delivery(&mut channel).await;
     // The second is delivered with the first, and the third exceeds the prefetch.
-    bench.until_ready(&queue, 1).await;
+    fixture.until_ready(&queue, 1).await;
     channel.cancel().await.unwrap();
-    bench.send(&queue, "later").await;
+    fixture.send(&queue, "later").await;
 
     let settler = channel.settler();
     assert!(settler.ack(first.tag), "a cancelled consumer still settles");
@@ -294,38 +294,38 @@ async fn cancel_yields_buffered_deliveries_then_ends(bench: Arc<Bench>) {
     assert_eq!(end(&mut channel).await, ConsumeEnd::Cancelled);
     assert!(!gives_within(&mut channel, MOMENT).await, "something after the end");
     channel.close().await.unwrap();
-    bench.until_ready(&queue, 3).await;
-    assert_eq!(bodies(&bench.drain(&queue).await), ["1", "2", "later"]);
+    fixture.until_ready(&queue, 3).await;
+    assert_eq!(bodies(&fixture.drain(&queue).await), ["1", "2", "later"]);
 }
 
-async fn queue_deletion_cancels_consumers(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 1).await;
-    let mut channel = bench.consume(&queue, 2).await;
+async fn queue_deletion_cancels_consumers(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 1).await;
+    let mut channel = fixture.consume(&queue, 2).await;
     let held = delivery(&mut channel).await;
-    bench.link.delete_queue(&queue).await.unwrap();
+    fixture.link.delete_queue(&queue).await.unwrap();
     assert_eq!(end(&mut channel).await, ConsumeEnd::CancelledByBroker);
 
     // Unacked messages are deleted with the queue, and do not return to its successor.
-    bench.link.declare_queue(&super::bench::queue(&queue)).await.unwrap();
+    fixture.link.declare_queue(&super::fixture::queue(&queue)).await.unwrap();
     channel.settler().nack(held.tag, true);
     channel.close().await.unwrap();
-    bench.send(&queue, "new").await;
-    assert_eq!(bodies(&bench.drain(&queue).await), ["new"]);
+    fixture.send(&queue, "new").await;
+    assert_eq!(bodies(&fixture.drain(&queue).await), ["new"]);
 }
 
-async fn subscribe_to_missing_queue_is_not_found(bench: Arc<Bench>) {
+async fn subscribe_to_missing_queue_is_not_found(fixture: Arc<Fixture>) {
     let missing = testkit::unique("missing");
-    let error = bench.link.subscribe(subscription(&missing, 1)).await.unwrap_err();
+    let error = fixture.link.subscribe(subscription(&missing, 1)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.queue(), Some(missing.as_str()));
 }
 
-async fn double_ack_closes_channel(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
-    fill(&bench, &queue, 3).await;
-    let mut neighbour = bench.consume(&bench.queue().await, 1).await;
-    let mut channel = bench.consume(&queue, 2).await;
+async fn double_ack_closes_channel(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
+    fill(&fixture, &queue, 3).await;
+    let mut neighbour = fixture.consume(&fixture.queue().await, 1).await;
+    let mut channel = fixture.consume(&queue, 2).await;
     let (first, _second) = (delivery(&mut channel).await, delivery(&mut channel).await);
     let settler = channel.settler();
     settler.ack(first.tag);
@@ -339,7 +339,7 @@ async fn double_ack_closes_channel(bench: Arc<Bench>) {
     };
     assert!(matches!(lost, ConsumeEnd::Lost(_)), "{lost:?}");
     assert!(!settler.is_open());
-    bench.until_ready(&queue, 2).await;
+    fixture.until_ready(&queue, 2).await;
     assert!(!gives_within(&mut neighbour, Duration::ZERO).await, "a neighbour was harmed");
     assert!(neighbour.settler().is_open());
 }

@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     envelope::{HeaderValue, Headers},
     transport::{Delivery, ExchangeKind},
@@ -19,17 +19,17 @@ conformance!(
 
 /// A queue that dead-letters to another through the default exchange.
 async fn dying<const N: usize>(
-    bench: &Bench,
+    fixture: &Fixture,
     target: &str,
     arguments: [(&str, HeaderValue); N],
 ) -> String {
-    let name = bench.queue_name();
+    let name = fixture.queue_name();
     let queue = with_arguments(queue(&name), arguments);
     let queue = with_arguments(
         queue,
         [("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", target.into())],
     );
-    bench.link.declare_queue(&queue).await.unwrap();
+    fixture.link.declare_queue(&queue).await.unwrap();
     name
 }
 
@@ -50,49 +50,50 @@ fn text<'a>(table: &'a Headers, name: &str) -> &'a str {
     table.get(name).and_then(HeaderValue::as_str).unwrap_or_else(|| panic!("{name}: {table:?}"))
 }
 
-async fn dead_letter_routes_through_its_exchange(bench: Arc<Bench>) {
-    let exchange = bench.exchange(ExchangeKind::Direct).await;
-    let (by_key, renamed) = (bench.queue().await, bench.queue().await);
-    let as_it_was = bench.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
-    let with_key = bench
+async fn dead_letter_routes_through_its_exchange(fixture: Arc<Fixture>) {
+    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let (by_key, renamed) = (fixture.queue().await, fixture.queue().await);
+    let as_it_was =
+        fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
+    let with_key = fixture
         .queue_with([
             ("x-dead-letter-exchange", exchange.as_str().into()),
             ("x-dead-letter-routing-key", "renamed".into()),
         ])
         .await;
-    bench.bind(&by_key, &exchange, &as_it_was).await;
-    bench.bind(&renamed, &exchange, "renamed").await;
+    fixture.bind(&by_key, &exchange, &as_it_was).await;
+    fixture.bind(&renamed, &exchange, "renamed").await;
 
     for (from, to, key) in
         [(&as_it_was, &by_key, as_it_was.as_str()), (&with_key, &renamed, "renamed")]
     {
-        bench.send(from, "rejected").await;
-        bench.reject_one(from).await;
-        bench.publish(with_expiration(message("", from, "expired"), "50")).await.unwrap();
-        bench.until_ready(to, 2).await;
-        let letters = bench.drain(to).await;
+        fixture.send(from, "rejected").await;
+        fixture.reject_one(from).await;
+        fixture.publish(with_expiration(message("", from, "expired"), "50")).await.unwrap();
+        fixture.until_ready(to, 2).await;
+        let letters = fixture.drain(to).await;
         assert_eq!(bodies(&letters), ["rejected", "expired"]);
         for letter in letters {
             assert_eq!((letter.exchange.as_str(), letter.routing_key.as_str()), (&*exchange, key));
             assert!(!letter.redelivered);
         }
-        assert_eq!(bench.ready(from).await, 0);
+        assert_eq!(fixture.ready(from).await, 0);
     }
 }
 
-async fn dead_letter_has_x_death_headers(bench: Arc<Bench>) {
-    let target = bench.queue().await;
-    let queue = dying(&bench, &target, []).await;
-    let exchange = bench.exchange(ExchangeKind::Topic).await;
-    bench.bind(&queue, &exchange, "order.*").await;
+async fn dead_letter_has_x_death_headers(fixture: Arc<Fixture>) {
+    let target = fixture.queue().await;
+    let queue = dying(&fixture, &target, []).await;
+    let exchange = fixture.exchange(ExchangeKind::Topic).await;
+    fixture.bind(&queue, &exchange, "order.*").await;
     let sent = with_header(message(&exchange, "order.placed", "body"), "x-tenant", "acme");
     let id = sent.properties.message_id.clone();
-    bench.publish(sent.clone()).await.unwrap();
-    bench.reject_one(&queue).await;
-    bench.publish(with_expiration(sent, "50")).await.unwrap();
-    bench.until_ready(&target, 2).await;
+    fixture.publish(sent.clone()).await.unwrap();
+    fixture.reject_one(&queue).await;
+    fixture.publish(with_expiration(sent, "50")).await.unwrap();
+    fixture.until_ready(&target, 2).await;
 
-    let letters = bench.drain(&target).await;
+    let letters = fixture.drain(&target).await;
     for (letter, reason) in letters.iter().zip(["rejected", "expired"]) {
         let headers = &letter.properties.headers;
         assert_eq!(text(headers, "x-first-death-queue"), queue);
@@ -112,28 +113,28 @@ async fn dead_letter_has_x_death_headers(bench: Arc<Bench>) {
     }
 }
 
-async fn dead_letter_drops_expiration_property(bench: Arc<Bench>) {
-    let target = bench.queue().await;
-    let queue = dying(&bench, &target, []).await;
-    bench.publish(with_expiration(message("", &queue, ""), "100")).await.unwrap();
-    bench.until_ready(&target, 1).await;
+async fn dead_letter_drops_expiration_property(fixture: Arc<Fixture>) {
+    let target = fixture.queue().await;
+    let queue = dying(&fixture, &target, []).await;
+    fixture.publish(with_expiration(message("", &queue, ""), "100")).await.unwrap();
+    fixture.until_ready(&target, 1).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let letter = bench.drain(&target).await.remove(0);
+    let letter = fixture.drain(&target).await.remove(0);
     assert_eq!(letter.properties.expiration, None);
     assert_eq!(text(deaths(&letter)[0], "original-expiration"), "100");
 }
 
-async fn dead_letter_to_missing_exchange_is_dropped(bench: Arc<Bench>) {
+async fn dead_letter_to_missing_exchange_is_dropped(fixture: Arc<Fixture>) {
     let missing = testkit::unique("missing");
-    let queue = bench.queue_with([("x-dead-letter-exchange", missing.into())]).await;
-    bench.send(&queue, "").await;
-    bench.reject_one(&queue).await;
-    bench.until_ready(&queue, 0).await;
+    let queue = fixture.queue_with([("x-dead-letter-exchange", missing.into())]).await;
+    fixture.send(&queue, "").await;
+    fixture.reject_one(&queue).await;
+    fixture.until_ready(&queue, 0).await;
 }
 
-async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
+async fn dead_letter_cycle_without_reject_is_dropped(fixture: Arc<Fixture>) {
     // Each queue expires messages into the other, which would loop forever.
-    let (one, two) = (bench.queue_name(), bench.queue_name());
+    let (one, two) = (fixture.queue_name(), fixture.queue_name());
     for (queue_name, target) in [(&one, &two), (&two, &one)] {
         let waiting = with_arguments(
             queue(queue_name),
@@ -143,13 +144,13 @@ async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
                 ("x-dead-letter-routing-key", target.as_str().into()),
             ],
         );
-        bench.link.declare_queue(&waiting).await.unwrap();
+        fixture.link.declare_queue(&waiting).await.unwrap();
     }
-    bench.send(&one, "").await;
+    fixture.send(&one, "").await;
     testkit::eventually("both queues stay empty", DEADLINE, async || {
         // A round takes 200 ms.
         for _ in 0..4 {
-            if bench.ready(&one).await + bench.ready(&two).await > 0 {
+            if fixture.ready(&one).await + fixture.ready(&two).await > 0 {
                 return false;
             }
             tokio::time::sleep(Duration::from_millis(60)).await;
@@ -159,10 +160,10 @@ async fn dead_letter_cycle_without_reject_is_dropped(bench: Arc<Bench>) {
     .await;
 }
 
-async fn dead_letter_cycle_with_reject_continues(bench: Arc<Bench>) {
+async fn dead_letter_cycle_with_reject_continues(fixture: Arc<Fixture>) {
     // A broker-side retry loop: reject, wait in a delay queue, redeliver.
-    let waiting = bench.queue_name();
-    let work = dying(&bench, &waiting, []).await;
+    let waiting = fixture.queue_name();
+    let work = dying(&fixture, &waiting, []).await;
     let ladder = with_arguments(
         queue(&waiting),
         [
@@ -171,9 +172,9 @@ async fn dead_letter_cycle_with_reject_continues(bench: Arc<Bench>) {
             ("x-dead-letter-routing-key", work.as_str().into()),
         ],
     );
-    bench.link.declare_queue(&ladder).await.unwrap();
-    bench.send(&work, "stubborn").await;
-    let mut channel = bench.consume(&work, 1).await;
+    fixture.link.declare_queue(&ladder).await.unwrap();
+    fixture.send(&work, "stubborn").await;
+    let mut channel = fixture.consume(&work, 1).await;
     for round in 0..4 {
         let delivery = delivery(&mut channel).await;
         assert_eq!(delivery.body, "stubborn");
@@ -196,30 +197,30 @@ async fn dead_letter_cycle_with_reject_continues(bench: Arc<Bench>) {
     channel.close().await.unwrap();
 }
 
-async fn x_death_lists_each_expiry_queue(bench: Arc<Bench>) {
-    let last = bench.queue().await;
-    let second = dying(&bench, &last, [("x-message-ttl", 50.into())]).await;
-    let first = dying(&bench, &second, [("x-message-ttl", 50.into())]).await;
-    bench.send(&first, "").await;
-    bench.until_ready(&last, 1).await;
-    let letter = bench.drain(&last).await.remove(0);
+async fn x_death_lists_each_expiry_queue(fixture: Arc<Fixture>) {
+    let last = fixture.queue().await;
+    let second = dying(&fixture, &last, [("x-message-ttl", 50.into())]).await;
+    let first = dying(&fixture, &second, [("x-message-ttl", 50.into())]).await;
+    fixture.send(&first, "").await;
+    fixture.until_ready(&last, 1).await;
+    let letter = fixture.drain(&last).await.remove(0);
     let queues: Vec<&str> = deaths(&letter).iter().map(|death| text(death, "queue")).collect();
     assert_eq!(queues, [second.as_str(), first.as_str()]);
     assert_eq!(text(&letter.properties.headers, "x-first-death-queue"), first);
 }
 
-async fn dead_letter_with_original_key_follows_cc(bench: Arc<Bench>) {
-    let exchange = bench.exchange(ExchangeKind::Direct).await;
-    let queue = bench.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
-    let (by_key, by_copy) = (bench.queue().await, bench.queue().await);
-    bench.bind(&by_key, &exchange, &queue).await;
-    bench.bind(&by_copy, &exchange, "copy").await;
+async fn dead_letter_with_original_key_follows_cc(fixture: Arc<Fixture>) {
+    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let queue = fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
+    let (by_key, by_copy) = (fixture.queue().await, fixture.queue().await);
+    fixture.bind(&by_key, &exchange, &queue).await;
+    fixture.bind(&by_copy, &exchange, "copy").await;
     let copied = with_header(message("", &queue, "letter"), "CC", vec!["copy".into()]);
-    bench.publish(copied).await.unwrap();
-    bench.reject_one(&queue).await;
-    bench.until_ready(&by_key, 1).await;
-    bench.until_ready(&by_copy, 1).await;
-    let letter = bench.drain(&by_copy).await.remove(0);
+    fixture.publish(copied).await.unwrap();
+    fixture.reject_one(&queue).await;
+    fixture.until_ready(&by_key, 1).await;
+    fixture.until_ready(&by_copy, 1).await;
+    let letter = fixture.drain(&by_copy).await.remove(0);
     assert_eq!(letter.routing_key, queue);
     assert_eq!(letter.properties.headers.get("CC"), Some(&vec!["copy".into()].into()));
 }

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     envelope::HeaderValue,
     error::ErrorKind,
@@ -22,38 +22,38 @@ conformance!(
     identical_redeclare_is_idempotent,
 );
 
-async fn identical_redeclare_is_idempotent(bench: Arc<Bench>) {
+async fn identical_redeclare_is_idempotent(fixture: Arc<Fixture>) {
     let arguments = [
         ("x-message-ttl", 600_000_i32.into()),
         ("x-dead-letter-exchange", "".into()),
         ("x-dead-letter-routing-key", "dead".into()),
     ];
-    let queue = bench.queue_with(arguments.clone()).await;
-    bench.send(&queue, "stays").await;
-    bench.until_ready(&queue, 1).await;
-    let same = with_arguments(super::bench::queue(&queue), arguments);
-    let info = bench.link.declare_queue(&same).await.unwrap();
+    let queue = fixture.queue_with(arguments.clone()).await;
+    fixture.send(&queue, "stays").await;
+    fixture.until_ready(&queue, 1).await;
+    let same = with_arguments(super::fixture::queue(&queue), arguments);
+    let info = fixture.link.declare_queue(&same).await.unwrap();
     assert_eq!((info.name, info.messages, info.consumers), (queue, 1, 0));
     // Integers of another width are the same number.
     let wider = with_arguments(same, [("x-message-ttl", 600_000_i64.into())]);
-    bench.link.declare_queue(&wider).await.unwrap();
+    fixture.link.declare_queue(&wider).await.unwrap();
 
-    let exchange = bench.exchange(ExchangeKind::Topic).await;
-    let again = super::bench::exchange(&exchange, ExchangeKind::Topic);
-    bench.link.declare_exchange(&again).await.unwrap();
-    assert!(bench.link.exchange_exists(&exchange).await.unwrap());
-    assert!(!bench.link.exchange_exists(&testkit::unique("missing")).await.unwrap());
+    let exchange = fixture.exchange(ExchangeKind::Topic).await;
+    let again = super::fixture::exchange(&exchange, ExchangeKind::Topic);
+    fixture.link.declare_exchange(&again).await.unwrap();
+    assert!(fixture.link.exchange_exists(&exchange).await.unwrap());
+    assert!(!fixture.link.exchange_exists(&testkit::unique("missing")).await.unwrap());
 }
 
-async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
-    let name = bench.queue_name();
+async fn queue_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
+    let name = fixture.queue_name();
     let arguments = [("x-message-ttl", 600_000.into()), ("x-dead-letter-exchange", "here".into())];
     let declared = with_arguments(queue(&name), arguments);
-    bench.link.declare_queue(&declared).await.unwrap();
+    fixture.link.declare_queue(&declared).await.unwrap();
     // A consumer on the same link must be unaffected.
-    let mut neighbour = bench.consume(&name, 1).await;
+    let mut neighbour = fixture.consume(&name, 1).await;
     let in_flight: Vec<_> =
-        (0..100).map(|_| hand_over(&bench.link, message("", &name, "n"))).collect();
+        (0..100).map(|_| hand_over(&fixture.link, message("", &name, "n"))).collect();
 
     let mut without_ttl = declared.clone();
     without_ttl.arguments.remove("x-message-ttl");
@@ -74,7 +74,7 @@ async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
         (QueueSpec { auto_delete: true, ..declared.clone() }, ("auto_delete", "true", "false")),
     ];
     for (different, (argument, ours, theirs)) in cases {
-        let error = bench.link.declare_queue(&different).await.unwrap_err();
+        let error = fixture.link.declare_queue(&different).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
         assert_eq!(error.queue(), Some(name.as_str()));
         let conflict = error.conflict().unwrap();
@@ -86,7 +86,7 @@ async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
 
     // RabbitMQ 3.x reports no type for the queue, and 4.x reports classic.
     let quorum = with_arguments(declared, [("x-queue-type", "quorum".into())]);
-    let error = bench.link.declare_queue(&quorum).await.unwrap_err();
+    let error = fixture.link.declare_queue(&quorum).await.unwrap_err();
     assert_eq!(error.conflict().unwrap().argument, "x-queue-type");
 
     for handed_over in in_flight {
@@ -99,8 +99,8 @@ async fn queue_redeclare_conflict_names_argument(bench: Arc<Bench>) {
     neighbour.close().await.unwrap();
 }
 
-async fn exchange_redeclare_conflict_names_argument(bench: Arc<Bench>) {
-    let name = bench.exchange(ExchangeKind::Topic).await;
+async fn exchange_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
+    let name = fixture.exchange(ExchangeKind::Topic).await;
     let declared = exchange(&name, ExchangeKind::Topic);
     let cases = [
         (exchange(&name, ExchangeKind::Direct), ("type", "direct", "topic")),
@@ -109,7 +109,7 @@ async fn exchange_redeclare_conflict_names_argument(bench: Arc<Bench>) {
         (ExchangeSpec { internal: true, ..declared.clone() }, ("internal", "true", "false")),
     ];
     for (different, (argument, ours, theirs)) in cases {
-        let error = bench.link.declare_exchange(&different).await.unwrap_err();
+        let error = fixture.link.declare_exchange(&different).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
         assert_eq!(error.exchange(), Some(name.as_str()));
         let conflict = error.conflict().unwrap();
@@ -118,122 +118,122 @@ async fn exchange_redeclare_conflict_names_argument(bench: Arc<Bench>) {
             (argument, ours, theirs)
         );
     }
-    bench.link.declare_exchange(&declared).await.unwrap();
+    fixture.link.declare_exchange(&declared).await.unwrap();
 }
 
-async fn bind_names_missing_queue_or_exchange(bench: Arc<Bench>) {
-    let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Topic).await);
+async fn bind_names_missing_queue_or_exchange(fixture: Arc<Fixture>) {
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Topic).await);
     let missing = testkit::unique("missing");
 
-    let error = bench.link.bind(&binding(&queue, &missing, "#")).await.unwrap_err();
+    let error = fixture.link.bind(&binding(&queue, &missing, "#")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.exchange(), Some(missing.as_str()));
 
-    let error = bench.link.bind(&binding(&missing, &exchange, "#")).await.unwrap_err();
+    let error = fixture.link.bind(&binding(&missing, &exchange, "#")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.queue(), Some(missing.as_str()));
 }
 
-async fn reserved_amq_prefix_cannot_be_declared(bench: Arc<Bench>) {
+async fn reserved_amq_prefix_cannot_be_declared(fixture: Arc<Fixture>) {
     let name = testkit::unique("amq.conformance");
-    assert_eq!(kind(bench.link.declare_queue(&queue(&name)).await), ErrorKind::Refused);
+    assert_eq!(kind(fixture.link.declare_queue(&queue(&name)).await), ErrorKind::Refused);
     let ours = exchange(&name, ExchangeKind::Topic);
-    assert_eq!(kind(bench.link.declare_exchange(&ours).await), ErrorKind::Refused);
+    assert_eq!(kind(fixture.link.declare_exchange(&ours).await), ErrorKind::Refused);
     let theirs = exchange("amq.topic", ExchangeKind::Topic);
-    bench.link.declare_exchange(&theirs).await.unwrap();
+    fixture.link.declare_exchange(&theirs).await.unwrap();
 }
 
-async fn empty_queue_name_gets_server_generated_name(bench: Arc<Bench>) {
+async fn empty_queue_name_gets_server_generated_name(fixture: Arc<Fixture>) {
     let nameless = QueueSpec { exclusive: true, durable: false, ..queue("") };
-    let one = bench.link.declare_queue(&nameless).await.unwrap().name;
-    let two = bench.link.declare_queue(&nameless).await.unwrap().name;
+    let one = fixture.link.declare_queue(&nameless).await.unwrap().name;
+    let two = fixture.link.declare_queue(&nameless).await.unwrap().name;
     assert!(!one.is_empty() && !two.is_empty() && one != two);
-    bench.send(&one, "arrives").await;
-    assert_eq!(bodies(&bench.drain(&one).await), ["arrives"]);
+    fixture.send(&one, "arrives").await;
+    assert_eq!(bodies(&fixture.drain(&one).await), ["arrives"]);
 }
 
-async fn queue_inspect_purge_and_delete(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
+async fn queue_inspect_purge_and_delete(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
     for _ in 0..3 {
-        bench.send(&queue, "").await;
+        fixture.send(&queue, "").await;
     }
-    let mut channel = bench.consume(&queue, 1).await;
+    let mut channel = fixture.consume(&queue, 1).await;
     let held = delivery(&mut channel).await;
-    bench.until_ready(&queue, 2).await;
-    let info = bench.link.inspect_queue(&queue).await.unwrap().unwrap();
+    fixture.until_ready(&queue, 2).await;
+    let info = fixture.link.inspect_queue(&queue).await.unwrap().unwrap();
     assert_eq!((&info.name, info.messages, info.consumers), (&queue, 2, 1));
 
-    assert_eq!(bench.link.purge_queue(&queue).await.unwrap(), 2);
+    assert_eq!(fixture.link.purge_queue(&queue).await.unwrap(), 2);
     channel.settler().nack(held.tag, true);
     assert!(delivery(&mut channel).await.redelivered, "what was delivered is not purged");
     channel.close().await.unwrap();
 
-    bench.link.delete_queue(&queue).await.unwrap();
-    assert_eq!(bench.link.inspect_queue(&queue).await.unwrap(), None);
-    bench.link.delete_queue(&queue).await.unwrap();
-    assert_eq!(kind(bench.link.purge_queue(&queue).await), ErrorKind::NotFound);
-    bench.link.delete_exchange(&testkit::unique("missing")).await.unwrap();
+    fixture.link.delete_queue(&queue).await.unwrap();
+    assert_eq!(fixture.link.inspect_queue(&queue).await.unwrap(), None);
+    fixture.link.delete_queue(&queue).await.unwrap();
+    assert_eq!(kind(fixture.link.purge_queue(&queue).await), ErrorKind::NotFound);
+    fixture.link.delete_exchange(&testkit::unique("missing")).await.unwrap();
 }
 
-async fn exclusive_queue_is_private_and_ends_with_link(bench: Arc<Bench>) {
-    let name = bench.queue_name();
+async fn exclusive_queue_is_private_and_ends_with_link(fixture: Arc<Fixture>) {
+    let name = fixture.queue_name();
     let exclusive = QueueSpec { exclusive: true, durable: false, ..queue(&name) };
-    let owner = bench.another_link().await;
+    let owner = fixture.another_link().await;
     owner.declare_queue(&exclusive).await.unwrap();
     owner.declare_queue(&exclusive).await.unwrap();
 
-    let other = &bench.link;
+    let other = &fixture.link;
     assert_eq!(kind(other.declare_queue(&exclusive).await), ErrorKind::Refused);
     assert_eq!(kind(other.subscribe(subscription(&name, 1)).await), ErrorKind::Refused);
     assert_eq!(kind(other.inspect_queue(&name).await), ErrorKind::Refused);
     assert_eq!(kind(other.purge_queue(&name).await), ErrorKind::Refused);
     assert_eq!(kind(other.delete_queue(&name).await), ErrorKind::Refused);
     // Other connections may still publish to it.
-    bench.send(&name, "for you").await;
+    fixture.send(&name, "for you").await;
     let mut channel = consume(&owner, &name, 1).await;
     assert_eq!(delivery(&mut channel).await.body, "for you");
 
     owner.close().await;
     assert!(matches!(end(&mut channel).await, ConsumeEnd::Lost(_)));
     testkit::eventually("the queue is gone", DEADLINE, async || {
-        matches!(bench.link.inspect_queue(&name).await, Ok(None))
+        matches!(fixture.link.inspect_queue(&name).await, Ok(None))
     })
     .await;
 }
 
-async fn auto_delete_queue_ends_with_last_consumer(bench: Arc<Bench>) {
-    let name = bench.queue_name();
+async fn auto_delete_queue_ends_with_last_consumer(fixture: Arc<Fixture>) {
+    let name = fixture.queue_name();
     let passing = QueueSpec { auto_delete: true, ..queue(&name) };
-    bench.link.declare_queue(&passing).await.unwrap();
-    let first = bench.consume(&name, 1).await;
-    let mut second = bench.consume(&name, 1).await;
+    fixture.link.declare_queue(&passing).await.unwrap();
+    let first = fixture.consume(&name, 1).await;
+    let mut second = fixture.consume(&name, 1).await;
     first.close().await.unwrap();
-    assert!(bench.link.inspect_queue(&name).await.unwrap().is_some());
+    assert!(fixture.link.inspect_queue(&name).await.unwrap().is_some());
     second.cancel().await.unwrap();
     testkit::eventually("the queue is gone", DEADLINE, async || {
-        bench.link.inspect_queue(&name).await.unwrap().is_none()
+        fixture.link.inspect_queue(&name).await.unwrap().is_none()
     })
     .await;
     assert_eq!(end(&mut second).await, ConsumeEnd::Cancelled);
 }
 
-async fn auto_delete_exchange_ends_with_last_binding(bench: Arc<Bench>) {
-    let name = bench.exchange_name();
+async fn auto_delete_exchange_ends_with_last_binding(fixture: Arc<Fixture>) {
+    let name = fixture.exchange_name();
     let passing = ExchangeSpec { auto_delete: true, ..exchange(&name, ExchangeKind::Topic) };
-    bench.link.declare_exchange(&passing).await.unwrap();
-    assert!(bench.link.exchange_exists(&name).await.unwrap(), "it has had no binding yet");
-    let queue = bench.queue().await;
-    bench.bind(&queue, &name, "a").await;
-    bench.bind(&queue, &name, "b").await;
-    bench.link.unbind(&binding(&queue, &name, "a")).await.unwrap();
-    assert!(bench.link.exchange_exists(&name).await.unwrap());
-    bench.link.delete_queue(&queue).await.unwrap();
-    assert!(!bench.link.exchange_exists(&name).await.unwrap());
+    fixture.link.declare_exchange(&passing).await.unwrap();
+    assert!(fixture.link.exchange_exists(&name).await.unwrap(), "it has had no binding yet");
+    let queue = fixture.queue().await;
+    fixture.bind(&queue, &name, "a").await;
+    fixture.bind(&queue, &name, "b").await;
+    fixture.link.unbind(&binding(&queue, &name, "a")).await.unwrap();
+    assert!(fixture.link.exchange_exists(&name).await.unwrap());
+    fixture.link.delete_queue(&queue).await.unwrap();
+    assert!(!fixture.link.exchange_exists(&name).await.unwrap());
 }
 
-async fn invalid_declaration_is_rejected(bench: Arc<Bench>) {
+async fn invalid_declaration_is_rejected(fixture: Arc<Fixture>) {
     let quorum = |name: &str| with_arguments(queue(name), [("x-queue-type", "quorum".into())]);
-    let name = bench.queue_name();
+    let name = fixture.queue_name();
     let cases = [
         with_arguments(queue(&name), [("x-message-ttl", (-1).into())]),
         with_arguments(queue(&name), [("x-message-ttl", "1000".into())]),
@@ -254,21 +254,21 @@ async fn invalid_declaration_is_rejected(bench: Arc<Bench>) {
         QueueSpec { durable: false, ..quorum(&name) },
     ];
     for senseless in cases {
-        let error = bench.link.declare_queue(&senseless).await.unwrap_err();
+        let error = fixture.link.declare_queue(&senseless).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{senseless:?}: {error}");
     }
     let long = "n".repeat(256);
-    assert_eq!(kind(bench.link.declare_queue(&queue(&long)).await), ErrorKind::TooLarge);
+    assert_eq!(kind(fixture.link.declare_queue(&queue(&long)).await), ErrorKind::TooLarge);
     let long = exchange(&long, ExchangeKind::Topic);
-    assert_eq!(kind(bench.link.declare_exchange(&long).await), ErrorKind::TooLarge);
+    assert_eq!(kind(fixture.link.declare_exchange(&long).await), ErrorKind::TooLarge);
     let default = exchange("", ExchangeKind::Direct);
-    assert_eq!(kind(bench.link.declare_exchange(&default).await), ErrorKind::Refused);
-    bench.link.declare_queue(&queue(&name)).await.unwrap();
+    assert_eq!(kind(fixture.link.declare_exchange(&default).await), ErrorKind::Refused);
+    fixture.link.declare_queue(&queue(&name)).await.unwrap();
     let default = binding(&name, "", &name);
-    assert_eq!(kind(bench.link.bind(&default).await), ErrorKind::Refused);
+    assert_eq!(kind(fixture.link.bind(&default).await), ErrorKind::Refused);
 }
 
-async fn queue_limit_mismatch_names_argument(bench: Arc<Bench>) {
+async fn queue_limit_mismatch_names_argument(fixture: Arc<Fixture>) {
     let text = |text: &str| HeaderValue::from(text);
     let of_both: [(&str, HeaderValue, HeaderValue); 5] = [
         ("x-expires", 600_000.into(), 700_000.into()),
@@ -285,15 +285,15 @@ async fn queue_limit_mismatch_names_argument(bench: Arc<Bench>) {
     let quorum = of_quorum.iter().map(|limit| ("quorum", limit));
     for (queue_type, (argument, value, another)) in both.chain(quorum) {
         let kind = [("x-queue-type", queue_type.into())];
-        let (with, without) = (bench.queue_name(), bench.queue_with(kind.clone()).await);
+        let (with, without) = (fixture.queue_name(), fixture.queue_with(kind.clone()).await);
         let spec = |name: &str| with_arguments(queue(name), kind.clone());
         let limited = |name: &str, value: &HeaderValue| {
             with_arguments(spec(name), [(argument, value.clone())])
         };
-        bench.link.declare_queue(&limited(&with, value)).await.unwrap();
-        bench.link.declare_queue(&limited(&with, value)).await.unwrap();
+        fixture.link.declare_queue(&limited(&with, value)).await.unwrap();
+        fixture.link.declare_queue(&limited(&with, value)).await.unwrap();
         for different in [limited(&with, another), spec(&with), limited(&without, value)] {
-            let error = bench.link.declare_queue(&different).await.unwrap_err();
+            let error = fixture.link.declare_queue(&different).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
             let conflict = error.conflict().unwrap();
             assert_eq!(conflict.argument, *argument);

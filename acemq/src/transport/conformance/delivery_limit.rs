@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::envelope::HeaderValue;
 
 conformance!(
@@ -17,26 +17,26 @@ conformance!(
 const MOMENT: Duration = Duration::from_secs(1);
 
 /// A quorum queue with this delivery limit.
-async fn limited(bench: &Bench, limit: Option<i32>) -> String {
-    let name = bench.queue_name();
+async fn limited(fixture: &Fixture, limit: Option<i32>) -> String {
+    let name = fixture.queue_name();
     let mut spec = with_arguments(queue(&name), [("x-queue-type", "quorum".into())]);
     if let Some(limit) = limit {
         spec = with_arguments(spec, [("x-delivery-limit", limit.into())]);
     }
-    bench.link.declare_queue(&spec).await.unwrap();
+    fixture.link.declare_queue(&spec).await.unwrap();
     name
 }
 
 /// The setting that disables the delivery limit.
-fn unlimited(bench: &Bench) -> Option<i32> {
-    (bench.version >= 4).then_some(-1)
+fn unlimited(fixture: &Fixture) -> Option<i32> {
+    (fixture.version >= 4).then_some(-1)
 }
 
 /// Requeues a message on every delivery and counts the deliveries, up to 25.
-async fn deliveries(bench: &Bench, limit: Option<i32>) -> usize {
-    let queue = limited(bench, limit).await;
-    bench.send(&queue, "again").await;
-    let mut channel = bench.consume(&queue, 1).await;
+async fn deliveries(fixture: &Fixture, limit: Option<i32>) -> usize {
+    let queue = limited(fixture, limit).await;
+    fixture.send(&queue, "again").await;
+    let mut channel = fixture.consume(&queue, 1).await;
     for count in 0..25 {
         let Ok(delivery) = timeout(MOMENT, delivery(&mut channel)).await else { return count };
         channel.settler().nack(delivery.tag, true);
@@ -44,42 +44,42 @@ async fn deliveries(bench: &Bench, limit: Option<i32>) -> usize {
     25
 }
 
-async fn requeue_position_depends_on_delivery_limit(bench: Arc<Bench>) {
+async fn requeue_position_depends_on_delivery_limit(fixture: Arc<Fixture>) {
     for (limit, expected) in
-        [(Some(5), ["0", "1", "2", "3"]), (unlimited(&bench), ["1", "2", "3", "0"])]
+        [(Some(5), ["0", "1", "2", "3"]), (unlimited(&fixture), ["1", "2", "3", "0"])]
     {
-        let queue = limited(&bench, limit).await;
+        let queue = limited(&fixture, limit).await;
         for number in 0..4 {
-            bench.send(&queue, &number.to_string()).await;
+            fixture.send(&queue, &number.to_string()).await;
         }
-        let mut channel = bench.consume(&queue, 2).await;
+        let mut channel = fixture.consume(&queue, 2).await;
         let held = [delivery(&mut channel).await, delivery(&mut channel).await];
         assert_eq!(bodies(&held), ["0", "1"]);
         channel.cancel().await.unwrap();
         assert!(channel.settler().nack(held[0].tag, true));
         // Closing the channel requeues the other one.
         channel.close().await.unwrap();
-        assert_eq!(bodies(&bench.take(&queue, 4).await), expected, "{limit:?}");
+        assert_eq!(bodies(&fixture.take(&queue, 4).await), expected, "{limit:?}");
     }
 }
 
-async fn zero_delivery_limit_allows_one_delivery(bench: Arc<Bench>) {
-    assert_eq!(deliveries(&bench, Some(0)).await, 1);
+async fn zero_delivery_limit_allows_one_delivery(fixture: Arc<Fixture>) {
+    assert_eq!(deliveries(&fixture, Some(0)).await, 1);
 }
 
-async fn negative_delivery_limit_is_unlimited_from_v4(bench: Arc<Bench>) {
-    let expected = if bench.version < 4 { 1 } else { 25 };
-    assert_eq!(deliveries(&bench, Some(-1)).await, expected);
+async fn negative_delivery_limit_is_unlimited_from_v4(fixture: Arc<Fixture>) {
+    let expected = if fixture.version < 4 { 1 } else { 25 };
+    assert_eq!(deliveries(&fixture, Some(-1)).await, expected);
 }
 
-async fn default_delivery_limit_is_twenty_from_v4(bench: Arc<Bench>) {
-    let expected = if bench.version < 4 { 25 } else { 21 };
-    assert_eq!(deliveries(&bench, None).await, expected);
+async fn default_delivery_limit_is_twenty_from_v4(fixture: Arc<Fixture>) {
+    let expected = if fixture.version < 4 { 25 } else { 21 };
+    assert_eq!(deliveries(&fixture, None).await, expected);
 }
 
-async fn quorum_queue_dead_letters_at_delivery_limit(bench: Arc<Bench>) {
-    let dead = bench.queue().await;
-    let queue = bench
+async fn quorum_queue_dead_letters_at_delivery_limit(fixture: Arc<Fixture>) {
+    let dead = fixture.queue().await;
+    let queue = fixture
         .queue_with([
             ("x-queue-type", "quorum".into()),
             ("x-delivery-limit", 2.into()),
@@ -87,8 +87,8 @@ async fn quorum_queue_dead_letters_at_delivery_limit(bench: Arc<Bench>) {
             ("x-dead-letter-routing-key", dead.as_str().into()),
         ])
         .await;
-    bench.send(&queue, "again").await;
-    let mut channel = bench.consume(&queue, 1).await;
+    fixture.send(&queue, "again").await;
+    let mut channel = fixture.consume(&queue, 1).await;
     for returned in 0..=2 {
         let delivery = delivery(&mut channel).await;
         let count = delivery.properties.headers.get("x-delivery-count");
@@ -96,8 +96,8 @@ async fn quorum_queue_dead_letters_at_delivery_limit(bench: Arc<Bench>) {
         assert_eq!(delivery.redelivered, returned > 0);
         channel.settler().nack(delivery.tag, true);
     }
-    bench.until_ready(&dead, 1).await;
-    let letter = bench.drain(&dead).await.remove(0);
+    fixture.until_ready(&dead, 1).await;
+    let letter = fixture.drain(&dead).await.remove(0);
     let reason = letter.properties.headers["x-first-death-reason"].as_str();
     assert_eq!(reason, Some("delivery_limit"));
     channel.close().await.unwrap();

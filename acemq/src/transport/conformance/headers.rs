@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     envelope::{HeaderValue, Headers},
     error::ErrorKind,
@@ -35,26 +35,26 @@ fn asking<const N: usize>(
 }
 
 async fn bound<const N: usize>(
-    bench: &Bench,
+    fixture: &Fixture,
     arguments: [(&str, HeaderValue); N],
 ) -> (String, String) {
-    let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Headers).await);
-    bench.link.bind(&asking(&queue, &exchange, arguments)).await.unwrap();
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Headers).await);
+    fixture.link.bind(&asking(&queue, &exchange, arguments)).await.unwrap();
     (queue, exchange)
 }
 
 /// Whether a message with these headers is routed.
 async fn routes<const N: usize>(
-    bench: &Bench,
+    fixture: &Fixture,
     exchange: &str,
     headers: [(&str, HeaderValue); N],
 ) -> bool {
     let mut sent = message(exchange, "any.key", "");
     sent.properties.headers = table(headers).into();
-    !is_unroutable(&bench.publish(sent).await)
+    !is_unroutable(&fixture.publish(sent).await)
 }
 
-async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
+async fn headers_exchange_matches_all_or_any(fixture: Arc<Fixture>) {
     // The messages have a, b, both, neither, and a different a.
     let cases: [(&str, [bool; 5]); 3] = [
         ("all", [false, false, true, false, false]),
@@ -64,31 +64,31 @@ async fn headers_exchange_matches_all_or_any(bench: Arc<Bench>) {
     ];
     for (how, expected) in cases {
         let (_, exchange) = match how {
-            "" => bound(&bench, [("a", 1.into()), ("b", "two".into())]).await,
+            "" => bound(&fixture, [("a", 1.into()), ("b", "two".into())]).await,
             how => {
                 let how = ("x-match", how.into());
-                bound(&bench, [how, ("a", 1.into()), ("b", "two".into())]).await
+                bound(&fixture, [how, ("a", 1.into()), ("b", "two".into())]).await
             }
         };
         let found = [
-            routes(&bench, &exchange, [("a", 1.into())]).await,
-            routes(&bench, &exchange, [("b", "two".into()), ("c", 3.into())]).await,
-            routes(&bench, &exchange, [("a", 1.into()), ("b", "two".into())]).await,
-            routes(&bench, &exchange, [("c", 3.into())]).await,
-            routes(&bench, &exchange, [("a", 2.into())]).await,
+            routes(&fixture, &exchange, [("a", 1.into())]).await,
+            routes(&fixture, &exchange, [("b", "two".into()), ("c", 3.into())]).await,
+            routes(&fixture, &exchange, [("a", 1.into()), ("b", "two".into())]).await,
+            routes(&fixture, &exchange, [("c", 3.into())]).await,
+            routes(&fixture, &exchange, [("a", 2.into())]).await,
         ];
         assert_eq!(found, expected, "{how:?}");
     }
     // Without conditions, `all` always matches and `any` never does.
-    let (_, all) = bound(&bench, []).await;
-    let (_, any) = bound(&bench, [("x-match", "any".into())]).await;
+    let (_, all) = bound(&fixture, []).await;
+    let (_, any) = bound(&fixture, [("x-match", "any".into())]).await;
     for exchange in [&all, &any] {
-        assert_eq!(routes(&bench, exchange, []).await, exchange == &all);
-        assert_eq!(routes(&bench, exchange, [("a", 1.into())]).await, exchange == &all);
+        assert_eq!(routes(&fixture, exchange, []).await, exchange == &all);
+        assert_eq!(routes(&fixture, exchange, [("a", 1.into())]).await, exchange == &all);
     }
 }
 
-async fn x_headers_match_only_in_with_x_modes(bench: Arc<Bench>) {
+async fn x_headers_match_only_in_with_x_modes(fixture: Arc<Fixture>) {
     // The messages have the x-header, a different value of it, and the plain header.
     let cases = [
         ("all", [true, true, true]),
@@ -98,24 +98,24 @@ async fn x_headers_match_only_in_with_x_modes(bench: Arc<Bench>) {
     ];
     for (how, expected) in cases {
         let (_, exchange) =
-            bound(&bench, [("x-match", how.into()), ("x-tenant", "acme".into())]).await;
+            bound(&fixture, [("x-match", how.into()), ("x-tenant", "acme".into())]).await;
         let found = [
-            routes(&bench, &exchange, [("x-tenant", "acme".into())]).await,
-            routes(&bench, &exchange, [("x-tenant", "other".into())]).await,
-            routes(&bench, &exchange, [("tenant", "acme".into())]).await,
+            routes(&fixture, &exchange, [("x-tenant", "acme".into())]).await,
+            routes(&fixture, &exchange, [("x-tenant", "other".into())]).await,
+            routes(&fixture, &exchange, [("tenant", "acme".into())]).await,
         ];
         assert_eq!(found, expected, "{how}");
     }
     let both = [("x-match", "any-with-x".into()), ("x-a", 1.into()), ("b", 2.into())];
-    let (_, exchange) = bound(&bench, both).await;
-    assert!(routes(&bench, &exchange, [("x-a", 1.into()), ("b", 3.into())]).await);
-    assert!(routes(&bench, &exchange, [("b", 2.into())]).await);
+    let (_, exchange) = bound(&fixture, both).await;
+    assert!(routes(&fixture, &exchange, [("x-a", 1.into()), ("b", 3.into())]).await);
+    assert!(routes(&fixture, &exchange, [("b", 2.into())]).await);
     // An upper-case `X-` prefix is not special.
-    let (_, exchange) = bound(&bench, [("X-a", 1.into())]).await;
-    assert!(!routes(&bench, &exchange, [("X-a", 2.into())]).await);
+    let (_, exchange) = bound(&fixture, [("X-a", 1.into())]).await;
+    assert!(!routes(&fixture, &exchange, [("X-a", 2.into())]).await);
 }
 
-async fn header_matching_compares_values_across_types(bench: Arc<Bench>) {
+async fn header_matching_compares_values_across_types(fixture: Arc<Fixture>) {
     use HeaderValue::{Bytes as Binary, Decimal, F32, F64, I8, I16, I32, I64, Null, OpaqueText};
     use HeaderValue::{Text, U8, U16, U32};
     let list = |value: HeaderValue| HeaderValue::List(vec![value]);
@@ -134,104 +134,104 @@ async fn header_matching_compares_values_across_types(bench: Arc<Bench>) {
         vec![table([("a", 1.into())]).into()],
         vec![Headers::new().into()],
     ];
-    let exchange = bench.exchange(ExchangeKind::Headers).await;
+    let exchange = fixture.exchange(ExchangeKind::Headers).await;
     let mut queues = Vec::new();
     let rows =
         alike.iter().enumerate().flat_map(|(row, values)| values.iter().map(move |v| (row, v)));
     for (row, value) in rows.clone() {
-        let queue = bench.queue().await;
-        bench.link.bind(&asking(&queue, &exchange, [("k", value.clone())])).await.unwrap();
+        let queue = fixture.queue().await;
+        fixture.link.bind(&asking(&queue, &exchange, [("k", value.clone())])).await.unwrap();
         queues.push((row, queue));
     }
     // A void value tests only that the header is present.
-    let any_value = bench.queue().await;
-    bench.link.bind(&asking(&any_value, &exchange, [("k", Null)])).await.unwrap();
+    let any_value = fixture.queue().await;
+    fixture.link.bind(&asking(&any_value, &exchange, [("k", Null)])).await.unwrap();
 
     let mut sent = 0;
     for (row, value) in rows {
-        assert!(routes(&bench, &exchange, [("k", value.clone())]).await);
+        assert!(routes(&fixture, &exchange, [("k", value.clone())]).await);
         sent += 1;
         for (bound_row, queue) in &queues {
             let expected = u64::from(*bound_row == row);
-            assert_eq!(bench.link.purge_queue(queue).await.unwrap(), expected, "{value:?}");
+            assert_eq!(fixture.link.purge_queue(queue).await.unwrap(), expected, "{value:?}");
         }
     }
-    assert!(!routes(&bench, &exchange, [("other", 5.into())]).await);
-    assert!(routes(&bench, &exchange, [("k", Null)]).await);
-    bench.until_ready(&any_value, sent + 1).await;
+    assert!(!routes(&fixture, &exchange, [("other", 5.into())]).await);
+    assert!(routes(&fixture, &exchange, [("k", Null)]).await);
+    fixture.until_ready(&any_value, sent + 1).await;
 }
 
-async fn timestamp_header_matching_depends_on_version(bench: Arc<Bench>) {
+async fn timestamp_header_matching_depends_on_version(fixture: Arc<Fixture>) {
     let time = HeaderValue::Timestamp;
-    let (_, by_time) = bound(&bench, [("k", time(5))]).await;
-    let (_, by_number) = bound(&bench, [("k", 5_000.into())]).await;
-    assert!(routes(&bench, &by_time, [("k", 5.into())]).await, "it is a number of seconds");
+    let (_, by_time) = bound(&fixture, [("k", time(5))]).await;
+    let (_, by_number) = bound(&fixture, [("k", 5_000.into())]).await;
+    assert!(routes(&fixture, &by_time, [("k", 5.into())]).await, "it is a number of seconds");
     // 4.0 converts a message's timestamps to milliseconds.
-    assert_eq!(routes(&bench, &by_time, [("k", time(5))]).await, bench.version < 4);
-    assert_eq!(routes(&bench, &by_number, [("k", time(5))]).await, bench.version >= 4);
+    assert_eq!(routes(&fixture, &by_time, [("k", time(5))]).await, fixture.version < 4);
+    assert_eq!(routes(&fixture, &by_number, [("k", time(5))]).await, fixture.version >= 4);
 }
 
-async fn invalid_x_match_is_rejected(bench: Arc<Bench>) {
-    let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Headers).await);
+async fn invalid_x_match_is_rejected(fixture: Arc<Fixture>) {
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Headers).await);
     let binary = HeaderValue::Bytes(Bytes::from_static(b"all"));
     for how in ["some".into(), "ALL".into(), "".into(), 1.into(), HeaderValue::Null, binary] {
         let senseless = asking(&queue, &exchange, [("x-match", how), ("a", 1.into())]);
-        assert_eq!(kind(bench.link.bind(&senseless).await), ErrorKind::Config);
+        assert_eq!(kind(fixture.link.bind(&senseless).await), ErrorKind::Config);
     }
-    assert!(!routes(&bench, &exchange, [("a", 1.into())]).await);
+    assert!(!routes(&fixture, &exchange, [("a", 1.into())]).await);
 }
 
-async fn headers_binding_identity_includes_arguments(bench: Arc<Bench>) {
-    let (queue, exchange) = bound(&bench, [("a", 1_i32.into())]).await;
+async fn headers_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
+    let (queue, exchange) = bound(&fixture, [("a", 1_i32.into())]).await;
     let (wider, other) = ([("a", 1_i64.into())], [("b", 2.into())]);
-    bench.link.bind(&asking(&queue, &exchange, wider.clone())).await.unwrap();
-    bench.link.bind(&asking(&queue, &exchange, other.clone())).await.unwrap();
-    assert!(routes(&bench, &exchange, [("a", 1.into()), ("b", 2.into())]).await);
-    assert_eq!(bench.take(&queue, 1).await.len(), 1, "one copy for one queue");
+    fixture.link.bind(&asking(&queue, &exchange, wider.clone())).await.unwrap();
+    fixture.link.bind(&asking(&queue, &exchange, other.clone())).await.unwrap();
+    assert!(routes(&fixture, &exchange, [("a", 1.into()), ("b", 2.into())]).await);
+    assert_eq!(fixture.take(&queue, 1).await.len(), 1, "one copy for one queue");
 
     // A different integer width or routing key is a different binding.
-    bench.link.unbind(&asking(&queue, &exchange, [("a", 1_i32.into())])).await.unwrap();
-    assert!(routes(&bench, &exchange, [("a", 1.into())]).await);
+    fixture.link.unbind(&asking(&queue, &exchange, [("a", 1_i32.into())])).await.unwrap();
+    assert!(routes(&fixture, &exchange, [("a", 1.into())]).await);
     let elsewhere =
         BindingSpec { routing_key: "key".to_owned(), ..asking(&queue, &exchange, wider.clone()) };
-    bench.link.unbind(&elsewhere).await.unwrap();
-    assert!(routes(&bench, &exchange, [("a", 1.into())]).await);
-    bench.link.unbind(&asking(&queue, &exchange, wider)).await.unwrap();
-    assert!(!routes(&bench, &exchange, [("a", 1.into())]).await);
-    assert!(routes(&bench, &exchange, [("b", 2.into())]).await);
+    fixture.link.unbind(&elsewhere).await.unwrap();
+    assert!(routes(&fixture, &exchange, [("a", 1.into())]).await);
+    fixture.link.unbind(&asking(&queue, &exchange, wider)).await.unwrap();
+    assert!(!routes(&fixture, &exchange, [("a", 1.into())]).await);
+    assert!(routes(&fixture, &exchange, [("b", 2.into())]).await);
 }
 
-async fn topic_binding_identity_includes_arguments(bench: Arc<Bench>) {
-    let (queue, exchange) = (bench.queue().await, bench.exchange(ExchangeKind::Topic).await);
+async fn topic_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Topic).await);
     let noted = BindingSpec {
         arguments: table([("note", "by hand".into())]),
         ..binding(&queue, &exchange, "a.*")
     };
-    bench.link.bind(&noted).await.unwrap();
-    assert!(!is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
-    bench.link.unbind(&binding(&queue, &exchange, "a.*")).await.unwrap();
-    assert!(!is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
-    bench.link.unbind(&noted).await.unwrap();
-    assert!(is_unroutable(&bench.publish(message(&exchange, "a.b", "")).await));
+    fixture.link.bind(&noted).await.unwrap();
+    assert!(!is_unroutable(&fixture.publish(message(&exchange, "a.b", "")).await));
+    fixture.link.unbind(&binding(&queue, &exchange, "a.*")).await.unwrap();
+    assert!(!is_unroutable(&fixture.publish(message(&exchange, "a.b", "")).await));
+    fixture.link.unbind(&noted).await.unwrap();
+    assert!(is_unroutable(&fixture.publish(message(&exchange, "a.b", "")).await));
 }
 
-async fn headers_exchange_ignores_cc(bench: Arc<Bench>) {
-    let (queue, exchange) = bound(&bench, [("a", 1.into())]).await;
+async fn headers_exchange_ignores_cc(fixture: Arc<Fixture>) {
+    let (queue, exchange) = bound(&fixture, [("a", 1.into())]).await;
     let copies = HeaderValue::List(vec![queue.as_str().into(), "".into()]);
-    assert!(routes(&bench, &exchange, [("a", 1.into()), ("CC", copies.clone())]).await);
-    assert!(!routes(&bench, &exchange, [("a", 2.into()), ("CC", copies)]).await);
-    assert_eq!(bench.take(&queue, 1).await.len(), 1);
+    assert!(routes(&fixture, &exchange, [("a", 1.into()), ("CC", copies.clone())]).await);
+    assert!(!routes(&fixture, &exchange, [("a", 2.into()), ("CC", copies)]).await);
+    assert_eq!(fixture.take(&queue, 1).await.len(), 1);
 }
 
-async fn builtin_headers_exchanges_exist(bench: Arc<Bench>) {
+async fn builtin_headers_exchanges_exist(fixture: Arc<Fixture>) {
     let mine = testkit::unique("mine");
     for exchange in ["amq.headers", "amq.match"] {
-        let queue = bench.queue().await;
-        let same = super::bench::exchange(exchange, ExchangeKind::Headers);
-        bench.link.declare_exchange(&same).await.unwrap();
+        let queue = fixture.queue().await;
+        let same = super::fixture::exchange(exchange, ExchangeKind::Headers);
+        fixture.link.declare_exchange(&same).await.unwrap();
         let asked = [("conformance", mine.as_str().into())];
-        bench.link.bind(&asking(&queue, exchange, asked.clone())).await.unwrap();
-        assert!(routes(&bench, exchange, asked).await);
-        assert_eq!(bench.take(&queue, 1).await.len(), 1);
+        fixture.link.bind(&asking(&queue, exchange, asked.clone())).await.unwrap();
+        assert!(routes(&fixture, exchange, asked).await);
+        assert_eq!(fixture.take(&queue, 1).await.len(), 1);
     }
 }

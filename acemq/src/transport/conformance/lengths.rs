@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     envelope::HeaderValue,
     transport::{Delivery, ExchangeKind},
@@ -27,11 +27,11 @@ const REJECT: &str = "reject-publish";
 
 /// A length-limited queue that dead-letters to another through the default exchange.
 async fn limited<const N: usize>(
-    bench: &Bench,
+    fixture: &Fixture,
     queue_type: &str,
     limits: [(&str, HeaderValue); N],
 ) -> (String, String) {
-    let (name, dead) = (bench.queue_name(), bench.queue().await);
+    let (name, dead) = (fixture.queue_name(), fixture.queue().await);
     let spec = with_arguments(queue(&name), limits);
     let spec = with_arguments(
         spec,
@@ -41,15 +41,15 @@ async fn limited<const N: usize>(
             ("x-dead-letter-routing-key", dead.as_str().into()),
         ],
     );
-    bench.link.declare_queue(&spec).await.unwrap();
+    fixture.link.declare_queue(&spec).await.unwrap();
     (name, dead)
 }
 
 /// Publishes `0`, `1`, … and returns how many were accepted. Those must be the first ones.
-async fn fill(bench: &Bench, queue: &str, count: u64) -> u64 {
+async fn fill(fixture: &Fixture, queue: &str, count: u64) -> u64 {
     let mut taken = 0;
     for number in 0..count {
-        let verdict = bench.publish(message("", queue, &number.to_string())).await;
+        let verdict = fixture.publish(message("", queue, &number.to_string())).await;
         if !is_rejected(&verdict) {
             assert_eq!(taken, number, "taken after a refusal");
             taken += 1;
@@ -62,195 +62,196 @@ fn reason(letter: &Delivery) -> Option<&str> {
     letter.properties.headers["x-first-death-reason"].as_str()
 }
 
-async fn drop_head_overflow_drops_oldest(bench: Arc<Bench>) {
+async fn drop_head_overflow_drops_oldest(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         let limit = ("x-max-length", 3.into());
         for overflow in [None, Some(DROP_HEAD)] {
             let (queue, dead) = match overflow {
-                None => limited(&bench, queue_type, [limit.clone()]).await,
+                None => limited(&fixture, queue_type, [limit.clone()]).await,
                 Some(overflow) => {
-                    limited(&bench, queue_type, [limit.clone(), ("x-overflow", overflow.into())])
+                    limited(&fixture, queue_type, [limit.clone(), ("x-overflow", overflow.into())])
                         .await
                 }
             };
-            assert_eq!(fill(&bench, &queue, 6).await, 6, "each is confirmed");
-            assert_eq!(bodies(&bench.take(&queue, 3).await), ["3", "4", "5"]);
-            let letters = bench.take(&dead, 3).await;
+            assert_eq!(fill(&fixture, &queue, 6).await, 6, "each is confirmed");
+            assert_eq!(bodies(&fixture.take(&queue, 3).await), ["3", "4", "5"]);
+            let letters = fixture.take(&dead, 3).await;
             assert_eq!(bodies(&letters), ["0", "1", "2"]);
             assert!(letters.iter().all(|letter| reason(letter) == Some("maxlen")));
         }
     }
 }
 
-async fn reject_publish_overflow_nacks_publishes(bench: Arc<Bench>) {
+async fn reject_publish_overflow_nacks_publishes(fixture: Arc<Fixture>) {
     let limits = [("x-max-length", 3.into()), ("x-overflow", REJECT.into())];
-    let (queue, dead) = limited(&bench, "classic", limits).await;
-    assert_eq!(fill(&bench, &queue, 6).await, 3);
-    assert_eq!(bodies(&bench.take(&queue, 3).await), ["0", "1", "2"]);
-    assert_eq!(bench.ready(&dead).await, 0, "what was refused is no dead letter");
-    bench.until_ready(&queue, 0).await;
-    assert_eq!(fill(&bench, &queue, 5).await, 3, "there is room again");
+    let (queue, dead) = limited(&fixture, "classic", limits).await;
+    assert_eq!(fill(&fixture, &queue, 6).await, 3);
+    assert_eq!(bodies(&fixture.take(&queue, 3).await), ["0", "1", "2"]);
+    assert_eq!(fixture.ready(&dead).await, 0, "what was refused is no dead letter");
+    fixture.until_ready(&queue, 0).await;
+    assert_eq!(fill(&fixture, &queue, 5).await, 3, "there is room again");
     let nothing =
-        bench.queue_with([("x-max-length", 0.into()), ("x-overflow", REJECT.into())]).await;
-    let _waits = bench.consume(&nothing, 1).await;
-    assert_eq!(fill(&bench, &nothing, 2).await, 0, "not even for a consumer that waits");
+        fixture.queue_with([("x-max-length", 0.into()), ("x-overflow", REJECT.into())]).await;
+    let _waits = fixture.consume(&nothing, 1).await;
+    assert_eq!(fill(&fixture, &nothing, 2).await, 0, "not even for a consumer that waits");
 }
 
-async fn quorum_reject_publish_overshoots_then_pauses(bench: Arc<Bench>) {
+async fn quorum_reject_publish_overshoots_then_pauses(fixture: Arc<Fixture>) {
     let limits = [("x-max-length", 10.into()), ("x-overflow", REJECT.into())];
-    let (queue, dead) = limited(&bench, "quorum", limits).await;
-    assert_eq!(fill(&bench, &queue, 14).await, 11);
+    let (queue, dead) = limited(&fixture, "quorum", limits).await;
+    assert_eq!(fill(&fixture, &queue, 14).await, 11);
     // It rejects publishes until its length drops to 80% of the limit.
     for left in [10, 9] {
-        bench.take_first(&queue).await;
-        bench.until_ready(&queue, left).await;
-        let verdict = bench.publish(message("", &queue, "too early")).await;
+        fixture.take_first(&queue).await;
+        fixture.until_ready(&queue, left).await;
+        let verdict = fixture.publish(message("", &queue, "too early")).await;
         assert!(is_rejected(&verdict), "{left} are left");
     }
-    bench.take_first(&queue).await;
-    bench.until_ready(&queue, 8).await;
+    fixture.take_first(&queue).await;
+    fixture.until_ready(&queue, 8).await;
     // The publisher's channel learns of that asynchronously.
     testkit::eventually("it takes messages again", DEADLINE, async || {
-        !is_rejected(&bench.publish(message("", &queue, "in time")).await)
+        !is_rejected(&fixture.publish(message("", &queue, "in time")).await)
     })
     .await;
-    assert_eq!(bench.ready(&dead).await, 0);
+    assert_eq!(fixture.ready(&dead).await, 0);
 }
 
-async fn reject_publish_dlx_dead_letters_overflow(bench: Arc<Bench>) {
+async fn reject_publish_dlx_dead_letters_overflow(fixture: Arc<Fixture>) {
     let limits = [("x-max-length", 2.into()), ("x-overflow", "reject-publish-dlx".into())];
-    let (queue, dead) = limited(&bench, "classic", limits.clone()).await;
-    assert_eq!(fill(&bench, &queue, 4).await, 2);
-    assert_eq!(bodies(&bench.take(&queue, 2).await), ["0", "1"]);
-    let letters = bench.take(&dead, 2).await;
+    let (queue, dead) = limited(&fixture, "classic", limits.clone()).await;
+    assert_eq!(fill(&fixture, &queue, 4).await, 2);
+    assert_eq!(bodies(&fixture.take(&queue, 2).await), ["0", "1"]);
+    let letters = fixture.take(&dead, 2).await;
     assert_eq!(bodies(&letters), ["2", "3"]);
     assert!(letters.iter().all(|letter| reason(letter) == Some("maxlen")));
 
     // A quorum queue treats it as drop-head.
-    let (queue, dead) = limited(&bench, "quorum", limits).await;
-    assert_eq!(fill(&bench, &queue, 4).await, 4);
-    assert_eq!(bodies(&bench.take(&queue, 2).await), ["2", "3"]);
-    assert_eq!(bodies(&bench.take(&dead, 2).await), ["0", "1"]);
+    let (queue, dead) = limited(&fixture, "quorum", limits).await;
+    assert_eq!(fill(&fixture, &queue, 4).await, 4);
+    assert_eq!(bodies(&fixture.take(&queue, 2).await), ["2", "3"]);
+    assert_eq!(bodies(&fixture.take(&dead, 2).await), ["0", "1"]);
 }
 
-async fn max_length_bytes_counts_only_bodies(bench: Arc<Bench>) {
+async fn max_length_bytes_counts_only_bodies(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         let limit = [("x-max-length-bytes", 10.into())];
-        let (queue, dead) = limited(&bench, queue_type, limit).await;
+        let (queue, dead) = limited(&fixture, queue_type, limit).await;
         // Headers do not count.
         for body in ["aaaa", "bbbb", "cccc", "dd", "ee"] {
             let sent = with_header(message("", &queue, body), "header", "x".repeat(100));
-            bench.publish(sent).await.unwrap();
+            fixture.publish(sent).await.unwrap();
         }
-        assert_eq!(bodies(&bench.take(&queue, 3).await), ["cccc", "dd", "ee"]);
-        assert_eq!(bodies(&bench.take(&dead, 2).await), ["aaaa", "bbbb"]);
+        assert_eq!(bodies(&fixture.take(&queue, 3).await), ["cccc", "dd", "ee"]);
+        assert_eq!(bodies(&fixture.take(&dead, 2).await), ["aaaa", "bbbb"]);
     }
 }
 
-async fn max_length_bytes_supports_reject_publish(bench: Arc<Bench>) {
+async fn max_length_bytes_supports_reject_publish(fixture: Arc<Fixture>) {
     for (queue_type, taken) in [("classic", 2), ("quorum", 3)] {
         let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
-        let (queue, _) = limited(&bench, queue_type, limits).await;
+        let (queue, _) = limited(&fixture, queue_type, limits).await;
         for number in 0..5 {
-            let verdict = bench.publish(message("", &queue, "four")).await;
+            let verdict = fixture.publish(message("", &queue, "four")).await;
             assert_eq!(is_rejected(&verdict), number >= taken, "{number} at a {queue_type} queue");
         }
-        bench.until_ready(&queue, taken).await;
+        fixture.until_ready(&queue, taken).await;
     }
     // A classic queue checks the size of each new message, so a smaller one may still fit.
     let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
-    let (queue, _) = limited(&bench, "classic", limits).await;
+    let (queue, _) = limited(&fixture, "classic", limits).await;
     for (body, is_taken) in
         [("eleven bytes", false), ("0123456", true), ("0123", false), ("012", true)]
     {
-        let verdict = bench.publish(message("", &queue, body)).await;
+        let verdict = fixture.publish(message("", &queue, body)).await;
         assert_eq!(!is_rejected(&verdict), is_taken, "{body}");
     }
 }
 
-async fn message_over_max_length_bytes_is_dead_lettered(bench: Arc<Bench>) {
+async fn message_over_max_length_bytes_is_dead_lettered(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let (queue, dead) = limited(&bench, queue_type, [("x-max-length-bytes", 10.into())]).await;
-        bench.send(&queue, "small").await;
-        bench.send(&queue, "eleven bytes").await;
-        let letters = bench.take(&dead, 2).await;
+        let (queue, dead) =
+            limited(&fixture, queue_type, [("x-max-length-bytes", 10.into())]).await;
+        fixture.send(&queue, "small").await;
+        fixture.send(&queue, "eleven bytes").await;
+        let letters = fixture.take(&dead, 2).await;
         let mut bodies = bodies(&letters);
         bodies.sort_unstable();
         assert_eq!(bodies, ["eleven bytes", "small"], "the smaller one is older");
-        assert_eq!(bench.ready(&queue).await, 0);
+        assert_eq!(fixture.ready(&queue).await, 0);
     }
 }
 
-async fn lower_of_length_and_bytes_limits_applies(bench: Arc<Bench>) {
+async fn lower_of_length_and_bytes_limits_applies(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         for (messages, bytes) in [(2, 1_000), (1_000, 2)] {
             let limits = [("x-max-length", messages.into()), ("x-max-length-bytes", bytes.into())];
-            let (queue, dead) = limited(&bench, queue_type, limits).await;
-            fill(&bench, &queue, 3).await;
-            assert_eq!(bodies(&bench.take(&queue, 2).await), ["1", "2"]);
-            assert_eq!(bodies(&bench.take(&dead, 1).await), ["0"]);
+            let (queue, dead) = limited(&fixture, queue_type, limits).await;
+            fill(&fixture, &queue, 3).await;
+            assert_eq!(bodies(&fixture.take(&queue, 2).await), ["1", "2"]);
+            assert_eq!(bodies(&fixture.take(&dead, 1).await), ["0"]);
         }
     }
 }
 
-async fn zero_max_length_still_feeds_waiting_consumer(bench: Arc<Bench>) {
+async fn zero_max_length_still_feeds_waiting_consumer(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let (queue, dead) = limited(&bench, queue_type, [("x-max-length", 0.into())]).await;
-        let mut channel = bench.consume(&queue, 1).await;
-        fill(&bench, &queue, 2).await;
+        let (queue, dead) = limited(&fixture, queue_type, [("x-max-length", 0.into())]).await;
+        let mut channel = fixture.consume(&queue, 1).await;
+        fill(&fixture, &queue, 2).await;
         assert_eq!(delivery(&mut channel).await.body, "0");
-        assert_eq!(bodies(&bench.take(&dead, 1).await), ["1"], "nobody waits any more");
+        assert_eq!(bodies(&fixture.take(&dead, 1).await), ["1"], "nobody waits any more");
     }
 }
 
-async fn unacked_messages_do_not_count_toward_max_length(bench: Arc<Bench>) {
+async fn unacked_messages_do_not_count_toward_max_length(fixture: Arc<Fixture>) {
     for (queue_type, room) in [("classic", 3), ("quorum", 4)] {
         let limits = [("x-max-length", 3.into()), ("x-overflow", REJECT.into())];
-        let (queue, _) = limited(&bench, queue_type, limits).await;
-        fill(&bench, &queue, 2).await;
-        let mut channel = bench.consume(&queue, 2).await;
+        let (queue, _) = limited(&fixture, queue_type, limits).await;
+        fill(&fixture, &queue, 2).await;
+        let mut channel = fixture.consume(&queue, 2).await;
         let _held = [delivery(&mut channel).await, delivery(&mut channel).await];
-        assert_eq!(fill(&bench, &queue, 6).await, room, "{queue_type}");
+        assert_eq!(fill(&fixture, &queue, 6).await, room, "{queue_type}");
     }
 }
 
-async fn requeue_to_full_queue_is_not_rejected(bench: Arc<Bench>) {
+async fn requeue_to_full_queue_is_not_rejected(fixture: Arc<Fixture>) {
     for (queue_type, room) in [("classic", 2), ("quorum", 3)] {
         let limits = [("x-max-length", 2.into()), ("x-overflow", REJECT.into())];
-        let (queue, _) = limited(&bench, queue_type, limits).await;
-        bench.send(&queue, "held").await;
-        let (channel, _held) = bench.hold_one(&queue).await;
-        assert_eq!(fill(&bench, &queue, 5).await, room, "what is held takes no room");
+        let (queue, _) = limited(&fixture, queue_type, limits).await;
+        fixture.send(&queue, "held").await;
+        let (channel, _held) = fixture.hold_one(&queue).await;
+        assert_eq!(fill(&fixture, &queue, 5).await, room, "what is held takes no room");
         channel.close().await.unwrap();
-        let back = bench.take(&queue, room + 1).await;
+        let back = fixture.take(&queue, room + 1).await;
         assert!(bodies(&back).contains(&"held"), "{queue_type}");
     }
 }
 
-async fn requeue_to_full_queue_drops_oldest(bench: Arc<Bench>) {
+async fn requeue_to_full_queue_drops_oldest(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let (queue, dead) = limited(&bench, queue_type, [("x-max-length", 2.into())]).await;
-        bench.send(&queue, "held").await;
-        let (channel, _held) = bench.hold_one(&queue).await;
-        fill(&bench, &queue, 2).await;
+        let (queue, dead) = limited(&fixture, queue_type, [("x-max-length", 2.into())]).await;
+        fixture.send(&queue, "held").await;
+        let (channel, _held) = fixture.hold_one(&queue).await;
+        fill(&fixture, &queue, 2).await;
         channel.close().await.unwrap();
-        let letter = bench.take(&dead, 1).await.remove(0);
+        let letter = fixture.take(&dead, 1).await.remove(0);
         assert_eq!(reason(&letter), Some("maxlen"));
         assert_eq!(letter.body, "held", "it is the oldest");
-        bench.until_ready(&queue, 2).await;
+        fixture.until_ready(&queue, 2).await;
     }
 }
 
-async fn rejection_by_one_queue_does_not_affect_others(bench: Arc<Bench>) {
-    let exchange = bench.exchange(ExchangeKind::Fanout).await;
+async fn rejection_by_one_queue_does_not_affect_others(fixture: Arc<Fixture>) {
+    let exchange = fixture.exchange(ExchangeKind::Fanout).await;
     let limits = [("x-max-length", 1.into()), ("x-overflow", REJECT.into())];
-    let (full, free) = (bench.queue_with(limits).await, bench.queue().await);
-    bench.bind(&full, &exchange, "").await;
-    bench.bind(&free, &exchange, "").await;
+    let (full, free) = (fixture.queue_with(limits).await, fixture.queue().await);
+    fixture.bind(&full, &exchange, "").await;
+    fixture.bind(&free, &exchange, "").await;
     for number in 0..3 {
         let sent = message(&exchange, "", &number.to_string());
-        assert_eq!(is_rejected(&bench.publish(sent).await), number > 0);
+        assert_eq!(is_rejected(&fixture.publish(sent).await), number > 0);
     }
-    assert_eq!(bodies(&bench.take(&full, 1).await), ["0"]);
-    assert_eq!(bodies(&bench.take(&free, 3).await), ["0", "1", "2"]);
+    assert_eq!(bodies(&fixture.take(&full, 1).await), ["0"]);
+    assert_eq!(bodies(&fixture.take(&free, 3).await), ["0", "1", "2"]);
 }

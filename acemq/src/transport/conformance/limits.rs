@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::{
-    bench::{
-        Bench, DEADLINE, binding, exchange, kind, message, publish, queue, subscription,
+    conformance,
+    fixture::{
+        DEADLINE, Fixture, binding, exchange, kind, message, publish, queue, subscription,
         with_arguments,
     },
-    conformance,
 };
 use crate::{
     envelope::HeaderValue,
@@ -41,9 +41,9 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, what: &str) {
     assert!(error.to_string().len() < 1_200, "{what}: {error}");
 }
 
-async fn names_over_255_bytes_are_rejected(bench: Arc<Bench>) {
-    let (link, own) = (&bench.link, bench.queue().await);
-    let events = bench.exchange(ExchangeKind::Topic).await;
+async fn names_over_255_bytes_are_rejected(fixture: Arc<Fixture>) {
+    let (link, own) = (&fixture.link, fixture.queue().await);
+    let events = fixture.exchange(ExchangeKind::Topic).await;
     let long = too_long();
     refused(link.declare_queue(&queue(&long)).await, "declare queue");
     refused(link.inspect_queue(&long).await, "inspect queue");
@@ -77,18 +77,18 @@ async fn names_over_255_bytes_are_rejected(bench: Arc<Bench>) {
     link.declare_queue(&queue(&longest)).await.unwrap();
     link.declare_exchange(&topic(&longest)).await.unwrap();
     link.bind(&binding(&longest, &longest, &longest)).await.unwrap();
-    bench.publish(message(&longest, &longest, "1")).await.unwrap();
-    bench.until_ready(&longest, 1).await;
+    fixture.publish(message(&longest, &longest, "1")).await.unwrap();
+    fixture.until_ready(&longest, 1).await;
     link.subscribe(subscription(&longest, 1)).await.unwrap().close().await.unwrap();
     assert_eq!(*link.state().borrow(), LinkState::Open);
     link.unbind(&binding(&longest, &longest, &longest)).await.unwrap();
-    bench.until_ready(&longest, 1).await;
+    fixture.until_ready(&longest, 1).await;
     assert_eq!(link.purge_queue(&longest).await.unwrap(), 1);
     link.delete_queue(&longest).await.unwrap();
     link.delete_exchange(&longest).await.unwrap();
 }
 
-async fn properties_over_255_bytes_are_refused(bench: Arc<Bench>) {
+async fn properties_over_255_bytes_are_refused(fixture: Arc<Fixture>) {
     type Set = fn(&mut Outgoing, String);
     let fields: [(&str, Set); 12] = [
         ("exchange", |message, text| message.exchange = text.into()),
@@ -104,11 +104,11 @@ async fn properties_over_255_bytes_are_refused(bench: Arc<Bench>) {
         ("app id", |message, text| message.properties.app_id = Some(text)),
         ("cluster id", |message, text| message.properties.cluster_id = Some(text)),
     ];
-    let own = bench.queue().await;
+    let own = fixture.queue().await;
     for (field, set) in fields {
         let mut long = message("", &own, "");
         set(&mut long, too_long());
-        let verdict = tokio::time::timeout(DEADLINE, bench.publish(long)).await.unwrap();
+        let verdict = tokio::time::timeout(DEADLINE, fixture.publish(long)).await.unwrap();
         let Err(PublishFailure::Refused(error)) = verdict else { panic!("{field}: {verdict:?}") };
         assert!(error.to_string().contains(field), "{field}: {error}");
         refused::<()>(Err(error), field);
@@ -126,18 +126,18 @@ async fn properties_over_255_bytes_are_refused(bench: Arc<Bench>) {
         ..fits.properties
     };
     let sent = fits.properties.clone();
-    publish(&bench.link, fits).await.unwrap();
-    assert_eq!(bench.drain(&own).await[0].properties, sent);
+    publish(&fixture.link, fits).await.unwrap();
+    assert_eq!(fixture.drain(&own).await[0].properties, sent);
 }
 
-async fn arguments_over_frame_max_are_rejected(bench: Arc<Bench>) {
-    let (link, own) = (&bench.link, bench.queue().await);
-    let events = bench.exchange(ExchangeKind::Topic).await;
+async fn arguments_over_frame_max_are_rejected(fixture: Arc<Fixture>) {
+    let (link, own) = (&fixture.link, fixture.queue().await);
+    let events = fixture.exchange(ExchangeKind::Topic).await;
     // An argument that brokers ignore.
     let large = || ("note".to_owned(), HeaderValue::from("n".repeat(link.limits().frame_max)));
-    let mut large_queue = queue(&bench.queue_name());
+    let mut large_queue = queue(&fixture.queue_name());
     large_queue.arguments.extend([large()]);
-    let mut large_exchange = exchange(&bench.exchange_name(), ExchangeKind::Topic);
+    let mut large_exchange = exchange(&fixture.exchange_name(), ExchangeKind::Topic);
     large_exchange.arguments.extend([large()]);
     let mut large_binding = binding(&own, &events, "key");
     large_binding.arguments.extend([large()]);

@@ -4,16 +4,16 @@
 //! memory transport, RabbitMQ 3.x and RabbitMQ 4.x. If memory and RabbitMQ disagree, memory is
 //! wrong. If RabbitMQ's versions disagree, memory follows 4.0.
 //!
-//! A behaviour takes a [`Bench`], which provides unique names and cleans up afterwards.
+//! A behaviour takes a [`Fixture`], which provides unique names and cleans up afterwards.
 
 mod alternates;
-mod bench;
 mod consuming;
 mod dead_letters;
 mod declaring;
 mod delivery_limit;
 mod exchange_bindings;
 mod expiry;
+mod fixture;
 mod headers;
 mod lengths;
 mod limits;
@@ -31,7 +31,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 
-use self::bench::Bench;
+use self::fixture::Fixture;
 #[cfg(feature = "amqp")]
 use super::AmqpTransport;
 use super::{MemoryTransport, Transport};
@@ -62,7 +62,7 @@ macro_rules! conformance {
 }
 use conformance;
 
-async fn on_memory<F>(behaviour: fn(Arc<Bench>) -> F)
+async fn on_memory<F>(behaviour: fn(Arc<Fixture>) -> F)
 where
     F: Future<Output = ()>,
 {
@@ -72,7 +72,7 @@ where
 }
 
 #[cfg(feature = "amqp")]
-async fn on_rabbitmq<F>(url: Option<String>, version: u8, behaviour: fn(Arc<Bench>) -> F)
+async fn on_rabbitmq<F>(url: Option<String>, version: u8, behaviour: fn(Arc<Fixture>) -> F)
 where
     F: Future<Output = ()>,
 {
@@ -83,13 +83,13 @@ where
 }
 
 /// Runs a behaviour and cleans up, even if it fails.
-async fn run<F>(transport: Arc<dyn Transport>, version: u8, behaviour: fn(Arc<Bench>) -> F)
+async fn run<F>(transport: Arc<dyn Transport>, version: u8, behaviour: fn(Arc<Fixture>) -> F)
 where
     F: Future<Output = ()>,
 {
-    let bench = Arc::new(Bench::new(transport, version).await);
-    let outcome = AssertUnwindSafe(behaviour(bench.clone())).catch_unwind().await;
-    bench.clean_up().await;
+    let fixture = Arc::new(Fixture::new(transport, version).await);
+    let outcome = AssertUnwindSafe(behaviour(fixture.clone())).catch_unwind().await;
+    fixture.clean_up().await;
     if let Err(failed) = outcome {
         resume_unwind(failed);
     }

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     envelope::{HeaderValue, Headers},
     transport::{Delivery, Outgoing, Properties},
@@ -15,13 +15,13 @@ conformance!(
     message_without_properties_arrives_bare,
 );
 
-async fn through(bench: &Bench, sent: Outgoing) -> Delivery {
-    let queue = bench.queue().await;
-    bench.publish(Outgoing { routing_key: queue.clone().into(), ..sent }).await.unwrap();
-    bench.drain(&queue).await.remove(0)
+async fn through(fixture: &Fixture, sent: Outgoing) -> Delivery {
+    let queue = fixture.queue().await;
+    fixture.publish(Outgoing { routing_key: queue.clone().into(), ..sent }).await.unwrap();
+    fixture.drain(&queue).await.remove(0)
 }
 
-async fn all_header_types_arrive_unchanged(bench: Arc<Bench>) {
+async fn all_header_types_arrive_unchanged(fixture: Arc<Fixture>) {
     let table = |entries: &[(&str, HeaderValue)]| -> Headers {
         entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
     };
@@ -67,10 +67,10 @@ async fn all_header_types_arrive_unchanged(bench: Arc<Bench>) {
     ]);
     let mut sent = message("", "", "");
     sent.properties.headers = headers.clone().into();
-    assert_eq!(through(&bench, sent).await.properties.headers, headers.into());
+    assert_eq!(through(&fixture, sent).await.properties.headers, headers.into());
 }
 
-async fn all_properties_arrive_unchanged(bench: Arc<Bench>) {
+async fn all_properties_arrive_unchanged(fixture: Arc<Fixture>) {
     let text = |text: &str| Some(text.to_owned());
     let properties = Properties {
         content_type: text("application/json").map(Into::into),
@@ -90,20 +90,20 @@ async fn all_properties_arrive_unchanged(bench: Arc<Bench>) {
         cluster_id: text("west"),
     };
     let sent = Outgoing { properties: properties.clone(), ..message("", "", "body") };
-    let arrived = through(&bench, sent).await;
+    let arrived = through(&fixture, sent).await;
     assert_eq!(arrived.properties, properties);
     assert_eq!(arrived.body, "body");
     assert!(!arrived.redelivered);
 }
 
-async fn message_without_properties_arrives_bare(bench: Arc<Bench>) {
+async fn message_without_properties_arrives_bare(fixture: Arc<Fixture>) {
     let sent = Outgoing { properties: Properties::default(), ..message("", "", "bare") };
-    assert_eq!(through(&bench, sent).await.properties, Properties::default());
+    assert_eq!(through(&fixture, sent).await.properties, Properties::default());
 }
 
-async fn empty_nul_and_large_bodies_arrive_unchanged(bench: Arc<Bench>) {
+async fn empty_nul_and_large_bodies_arrive_unchanged(fixture: Arc<Fixture>) {
     let large = "x".repeat(300_000);
     for body in ["", "0", "null", "\0", &large] {
-        assert_eq!(through(&bench, message("", "", body)).await.body, body);
+        assert_eq!(through(&fixture, message("", "", body)).await.body, body);
     }
 }

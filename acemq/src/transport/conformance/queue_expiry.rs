@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::transport::ExchangeKind;
 
 conformance!(
@@ -24,27 +24,27 @@ const STEP: Duration = Duration::from_millis(100);
 /// RabbitMQ checks quorum queues for expiry every 5 seconds, so this covers one check.
 const LOOKED_AT: Duration = Duration::from_secs(7);
 
-async fn expiring(bench: &Bench, queue_type: &str) -> String {
+async fn expiring(fixture: &Fixture, queue_type: &str) -> String {
     let millis = i64::try_from(EXPIRES.as_millis()).unwrap();
-    bench.queue_with([("x-queue-type", queue_type.into()), ("x-expires", millis.into())]).await
+    fixture.queue_with([("x-queue-type", queue_type.into()), ("x-expires", millis.into())]).await
 }
 
 /// Whether a queue exists. Avoids a passive declare, which would reset its expiry.
-async fn is_there(bench: &Bench, queue: &str) -> bool {
+async fn is_there(fixture: &Fixture, queue: &str) -> bool {
     let bound = binding(queue, "amq.fanout", "never published to");
-    bench.link.bind(&bound).await.is_ok()
+    fixture.link.bind(&bound).await.is_ok()
 }
 
-async fn until_gone(bench: &Bench, queue: &str) {
+async fn until_gone(fixture: &Fixture, queue: &str) {
     let what = format!("{queue} is gone");
-    testkit::eventually(&what, DEADLINE, async || !is_there(bench, queue).await).await;
+    testkit::eventually(&what, DEADLINE, async || !is_there(fixture, queue).await).await;
 }
 
-async fn unused_queue_expires_with_its_messages(bench: Arc<Bench>) {
+async fn unused_queue_expires_with_its_messages(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let dead = bench.queue().await;
+        let dead = fixture.queue().await;
         let millis = i64::try_from(EXPIRES.as_millis()).unwrap();
-        let queue = bench
+        let queue = fixture
             .queue_with([
                 ("x-queue-type", queue_type.into()),
                 ("x-expires", millis.into()),
@@ -53,78 +53,78 @@ async fn unused_queue_expires_with_its_messages(bench: Arc<Bench>) {
             ])
             .await;
         let declared = Instant::now();
-        bench.send(&queue, "goes with it").await;
-        until_gone(&bench, &queue).await;
+        fixture.send(&queue, "goes with it").await;
+        until_gone(&fixture, &queue).await;
         assert!(declared.elapsed() >= EXPIRES - STEP, "{:?}", declared.elapsed());
-        assert!(is_unroutable(&bench.publish(message("", &queue, "")).await));
-        assert_eq!(bench.ready(&dead).await, 0, "nobody gave it up");
+        assert!(is_unroutable(&fixture.publish(message("", &queue, "")).await));
+        assert_eq!(fixture.ready(&dead).await, 0, "nobody gave it up");
     }
 }
 
-async fn publish_and_purge_do_not_reset_queue_expiry(bench: Arc<Bench>) {
+async fn publish_and_purge_do_not_reset_queue_expiry(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let exchange = bench.exchange(ExchangeKind::Fanout).await;
-        let queue = expiring(&bench, queue_type).await;
-        bench.bind(&queue, &exchange, "").await;
+        let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+        let queue = expiring(&fixture, queue_type).await;
+        fixture.bind(&queue, &exchange, "").await;
         testkit::eventually("the queue is gone", DEADLINE, async || {
             // An expired queue has no messages.
-            let purged = bench.link.purge_queue(&queue).await;
-            purged.is_err() || is_unroutable(&bench.publish(message(&exchange, "", "")).await)
+            let purged = fixture.link.purge_queue(&queue).await;
+            purged.is_err() || is_unroutable(&fixture.publish(message(&exchange, "", "")).await)
         })
         .await;
     }
 }
 
-async fn consumer_prevents_queue_expiry(bench: Arc<Bench>) {
+async fn consumer_prevents_queue_expiry(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let queue = expiring(&bench, queue_type).await;
-        let mut channel = bench.consume(&queue, 1).await;
+        let queue = expiring(&fixture, queue_type).await;
+        let mut channel = fixture.consume(&queue, 1).await;
         let long = if queue_type == "quorum" { LOOKED_AT } else { EXPIRES * 2 };
         sleep(long).await;
-        assert!(is_there(&bench, &queue).await, "{queue_type}");
+        assert!(is_there(&fixture, &queue).await, "{queue_type}");
         channel.cancel().await.unwrap();
         let cancelled = Instant::now();
-        until_gone(&bench, &queue).await;
+        until_gone(&fixture, &queue).await;
         assert!(cancelled.elapsed() >= EXPIRES - STEP, "{:?}", cancelled.elapsed());
     }
 }
 
-async fn declare_and_inspect_reset_classic_queue_expiry(bench: Arc<Bench>) {
-    let queue = expiring(&bench, "classic").await;
+async fn declare_and_inspect_reset_classic_queue_expiry(fixture: Arc<Fixture>) {
+    let queue = expiring(&fixture, "classic").await;
     let millis = i64::try_from(EXPIRES.as_millis()).unwrap();
-    let same = with_arguments(super::bench::queue(&queue), [("x-expires", millis.into())]);
+    let same = with_arguments(super::fixture::queue(&queue), [("x-expires", millis.into())]);
     let same = with_arguments(same, [("x-queue-type", "classic".into())]);
     for step in 0..STEPS {
         sleep(STEP).await;
         if step % 2 == 0 {
-            bench.link.declare_queue(&same).await.unwrap();
+            fixture.link.declare_queue(&same).await.unwrap();
         } else {
-            assert!(bench.link.inspect_queue(&queue).await.unwrap().is_some(), "step {step}");
+            assert!(fixture.link.inspect_queue(&queue).await.unwrap().is_some(), "step {step}");
         }
     }
-    until_gone(&bench, &queue).await;
+    until_gone(&fixture, &queue).await;
 }
 
-async fn inspect_does_not_reset_quorum_queue_expiry(bench: Arc<Bench>) {
-    let queue = expiring(&bench, "quorum").await;
+async fn inspect_does_not_reset_quorum_queue_expiry(fixture: Arc<Fixture>) {
+    let queue = expiring(&fixture, "quorum").await;
     testkit::eventually("the queue is gone", DEADLINE, async || {
-        bench.link.inspect_queue(&queue).await.unwrap().is_none()
+        fixture.link.inspect_queue(&queue).await.unwrap().is_none()
     })
     .await;
 }
 
-async fn unacked_messages_prevent_quorum_queue_expiry(bench: Arc<Bench>) {
+async fn unacked_messages_prevent_quorum_queue_expiry(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let queue = expiring(&bench, queue_type).await;
-        bench.send(&queue, "held").await;
-        let (mut channel, held) = bench.hold_one(&queue).await;
+        let queue = expiring(&fixture, queue_type).await;
+        fixture.send(&queue, "held").await;
+        let (mut channel, held) = fixture.hold_one(&queue).await;
         channel.cancel().await.unwrap();
         if queue_type == "quorum" {
             sleep(LOOKED_AT).await;
-            assert!(is_there(&bench, &queue).await);
+            assert!(is_there(&fixture, &queue).await);
             assert!(channel.settler().ack(held.tag));
         }
-        until_gone(&bench, &queue).await;
+        until_gone(&fixture, &queue).await;
         assert!(channel.settler().is_open());
     }
 }

@@ -1,6 +1,6 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use super::{bench::*, conformance};
+use super::{conformance, fixture::*};
 use crate::{
     error::ErrorKind,
     transport::{ConsumeEvent, Order, Subscription},
@@ -22,21 +22,21 @@ fn exclusively(queue: &str) -> Subscription {
     Subscription { exclusive: true, ..subscription(queue, 1) }
 }
 
-async fn fill(bench: &Bench, queue: &str, count: usize) {
+async fn fill(fixture: &Fixture, queue: &str, count: usize) {
     for number in 0..count {
-        bench.send(queue, &number.to_string()).await;
+        fixture.send(queue, &number.to_string()).await;
     }
 }
 
-async fn single_active_consumer_fails_over_to_next(bench: Arc<Bench>) {
+async fn single_active_consumer_fails_over_to_next(fixture: Arc<Fixture>) {
     for kind in ["classic", "quorum"] {
-        let queue = bench
+        let queue = fixture
             .queue_with([("x-queue-type", kind.into()), ("x-single-active-consumer", true.into())])
             .await;
-        let mut first = bench.consume(&queue, 2).await;
-        let mut second = bench.consume(&queue, 2).await;
-        let mut third = bench.consume(&queue, 2).await;
-        fill(&bench, &queue, 5).await;
+        let mut first = fixture.consume(&queue, 2).await;
+        let mut second = fixture.consume(&queue, 2).await;
+        let mut third = fixture.consume(&queue, 2).await;
+        fill(&fixture, &queue, 5).await;
         let held = [delivery(&mut first).await, delivery(&mut first).await];
         assert_eq!(bodies(&held), ["0", "1"]);
         assert!(!gives_within(&mut second, MOMENT).await, "two are active on a {kind} queue");
@@ -56,26 +56,26 @@ async fn single_active_consumer_fails_over_to_next(bench: Arc<Bench>) {
     }
 }
 
-async fn exclusive_consumer_excludes_others(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
+async fn exclusive_consumer_excludes_others(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
     let exclusive = exclusively(&queue);
-    let first = bench.link.subscribe(exclusive.clone()).await.unwrap();
+    let first = fixture.link.subscribe(exclusive.clone()).await.unwrap();
     for other in [exclusive.clone(), subscription(&queue, 1)] {
-        assert_eq!(kind(bench.link.subscribe(other).await), ErrorKind::Refused);
+        assert_eq!(kind(fixture.link.subscribe(other).await), ErrorKind::Refused);
     }
     first.close().await.unwrap();
-    let shared = bench.consume(&queue, 1).await;
-    assert_eq!(kind(bench.link.subscribe(exclusive).await), ErrorKind::Refused);
+    let shared = fixture.consume(&queue, 1).await;
+    assert_eq!(kind(fixture.link.subscribe(exclusive).await), ErrorKind::Refused);
     shared.close().await.unwrap();
 }
 
-async fn consumers_share_queue_round_robin(bench: Arc<Bench>) {
-    let queue = bench.queue().await;
+async fn consumers_share_queue_round_robin(fixture: Arc<Fixture>) {
+    let queue = fixture.queue().await;
     let mut channels = Vec::new();
     for _ in 0..3 {
-        channels.push(bench.consume(&queue, 10).await);
+        channels.push(fixture.consume(&queue, 10).await);
     }
-    fill(&bench, &queue, 9).await;
+    fill(&fixture, &queue, 9).await;
     let mut taken = HashSet::new();
     for channel in &mut channels {
         for _ in 0..3 {
@@ -88,41 +88,41 @@ async fn consumers_share_queue_round_robin(bench: Arc<Bench>) {
     assert_eq!(taken.len(), 9);
 }
 
-async fn quorum_queue_ignores_exclusive_consumer_flag(bench: Arc<Bench>) {
-    let queue = bench.queue_with([("x-queue-type", "quorum".into())]).await;
-    let shared = bench.consume(&queue, 1).await;
-    let mut exclusive = bench.link.subscribe(exclusively(&queue)).await.unwrap();
-    let another = bench.link.subscribe(exclusively(&queue)).await.unwrap();
+async fn quorum_queue_ignores_exclusive_consumer_flag(fixture: Arc<Fixture>) {
+    let queue = fixture.queue_with([("x-queue-type", "quorum".into())]).await;
+    let shared = fixture.consume(&queue, 1).await;
+    let mut exclusive = fixture.link.subscribe(exclusively(&queue)).await.unwrap();
+    let another = fixture.link.subscribe(exclusively(&queue)).await.unwrap();
     shared.close().await.unwrap();
     another.close().await.unwrap();
-    bench.send(&queue, "one").await;
+    fixture.send(&queue, "one").await;
     assert_eq!(delivery(&mut exclusive).await.body, "one");
 }
 
-async fn classic_single_active_queue_refuses_exclusive(bench: Arc<Bench>) {
+async fn classic_single_active_queue_refuses_exclusive(fixture: Arc<Fixture>) {
     let single = ("x-single-active-consumer", true.into());
-    let classic = bench.queue_with([single.clone()]).await;
-    assert_eq!(kind(bench.link.subscribe(exclusively(&classic)).await), ErrorKind::Refused);
+    let classic = fixture.queue_with([single.clone()]).await;
+    assert_eq!(kind(fixture.link.subscribe(exclusively(&classic)).await), ErrorKind::Refused);
     // As above.
-    let quorum = bench.queue_with([("x-queue-type", "quorum".into()), single]).await;
-    bench.link.subscribe(exclusively(&quorum)).await.unwrap().close().await.unwrap();
+    let quorum = fixture.queue_with([("x-queue-type", "quorum".into()), single]).await;
+    fixture.link.subscribe(exclusively(&quorum)).await.unwrap().close().await.unwrap();
 }
 
-async fn cancelled_single_active_consumer_hands_over(bench: Arc<Bench>) {
+async fn cancelled_single_active_consumer_hands_over(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         // On 3.10, a classic queue fails over only when the channel closes.
-        if queue_type == "classic" && bench.version < 4 {
+        if queue_type == "classic" && fixture.version < 4 {
             continue;
         }
-        let queue = bench
+        let queue = fixture
             .queue_with([
                 ("x-queue-type", queue_type.into()),
                 ("x-single-active-consumer", true.into()),
             ])
             .await;
-        let mut first = bench.consume(&queue, 1).await;
-        let mut second = bench.consume(&queue, 1).await;
-        fill(&bench, &queue, 3).await;
+        let mut first = fixture.consume(&queue, 1).await;
+        let mut second = fixture.consume(&queue, 1).await;
+        fill(&fixture, &queue, 3).await;
         let held = delivery(&mut first).await;
         assert!(!gives_within(&mut second, MOMENT).await, "two are active on a {queue_type} queue");
 
@@ -133,6 +133,6 @@ async fn cancelled_single_active_consumer_hands_over(bench: Arc<Bench>) {
         assert_eq!(delivery(&mut second).await.body, "2");
         first.close().await.unwrap();
         second.close().await.unwrap();
-        assert_eq!(bodies(&bench.take(&queue, 1).await), ["2"]);
+        assert_eq!(bodies(&fixture.take(&queue, 1).await), ["2"]);
     }
 }

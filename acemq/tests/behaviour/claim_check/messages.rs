@@ -18,7 +18,7 @@ use testkit::unique;
 
 use super::stores::payload;
 use crate::{
-    consumer::bench::{Bench, next, recorder, settled},
+    consumer::fixture::{Fixture, next, recorder, settled},
     on_every_broker,
     support::wire::take_one,
 };
@@ -73,22 +73,22 @@ on_every_broker! {
     // promise: CC-1
     // promise: CC-2
     async fn large_payload_sends_key_and_small_is_inline(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone());
-        let sending = publisher(&bench.mq, &bench.queue, codec.clone());
+        let sending = publisher(&fixture.mq, &fixture.queue, codec.clone());
 
         sending.send(&payload(LARGE)).await.unwrap();
-        let on_the_wire = take_one(&broker, &bench.queue).await;
+        let on_the_wire = take_one(&broker, &fixture.queue).await;
         let key = ClaimCheck::key_of(&on_the_wire.body).unwrap();
         assert_eq!(on_the_wire.body, [b"\xac\x01\x01", key.as_bytes()].concat());
         assert_eq!(on_the_wire.properties["content-type"], "application/octet-stream");
         assert!(!on_the_wire.headers.contains_key("x-acemq-claim"));
         assert_eq!(store.get(key).await.unwrap(), payload(LARGE));
-        bench.mq.purge_queue(&bench.queue).await.unwrap();
+        fixture.mq.purge_queue(&fixture.queue).await.unwrap();
 
         let (record, mut seen) = recorder();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(codec);
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(codec);
         let consumer = builder.start(record).await.unwrap();
         for bytes in [LARGE, 10] {
             sending.send(&payload(bytes)).await.unwrap();
@@ -96,61 +96,61 @@ on_every_broker! {
         }
         assert_eq!(store.len(), 2);
         settled(&consumer, 2).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: CC-2
     async fn claim_check_consumer_reads_unframed_messages(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder();
         let codec = ClaimCheck::new(Json, MemoryClaimCheckStore::new());
-        let builder = bench.mq.consumer::<String>(&*bench.queue).codec(codec);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).codec(codec);
         let _consumer = builder.start(record).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn consumer_without_claim_check_parks_with_hint(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, _seen) = recorder();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let _consumer = builder.start(record).await.unwrap();
         for threshold in [0, 100] {
             let store = MemoryClaimCheckStore::new();
             let codec = ClaimCheck::new(Json, store).threshold(threshold);
-            let sending = bench.mq.publisher::<String>("", &*bench.queue).codec(codec);
+            let sending = fixture.mq.publisher::<String>("", &*fixture.queue).codec(codec);
             sending.send(&"o-1".to_owned()).await.unwrap();
-            let parked = bench.take(&bench.parked()).await;
+            let parked = fixture.take(&fixture.parked()).await;
             assert_eq!(
                 parked.envelope().error().unwrap(),
                 "could not be decoded: cannot read the body as JSON: the body has a claim-check \
                  frame: wrap this codec in `ClaimCheck` with the publisher's store"
             );
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: CC-3
     // promise: CC-4
     async fn missing_payload_parks_message_with_reason(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone()).threshold(0);
         let (record, mut seen) = recorder();
-        publisher(&bench.mq, &bench.queue, codec.clone()).send(&payload(10)).await.unwrap();
-        let body = take_one(&broker, &bench.queue).await.body;
-        bench.mq.purge_queue(&bench.queue).await.unwrap();
+        publisher(&fixture.mq, &fixture.queue, codec.clone()).send(&payload(10)).await.unwrap();
+        let body = take_one(&broker, &fixture.queue).await.body;
+        fixture.mq.purge_queue(&fixture.queue).await.unwrap();
         let key = ClaimCheck::key_of(&body).unwrap();
         store.delete(key).await.unwrap();
 
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(codec.clone());
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(codec.clone());
         let consumer = builder.retry(RetryPolicy::fixed(5, MOMENT)).start(record).await.unwrap();
-        let as_it_was = publisher(&bench.mq, &bench.queue, RawBytes::default());
+        let as_it_was = publisher(&fixture.mq, &fixture.queue, RawBytes::default());
         as_it_was.send(&Bytes::from(body.clone())).await.unwrap();
-        publisher(&bench.mq, &bench.queue, codec).send(&payload(20)).await.unwrap();
+        publisher(&fixture.mq, &fixture.queue, codec).send(&payload(20)).await.unwrap();
 
-        let parked = bench.take(&bench.parked()).await;
+        let parked = fixture.take(&fixture.parked()).await;
         assert_eq!((&parked.body()[..], parked.attempt()), (&body[..], 1));
         assert_eq!(ClaimCheck::key_of(parked.body()), Some(key));
         let reason = parked.envelope().error().unwrap();
@@ -160,37 +160,37 @@ on_every_broker! {
         assert_eq!(next(&mut seen).await.payload(), &payload(20));
         settled(&consumer, 1).await;
         assert_eq!((consumer.counters().parked, consumer.counters().retried), (1, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn invalid_key_parks_message_without_store_call(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = Away::default();
         let (record, _seen) = recorder();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(checked(store.clone()));
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(checked(store.clone()));
         let _consumer = builder.start(record).await.unwrap();
-        let raw = publisher(&bench.mq, &bench.queue, RawBytes::default());
+        let raw = publisher(&fixture.mq, &fixture.queue, RawBytes::default());
         for key in ["", "../../etc/passwd", "key\n", "\0"] {
             let body = Bytes::from([b"\xac\x01\x01", key.as_bytes()].concat());
             raw.send(&body).await.unwrap();
-            let parked = bench.take(&bench.parked()).await;
+            let parked = fixture.take(&fixture.parked()).await;
             assert_eq!(parked.body(), &body);
             let reason = parked.envelope().error().unwrap();
             assert!(reason.contains("invalid key"), "{reason}");
         }
         assert_eq!(store.calls.load(Ordering::Relaxed), 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn store_outage_retries_message_until_recovery(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let healthy = checked(MemoryClaimCheckStore::new()).threshold(0);
-        let sending = publisher(&bench.mq, &bench.queue, healthy);
+        let sending = publisher(&fixture.mq, &fixture.queue, healthy);
         // The store is unavailable for two attempts of three calls each.
         let away = Away { until: 6, ..Away::default() };
         let (record, mut seen) = recorder();
         let key = away.store.put(payload(10)).await.unwrap();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(checked(away.clone()));
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(checked(away.clone()));
         let consumer = builder.retry(RetryPolicy::fixed(4, MOMENT)).start(record).await.unwrap();
         let body = Bytes::from([b"\xac\x01\x01", key.as_bytes()].concat());
         sending.codec(RawBytes::default()).send(&body).await.unwrap();
@@ -200,37 +200,37 @@ on_every_broker! {
         settled(&consumer, 1).await;
         assert_eq!((consumer.counters().retried, consumer.counters().parked), (2, 0));
         assert_eq!(away.calls.load(Ordering::Relaxed), 7);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn failed_put_publishes_nothing(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let away = Away { until: 4, ..Away::default() };
-        let sending = publisher(&bench.mq, &bench.queue, checked(away).threshold(0));
+        let sending = publisher(&fixture.mq, &fixture.queue, checked(away).threshold(0));
         let error = sending.send(&payload(10)).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Store);
         assert!(error.is_transient() && !error.may_have_been_published());
-        assert_eq!(bench.ready(&bench.queue).await, 0);
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
         // The fourth call fails, and the fifth succeeds.
         sending.send(&payload(10)).await.unwrap();
-        assert_eq!(bench.ready(&bench.queue).await, 1);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.queue).await, 1);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: CC-5
     async fn mixed_thresholds_share_queue_and_consumer(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let sending = |threshold| {
             let codec = checked(store.clone()).threshold(threshold);
-            publisher(&bench.mq, &bench.queue, codec)
+            publisher(&fixture.mq, &fixture.queue, codec)
         };
         for threshold in [0, 1_000, usize::MAX] {
             sending(threshold).send(&payload(1_000)).await.unwrap();
         }
         let (record, mut seen) = recorder();
         let codec = checked(store.clone()).threshold(500);
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(codec);
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(codec);
         let consumer = builder.start(record).await.unwrap();
         sending(2_000).send(&payload(1_000)).await.unwrap();
         for _ in 0..4 {
@@ -238,42 +238,42 @@ on_every_broker! {
         }
         assert_eq!(store.len(), 2);
         settled(&consumer, 4).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn tiny_bodies_round_trip_at_zero_threshold(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let codec = checked(MemoryClaimCheckStore::new()).threshold(0);
         let (record, mut seen) = recorder();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(codec.clone());
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(codec.clone());
         let _consumer = builder.start(record).await.unwrap();
         for payload in ["", "0"] {
-            publisher(&bench.mq, &bench.queue, codec.clone()).send(&payload.into()).await.unwrap();
+            publisher(&fixture.mq, &fixture.queue, codec.clone()).send(&payload.into()).await.unwrap();
             assert_eq!(next(&mut seen).await.payload(), payload);
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn outbox_record_stores_payload_on_creation(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryClaimCheckStore::new();
         let codec = checked(store.clone());
         let outbox = MemoryOutboxStore::new();
-        let sending = publisher(&bench.mq, &bench.queue, codec.clone());
+        let sending = publisher(&fixture.mq, &fixture.queue, codec.clone());
 
         // Created before the transaction that would add it.
         let record = sending.record(&payload(LARGE)).await.unwrap();
         assert_eq!(store.len(), 1);
         outbox.add(&record);
-        let relay = OutboxRelay::builder(&bench.mq, outbox.clone()).build();
+        let relay = OutboxRelay::builder(&fixture.mq, outbox.clone()).build();
         assert_eq!(relay.drain_once().await.unwrap(), 1);
         assert_eq!((store.len(), outbox.pending_count().await.unwrap()), (1, 0));
 
         let (handler, mut seen) = recorder();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(codec);
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(codec);
         let _consumer = builder.start(handler).await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), &payload(LARGE));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn claim_check_bypasses_largest_body(broker: Broker) {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use testkit::{Proxy, S3Server, eventually};
 
 use super::stores::{Kept, payload};
-use crate::consumer::bench::SOON;
+use crate::consumer::fixture::SOON;
 
 pub(super) fn in_object_memory() -> Kept {
     let store = ObjectClaimCheckStore::new(Arc::new(InMemory::new()));

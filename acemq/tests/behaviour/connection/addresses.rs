@@ -16,7 +16,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::consumer::bench::{next, recorder};
+use crate::consumer::fixture::{next, recorder};
 
 const SOON: Duration = Duration::from_secs(30);
 const NOBODY: &str = "amqp://guest:hush@127.0.0.1:1";

@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, eventually};
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::consumer::bench::AnyBytes;
+use crate::consumer::fixture::AnyBytes;
 
 const SOON: Duration = Duration::from_secs(60);
 const PUBLISHES: usize = 1_000;

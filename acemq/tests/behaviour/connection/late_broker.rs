@@ -7,7 +7,7 @@ use testkit::Proxy;
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    consumer::bench::{SOON, next, recorder},
+    consumer::fixture::{SOON, next, recorder},
     on_every_rabbitmq,
 };
 

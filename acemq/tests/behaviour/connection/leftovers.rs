@@ -6,7 +6,7 @@ use acemq::Queue;
 use testkit::eventually;
 use tokio::{process::Command, runtime::Handle};
 
-use crate::consumer::bench::{next, recorder};
+use crate::consumer::fixture::{next, recorder};
 
 const CHILD: &str = "ACEMQ_TEST_LEFTOVERS_CHILD";
 

@@ -10,7 +10,7 @@ use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, VirtualHost};
 use tokio::sync::Mutex;
 
 use crate::{
-    consumer::bench::{Bench, next, recorder},
+    consumer::fixture::{Fixture, next, recorder},
     on_every_broker, on_every_rabbitmq,
 };
 
@@ -43,8 +43,8 @@ fn never_lost(mq: &Client) {
 
 on_every_broker! {
     async fn name_over_255_bytes_is_rejected_before_write(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (mq, own, long) = (&bench.mq, &*bench.queue, name_of(256));
+        let fixture = Fixture::new(&broker).await;
+        let (mq, own, long) = (&fixture.mq, &*fixture.queue, name_of(256));
         let events = broker.exchange("events");
         mq.declare(&Exchange::topic(&*events).into()).await.unwrap();
         refused("declare queue", mq.declare_queue(&Queue::new(&*long)).await);
@@ -72,8 +72,8 @@ on_every_broker! {
         let table = HeaderValue::Table(Headers::from([(long.clone(), 1.into())]));
         refused("a name in a table", mq.send_to_queue(own, "o-1").header("tables", table).await);
 
-        bench.send("o-2").await;
-        bench.eventually_ready(own, 1).await;
+        fixture.send("o-2").await;
+        fixture.eventually_ready(own, 1).await;
         never_lost(mq);
         mq.close().await.unwrap();
     }
@@ -126,39 +126,39 @@ on_every_broker! {
     }
 
     async fn oversized_arguments_fail_without_connection_loss(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let large = "n".repeat(200_000);
         let name = broker.name("large");
         let asked = [
-            bench.mq.declare_queue(&Queue::new(&*name).argument("note", &*large)).await.map(drop),
-            bench.mq.declare(&Exchange::topic(&*name).argument("note", &*large).into()).await,
+            fixture.mq.declare_queue(&Queue::new(&*name).argument("note", &*large)).await.map(drop),
+            fixture.mq.declare(&Exchange::topic(&*name).argument("note", &*large).into()).await,
         ];
         for asked in asked {
             let error = asked.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
             assert!(error.to_string().contains("a frame holds"), "{error}");
         }
-        bench.send("o-1").await;
-        never_lost(&bench.mq);
-        bench.mq.close().await.unwrap();
+        fixture.send("o-1").await;
+        never_lost(&fixture.mq);
+        fixture.mq.close().await.unwrap();
     }
 }
 
 on_every_rabbitmq! {
     async fn consumers_beyond_channel_max_hit_limit(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = acemq::connect(format!("{}?channel_max=4", broker.url)).await.unwrap();
         let (record, mut seen) = recorder::<String>();
         let mut consumers = Vec::new();
         for _ in 0..4 {
-            let builder = mq.consumer::<String>(&*bench.queue).prefetch(1);
+            let builder = mq.consumer::<String>(&*fixture.queue).prefetch(1);
             consumers.push(builder.start(record.clone()).await.unwrap());
         }
-        let start = async || mq.consumer::<String>(&*bench.queue).start(record.clone()).await;
+        let start = async || mq.consumer::<String>(&*fixture.queue).start(record.clone()).await;
         for error in [
             start().await.unwrap_err(),
             mq.declare_queue(&Queue::new("never")).await.unwrap_err(),
-            mq.inspect_queue(&bench.queue).await.unwrap_err(),
+            mq.inspect_queue(&fixture.queue).await.unwrap_err(),
         ] {
             assert_eq!(error.kind(), ErrorKind::LimitReached, "{error}");
             assert!(error.to_string().contains("channel_max allows 4"), "{error}");
@@ -169,8 +169,8 @@ on_every_rabbitmq! {
         assert!(!health.to_string().contains("probe skipped"), "{health}");
         // Publishing has separate channels, and existing consumers continue.
         let events = broker.exchange("events");
-        bench.mq.declare(&Exchange::topic(&*events).into()).await.unwrap();
-        bench.mq.declare(&Topology::new().bind(&*bench.queue, &*events, "#")).await.unwrap();
+        fixture.mq.declare(&Exchange::topic(&*events).into()).await.unwrap();
+        fixture.mq.declare(&Topology::new().bind(&*fixture.queue, &*events, "#")).await.unwrap();
         let publisher = mq.publisher::<String>(&*events, "order.placed");
         for number in 0..20 {
             publisher.send(&number.to_string()).await.unwrap();
@@ -181,29 +181,29 @@ on_every_rabbitmq! {
         consumers.pop().unwrap().close().await.unwrap();
         consumers.push(start().await.unwrap());
         consumers.pop().unwrap().close().await.unwrap();
-        assert!(mq.inspect_queue(&bench.queue).await.unwrap().is_some());
+        assert!(mq.inspect_queue(&fixture.queue).await.unwrap().is_some());
         never_lost(&mq);
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn consumer_recovery_waits_for_free_channel(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = acemq::connect(format!("{}?channel_max=2", broker.url)).await.unwrap();
         let lost = broker.name("lost");
-        bench.mq.declare_queue(&Queue::new(&*lost)).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(&*lost)).await.unwrap();
         let (record, mut seen) = recorder::<String>();
         let consumer = mq.consumer::<String>(&*lost).start(record).await.unwrap();
-        let other = mq.consumer::<String>(&*bench.queue).start(accept).await.unwrap();
+        let other = mq.consumer::<String>(&*fixture.queue).start(accept).await.unwrap();
         // Takes the channel that is free once the broker has cancelled the first consumer.
-        bench.mq.delete_queue(&lost).await.unwrap();
+        fixture.mq.delete_queue(&lost).await.unwrap();
         let third = Mutex::new(None);
         testkit::eventually("another consumer has its channel", Duration::from_secs(30), async || {
-            *third.lock().await = mq.consumer::<String>(&*bench.queue).start(accept).await.ok();
+            *third.lock().await = mq.consumer::<String>(&*fixture.queue).start(accept).await.ok();
             third.lock().await.is_some()
         })
         .await;
-        bench.mq.declare_queue(&Queue::new(&*lost).dead_letters()).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(&*lost).dead_letters()).await.unwrap();
         let mut states = consumer.states();
         let waits = states.wait_for(|state| {
             matches!(state, ConsumerState::Recovering { reason, .. }
@@ -211,10 +211,10 @@ on_every_rabbitmq! {
         });
         tokio::time::timeout(Duration::from_secs(60), waits).await.unwrap().unwrap();
         other.close().await.unwrap();
-        bench.mq.send_to_queue(&lost, "o-1").await.unwrap();
+        fixture.mq.send_to_queue(&lost, "o-1").await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -6,7 +6,7 @@ use acemq::{ConnectionState, Queue};
 use testkit::{Proxy, amqp_url, eventually};
 use tokio::{io::AsyncReadExt as _, net::TcpListener, process::Command};
 
-use crate::consumer::bench::{next, recorder};
+use crate::consumer::fixture::{next, recorder};
 
 const SOON: Duration = Duration::from_secs(30);
 /// The variable with the path of the process's `/etc/hosts`.

@@ -14,7 +14,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::json;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use crate::consumer::bench::SOON;
+use crate::consumer::fixture::SOON;
 
 const KEY: &[u8] = b"a signing key for this test only";
 const LIFETIME: Duration = Duration::from_secs(6);

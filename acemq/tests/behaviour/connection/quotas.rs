@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use testkit::{BrokerOptions, BrokerVersion, Node, Proxy, eventually, unique};
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder},
+    consumer::fixture::{Fixture, SOON, next, recorder},
     on_every_broker,
     support::Broker,
 };
@@ -114,31 +114,31 @@ async fn max_message_size_is_learned_from_the_first_refusal() {
     assert!(relay_with_oversized_records(&mq).await <= 50, "only those before the first refusal");
     assert_eq!(relay_with_oversized_records(&mq).await, 0);
 
-    let bench = Bench::new(&Broker::rabbitmq(Some(node.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(Some(node.url())).unwrap()).await;
     // The quotes make it two bytes longer.
-    mq.send_to_queue(&bench.queue, &"x".repeat(MAX_MESSAGE_SIZE - 2)).await.unwrap();
+    mq.send_to_queue(&fixture.queue, &"x".repeat(MAX_MESSAGE_SIZE - 2)).await.unwrap();
     let error =
-        mq.send_to_queue(&bench.queue, &"x".repeat(MAX_MESSAGE_SIZE - 1)).await.unwrap_err();
+        mq.send_to_queue(&fixture.queue, &"x".repeat(MAX_MESSAGE_SIZE - 1)).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_been_published()), (ErrorKind::TooLarge, false));
     assert!(error.to_string().contains("limit is 524288"), "{error}");
     mq.close().await.unwrap();
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 on_every_broker! {
     async fn message_over_largest_body_is_retried_dead_lettered_and_replayed(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
-        bench.send(&"x".repeat(2_000)).await;
+        fixture.send(&"x".repeat(2_000)).await;
         let fails = async |_: Message<String>| Err::<(), _>(HandlerError::transient("on purpose"));
-        let builder = mq.consumer::<String>(&*bench.queue);
+        let builder = mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.retry(RetryPolicy::fixed(2, Duration::ZERO)).start(fails).await.unwrap();
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
         consumer.close().await.unwrap();
         assert_eq!(consumer.counters().retried, 1);
-        assert_eq!(mq.replay(&*bench.queue).await.unwrap().moved, 1);
-        bench.eventually_ready(&bench.queue, 1).await;
+        assert_eq!(mq.replay(&*fixture.queue).await.unwrap().moved, 1);
+        fixture.eventually_ready(&fixture.queue, 1).await;
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

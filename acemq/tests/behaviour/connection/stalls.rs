@@ -5,7 +5,7 @@ use std::{pin::pin, thread, time::Duration};
 use acemq::{Message, Queue};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, unique};
 
-use crate::consumer::bench::{next, recorder, settled};
+use crate::consumer::fixture::{next, recorder, settled};
 
 /// RabbitMQ drops a silent connection with `heartbeat=1` after about 3 s.
 const STALL: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use acemq::{Message, RetryPolicy};
 use testkit::{BrokerOptions, BrokerVersion, Node};
 
 use super::{
-    bench::{Bench, next, recorder, settled},
+    fixture::{Fixture, next, recorder, settled},
     losses::{is_recovering, reason, wait_for_resubscribe},
 };
 use crate::support::Broker;
@@ -34,7 +34,7 @@ pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
 async fn outlives_the_ack_timeout(version: BrokerVersion) {
     let Some(broker) = impatient(version).await else { return };
     let (log, _guard) = testkit::logs::of_this_thread();
-    let bench = Bench::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
         let hangs = message.payload() == "slow";
@@ -47,7 +47,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
         }
     };
     let builder =
-        bench.mq.consumer::<String>(&*bench.queue).retry(RetryPolicy::fixed(2, Duration::ZERO));
+        fixture.mq.consumer::<String>(&*fixture.queue).retry(RetryPolicy::fixed(2, Duration::ZERO));
     let consumer = builder.start(handler).await.unwrap();
     let mut changes = consumer.states();
     let states = Arc::new(Mutex::new(Vec::new()));
@@ -59,17 +59,17 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
             }
         })
     };
-    bench.send("slow").await;
+    fixture.send("slow").await;
     for order in 0..30 {
-        bench.send(&format!("o-{order}")).await;
+        fixture.send(&format!("o-{order}")).await;
     }
     assert_eq!(next(&mut seen).await.payload(), "slow");
 
     // Each timeout cancels the handler and uses one attempt.
     wait_for_resubscribe(&consumer, 1).await;
-    bench.eventually_ready(&bench.dead_letters(), 1).await;
+    fixture.eventually_ready(&fixture.dead_letters(), 1).await;
     settled(&consumer, 30).await;
-    let dead = bench.take(&bench.dead_letters()).await;
+    let dead = fixture.take(&fixture.dead_letters()).await;
     assert_eq!(&dead.payload()[..], b"\"slow\"");
     assert_eq!(
         dead.envelope().error().unwrap(),
@@ -86,7 +86,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     assert!(logged.len() == 2 && mentions_consumer_timeout(&logged[0]), "{logged:?}");
     // The connection was never lost.
     assert!(log.lines_with(&["connection lost"]).is_empty());
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
     watching.abort();
 }
 

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    bench::{Bench, SOON, settled},
+    fixture::{Fixture, SOON, settled},
     spy::{Call, Spy},
 };
 use crate::{
@@ -72,90 +72,90 @@ impl Calls {
     }
 }
 
-fn consumer(bench: &Bench) -> ConsumerBuilder<String> {
-    bench.mq.consumer(&*bench.queue)
+fn consumer(fixture: &Fixture) -> ConsumerBuilder<String> {
+    fixture.mq.consumer(&*fixture.queue)
 }
 
 /// Sends each word as a message, whose id is the word and whose `key` is its first letter.
-async fn send(bench: &Bench, words: &str) {
+async fn send(fixture: &Fixture, words: &str) {
     for word in words.split(' ') {
-        let send = bench.mq.send_to_queue(&bench.queue, word);
+        let send = fixture.mq.send_to_queue(&fixture.queue, word);
         send.id(word).header("key", &word[..1]).await.unwrap();
     }
 }
 
-async fn in_memory(words: &str) -> (Bench, Calls) {
-    let bench = Bench::new(&Broker::memory()).await;
-    send(&bench, words).await;
-    (bench, Calls::default())
+async fn in_memory(words: &str) -> (Fixture, Calls) {
+    let fixture = Fixture::new(&Broker::memory()).await;
+    send(&fixture, words).await;
+    (fixture, Calls::default())
 }
 
-async fn close(consumer: Consumer, bench: &Bench) {
+async fn close(consumer: Consumer, fixture: &Fixture) {
     consumer.close().await.unwrap();
-    assert_eq!(bench.ready(&bench.queue).await, 0);
+    assert_eq!(fixture.ready(&fixture.queue).await, 0);
 }
 
 on_every_broker! {
     async fn batches_respect_size_and_queue_order(broker: Broker) {
-        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
-        send(&bench, "a b c d e f").await;
-        let running = calls.start(consumer(&bench), 3, NEVER).await.unwrap();
+        let (fixture, calls) = (Fixture::new(&broker).await, Calls::default());
+        send(&fixture, "a b c d e f").await;
+        let running = calls.start(consumer(&fixture), 3, NEVER).await.unwrap();
         settled(&running, 6).await;
         assert_eq!(calls.all(), ["a b c", "d e f"]);
-        close(running, &bench).await;
+        close(running, &fixture).await;
     }
 
     // promise: RT-9
     async fn failed_batch_charges_only_failing_message(broker: Broker) {
-        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
-        send(&bench, "a fail b fatal").await;
-        let running = calls.start(consumer(&bench), 4, NEVER).await.unwrap();
-        bench.eventually_ready(&bench.dead_letters(), 2).await;
+        let (fixture, calls) = (Fixture::new(&broker).await, Calls::default());
+        send(&fixture, "a fail b fatal").await;
+        let running = calls.start(consumer(&fixture), 4, NEVER).await.unwrap();
+        fixture.eventually_ready(&fixture.dead_letters(), 2).await;
         settled(&running, 2).await;
         assert_eq!(calls.all(), ["a fail b fatal", "a", "fail", "b", "fatal"]);
         let counters = running.counters();
         assert_eq!((counters.dead_lettered, counters.rejected, counters.returned), (1, 1, 0));
-        close(running, &bench).await;
+        close(running, &fixture).await;
     }
 
     // promise: ID-23
     async fn batch_excludes_duplicate_and_undecodable(broker: Broker) {
-        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
-        let (store, key) = (MemoryIdempotencyStore::new(), |id| format!("{}/{id}", bench.queue));
+        let (fixture, calls) = (Fixture::new(&broker).await, Calls::default());
+        let (store, key) = (MemoryIdempotencyStore::new(), |id| format!("{}/{id}", fixture.queue));
         store.confirm(&acemq::Lease::new(key("old"), "")).await.unwrap();
-        let raw = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(RawBytes::default());
+        let raw = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(RawBytes::default());
         raw.send(&Bytes::from_static(b"\xff")).await.unwrap();
-        send(&bench, "a old a b").await;
-        let builder = consumer(&bench).idempotent(store.clone());
+        send(&fixture, "a old a b").await;
+        let builder = consumer(&fixture).idempotent(store.clone());
         let running = calls.start(builder, 5, NEVER).await.unwrap();
-        bench.eventually_ready(&bench.parked(), 1).await;
+        fixture.eventually_ready(&fixture.parked(), 1).await;
         settled(&running, 4).await;
         assert_eq!((calls.all(), running.counters().duplicates), (vec!["a b".to_owned()], 2));
         for id in ["a", "b"] {
             assert!(store.is_confirmed(&key(id)).await.unwrap());
         }
-        close(running, &bench).await;
+        close(running, &fixture).await;
     }
 
     async fn close_finishes_running_batch_and_requeues_next(broker: Broker) {
-        let (bench, calls) = (Bench::new(&broker).await, Calls::held());
-        send(&bench, "a b c d e").await;
-        let running = calls.start(consumer(&bench).concurrency(2), 3, NEVER).await.unwrap();
+        let (fixture, calls) = (Fixture::new(&broker).await, Calls::held());
+        send(&fixture, "a b c d e").await;
+        let running = calls.start(consumer(&fixture).concurrency(2), 3, NEVER).await.unwrap();
         calls.begun(1).await;
         assert_eq!(running.counters().in_flight, 3);
         let (closed, _) = tokio::join!(running.close(), async { calls.is_held.send_replace(false) });
         closed.unwrap();
         assert_eq!((calls.all().len(), running.counters().acknowledged), (1, 3));
-        bench.eventually_ready(&bench.queue, 2).await;
+        fixture.eventually_ready(&fixture.queue, 2).await;
     }
 
     // promise: OR-1
     async fn ordered_batch_has_one_message_per_key(broker: Broker) {
-        let (bench, calls) = (Bench::new(&broker).await, Calls::default());
+        let (fixture, calls) = (Fixture::new(&broker).await, Calls::default());
         let words = (0..20).flat_map(|n| ["a", "b", "c"].map(|key| format!("{key}{n:02}")));
         let mut words: Vec<String> = words.collect();
-        send(&bench, &words.join(" ")).await;
-        let builder = consumer(&bench).ordered_by_header("key").concurrency(2);
+        send(&fixture, &words.join(" ")).await;
+        let builder = consumer(&fixture).ordered_by_header("key").concurrency(2);
         let running = calls.start(builder, 10, MOMENT).await.unwrap();
         settled(&running, 60).await;
         let batches = calls.all();
@@ -166,29 +166,29 @@ on_every_broker! {
         handled.sort_by_key(|word| word.as_bytes()[0]);
         words.sort();
         assert_eq!(handled, words);
-        close(running, &bench).await;
+        close(running, &fixture).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn partial_batch_starts_after_max_wait() {
-    let (bench, calls) = in_memory("a b").await;
-    let running = calls.start(consumer(&bench), 100, Duration::from_secs(10)).await.unwrap();
+    let (fixture, calls) = in_memory("a b").await;
+    let running = calls.start(consumer(&fixture), 100, Duration::from_secs(10)).await.unwrap();
     sleep(Duration::from_secs(9)).await;
-    send(&bench, "c").await;
+    send(&fixture, "c").await;
     assert!(calls.all().is_empty());
     sleep(Duration::from_secs(2)).await;
     assert_eq!(calls.all(), ["a b c"]);
-    close(running, &bench).await;
+    close(running, &fixture).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn default_prefetch_fills_batch_per_handler() {
     let words: Vec<String> = (0..90).map(|n| n.to_string()).collect();
-    let ((bench, _), calls) = (in_memory(&words.join(" ")).await, Calls::held());
-    let running = calls.start(consumer(&bench).concurrency(2), 30, NEVER).await.unwrap();
+    let ((fixture, _), calls) = (in_memory(&words.join(" ")).await, Calls::held());
+    let running = calls.start(consumer(&fixture).concurrency(2), 30, NEVER).await.unwrap();
     sleep(SOON).await;
-    assert_eq!((calls.all().len(), bench.ready(&bench.queue).await), (2, 0));
+    assert_eq!((calls.all().len(), fixture.ready(&fixture.queue).await), (2, 0));
     calls.is_held.send_replace(false);
     settled(&running, 90).await;
 }
@@ -197,13 +197,13 @@ async fn default_prefetch_fills_batch_per_handler() {
 #[tokio::test(start_paused = true)]
 async fn batch_panic_or_timeout_isolates_one_message() {
     for culprit in ["panic", "hang"] {
-        let (bench, calls) = in_memory(&format!("a {culprit} b")).await;
-        let builder = consumer(&bench).retry(RetryPolicy::fixed(2, Duration::ZERO));
+        let (fixture, calls) = in_memory(&format!("a {culprit} b")).await;
+        let builder = consumer(&fixture).retry(RetryPolicy::fixed(2, Duration::ZERO));
         let builder = builder.handler_timeout(MOMENT).idempotent(MemoryIdempotencyStore::new());
         let running = calls.start(builder, 3, NEVER).await.unwrap();
         sleep(SOON).await;
-        send(&bench, "c d").await;
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        send(&fixture, "c d").await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
         settled(&running, 4).await;
         assert_eq!(calls.all()[1..], ["a", culprit, "b", "c d", culprit]);
         assert_eq!((running.counters().retried, running.counters().in_progress), (1, 0));
@@ -213,8 +213,8 @@ async fn batch_panic_or_timeout_isolates_one_message() {
 // promise: OR-2
 #[tokio::test(start_paused = true)]
 async fn failed_batch_halts_only_failing_key() {
-    let (bench, calls) = in_memory("a1 fail b1 a2 f2 b2").await;
-    let builder = consumer(&bench).ordered_by_header("key").on_failure(OnFailure::stop());
+    let (fixture, calls) = in_memory("a1 fail b1 a2 f2 b2").await;
+    let builder = consumer(&fixture).ordered_by_header("key").on_failure(OnFailure::stop());
     // It does not wait for a fourth key, because the three have more messages.
     let running = calls.start(builder, 4, SOON).await.unwrap();
     sleep(MOMENT).await;
@@ -228,10 +228,11 @@ async fn failed_batch_halts_only_failing_key() {
 // promise: ID-5
 #[tokio::test(start_paused = true)]
 async fn in_progress_message_waits_outside_batch() {
-    let ((bench, calls), store) = (in_memory("a taken b").await, MemoryIdempotencyStore::new());
-    let claim = store.try_claim(&format!("{}/taken", bench.queue)).await.unwrap();
+    let ((fixture, calls), store) = (in_memory("a taken b").await, MemoryIdempotencyStore::new());
+    let claim = store.try_claim(&format!("{}/taken", fixture.queue)).await.unwrap();
     let Claim::Owned(lease) = claim else { panic!("a new key") };
-    let running = calls.start(consumer(&bench).idempotent(store.clone()), 3, MOMENT).await.unwrap();
+    let running =
+        calls.start(consumer(&fixture).idempotent(store.clone()), 3, MOMENT).await.unwrap();
     sleep(SOON).await;
     assert_eq!((calls.all(), running.counters().acknowledged), (vec!["a b".to_owned()], 2));
     store.release(&lease).await.unwrap();
@@ -242,13 +243,13 @@ async fn in_progress_message_waits_outside_batch() {
 // promise: BX-4, BX-7
 #[tokio::test(start_paused = true)]
 async fn batch_renews_leases_and_survives_store_outage() {
-    let ((bench, _), calls) = (in_memory("a b").await, Calls::held());
+    let ((fixture, _), calls) = (in_memory("a b").await, Calls::held());
     let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
     let spy = Spy::on(store.clone());
-    let running = calls.start(consumer(&bench).idempotent(spy.clone()), 2, NEVER).await.unwrap();
+    let running = calls.start(consumer(&fixture).idempotent(spy.clone()), 2, NEVER).await.unwrap();
     sleep(SOON).await;
     for id in ["a", "b"] {
-        let claim = store.try_claim(&format!("{}/{id}", bench.queue)).await.unwrap();
+        let claim = store.try_claim(&format!("{}/{id}", fixture.queue)).await.unwrap();
         assert_eq!(claim, Claim::InProgress);
     }
     for (failing, acknowledged) in
@@ -256,7 +257,7 @@ async fn batch_renews_leases_and_survives_store_outage() {
     {
         spy.fail(failing);
         if !calls.is_held.send_replace(false) {
-            send(&bench, "c d").await;
+            send(&fixture, "c d").await;
         }
         sleep(SOON).await;
         assert!(matches!(running.state(), ConsumerState::Waiting { .. }));
@@ -269,22 +270,23 @@ async fn batch_renews_leases_and_survives_store_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn drop_requeues_batch_and_releases_claims() {
-    let ((bench, calls), store) = (in_memory("a hang").await, MemoryIdempotencyStore::new());
-    let running = calls.start(consumer(&bench).idempotent(store.clone()), 2, NEVER).await.unwrap();
+    let ((fixture, calls), store) = (in_memory("a hang").await, MemoryIdempotencyStore::new());
+    let running =
+        calls.start(consumer(&fixture).idempotent(store.clone()), 2, NEVER).await.unwrap();
     calls.begun(1).await;
     drop(running);
-    bench.eventually_ready(&bench.queue, 2).await;
+    fixture.eventually_ready(&fixture.queue, 2).await;
     assert_eq!((calls.all().len(), store.size().await.unwrap()), (1, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn pausing_requeues_a_partial_batch() {
-    let (bench, calls) = in_memory("a b").await;
-    let running = calls.start(consumer(&bench), 3, NEVER).await.unwrap();
+    let (fixture, calls) = in_memory("a b").await;
+    let running = calls.start(consumer(&fixture), 3, NEVER).await.unwrap();
     sleep(SOON).await;
     running.pause().await.unwrap();
-    send(&bench, "c").await;
-    assert_eq!((calls.all().len(), bench.ready(&bench.queue).await), (0, 3));
+    send(&fixture, "c").await;
+    assert_eq!((calls.all().len(), fixture.ready(&fixture.queue).await), (0, 3));
     running.resume().await.unwrap();
     settled(&running, 3).await;
     assert_eq!(calls.all(), ["a b c"]);
@@ -292,9 +294,9 @@ async fn pausing_requeues_a_partial_batch() {
 
 #[tokio::test(start_paused = true)]
 async fn batch_rate_limit_counts_messages() {
-    let (bench, calls) = in_memory("a b c d e f").await;
+    let (fixture, calls) = in_memory("a b c d e f").await;
     let (builder, started) =
-        (consumer(&bench).rate_limit(RateLimit::per_second(1)), Instant::now());
+        (consumer(&fixture).rate_limit(RateLimit::per_second(1)), Instant::now());
     let running = calls.start(builder.concurrency(3), 2, NEVER).await.unwrap();
     settled(&running, 6).await;
     assert_eq!((calls.all().len(), started.elapsed().as_secs()), (3, 4));
@@ -304,9 +306,9 @@ async fn batch_rate_limit_counts_messages() {
 #[tokio::test(start_paused = true)]
 async fn reconnect_does_not_overtake_or_repeat_batch() {
     let (broker, calls) = (Broker::memory(), Calls::held());
-    let bench = Bench::new(&broker).await;
-    send(&bench, "a1 b1 a2 b2").await;
-    let builder = consumer(&bench).ordered_by_header("key").concurrency(2);
+    let fixture = Fixture::new(&broker).await;
+    send(&fixture, "a1 b1 a2 b2").await;
+    let builder = consumer(&fixture).ordered_by_header("key").concurrency(2);
     let builder = builder.idempotent(MemoryIdempotencyStore::new());
     let running = calls.start(builder, 2, NEVER).await.unwrap();
     calls.begun(1).await;
@@ -321,13 +323,16 @@ async fn reconnect_does_not_overtake_or_repeat_batch() {
 // promise: RT-8
 #[tokio::test(start_paused = true)]
 async fn batch_outage_opens_breaker_without_attempts() {
-    let (bench, calls) = in_memory("fail fail fail fail").await;
-    let builder = consumer(&bench).circuit_breaker(2, NEVER);
+    let (fixture, calls) = in_memory("fail fail fail fail").await;
+    let builder = consumer(&fixture).circuit_breaker(2, NEVER);
     let running = calls.start(builder, 4, NEVER).await.unwrap();
     sleep(SOON).await;
     assert!(matches!(running.state(), ConsumerState::CircuitOpen { .. }));
     assert_eq!(calls.all()[1..], ["fail", "fail"]);
-    assert_eq!((bench.ready(&bench.queue).await, bench.ready(&bench.dead_letters()).await), (4, 0));
+    assert_eq!(
+        (fixture.ready(&fixture.queue).await, fixture.ready(&fixture.dead_letters()).await),
+        (4, 0)
+    );
 }
 
 /// Refuses the id `refused`, and records how each message ends.
@@ -347,10 +352,10 @@ impl ConsumeInterceptor for Doorman {
 #[tokio::test(start_paused = true)]
 async fn interceptor_runs_per_message_in_batch() {
     let (broker, calls, doorman) = (Broker::memory(), Calls::default(), Doorman::default());
-    let bench = Bench::new(&broker).await;
-    send(&bench, "a b c refused").await;
+    let fixture = Fixture::new(&broker).await;
+    send(&fixture, "a b c refused").await;
     let mq = acemq::connect(&*broker.url).intercept_consume(doorman.clone()).await.unwrap();
-    let builder = mq.consumer(&*bench.queue).idempotent(MemoryIdempotencyStore::new());
+    let builder = mq.consumer(&*fixture.queue).idempotent(MemoryIdempotencyStore::new());
     let _running = calls.start(builder, 2, NEVER).await.unwrap();
     sleep(SOON).await;
     assert_eq!(calls.all(), ["a b", "c"]);
@@ -363,11 +368,11 @@ async fn interceptor_runs_per_message_in_batch() {
 
 #[tokio::test]
 async fn invalid_batch_settings_fail_the_start() {
-    let (bench, calls) = in_memory("a").await;
+    let (fixture, calls) = in_memory("a").await;
     for (builder, size, text) in [
-        (consumer(&bench), 0, "the batch size is 0"),
-        (consumer(&bench).prefetch(9), 10, "below the batch size"),
-        (consumer(&bench).layer(async |_, next| next.run().await), 10, "`layer`"),
+        (consumer(&fixture), 0, "the batch size is 0"),
+        (consumer(&fixture).prefetch(9), 10, "below the batch size"),
+        (consumer(&fixture).layer(async |_, next| next.run().await), 10, "`layer`"),
     ] {
         let error = calls.start(builder, size, MOMENT).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
@@ -378,9 +383,9 @@ async fn invalid_batch_settings_fail_the_start() {
 #[tokio::test(start_paused = true)]
 async fn metrics_count_each_message_once_and_each_batch() {
     let metrics = Metrics::of_this_thread();
-    let (bench, calls) = in_memory("a b c fatal").await;
-    let running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
-    bench.eventually_ready(&bench.dead_letters(), 1).await;
+    let (fixture, calls) = in_memory("a b c fatal").await;
+    let running = calls.start(consumer(&fixture), 2, NEVER).await.unwrap();
+    fixture.eventually_ready(&fixture.dead_letters(), 1).await;
     settled(&running, 3).await;
     let values = ["total", "batches.total", "in.flight"];
     assert_eq!(values.map(|it| metrics.value(&format!("acemq.consume.{it}"))), [4.0, 2.0, 0.0]);
@@ -392,9 +397,9 @@ async fn batch_span_links_to_message_traces() {
     use testkit::traces::{Traces, assert_chain, attribute};
 
     let traces = Traces::of_this_thread();
-    let (bench, calls) = in_memory("a b").await;
-    let _running = calls.start(consumer(&bench), 2, NEVER).await.unwrap();
-    let [batch, members @ ..] = traces.named::<3>(&format!("{} process", bench.queue)).await;
+    let (fixture, calls) = in_memory("a b").await;
+    let _running = calls.start(consumer(&fixture), 2, NEVER).await.unwrap();
+    let [batch, members @ ..] = traces.named::<3>(&format!("{} process", fixture.queue)).await;
     assert_eq!(batch.span_kind, opentelemetry::trace::SpanKind::Consumer);
     for (key, value) in [("messaging.batch.message_count", "2"), ("messaging.system", "rabbitmq")] {
         assert_eq!(attribute(&batch.attributes, key).as_deref(), Some(value));

@@ -17,7 +17,7 @@ use testkit::{Proxy, eventually};
 use tokio::sync::Semaphore;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder},
+    consumer::fixture::{Fixture, SOON, next, recorder},
     on_every_broker,
     support::Broker,
 };
@@ -54,14 +54,14 @@ impl Drop for Flag {
 
 on_every_broker! {
     async fn close_finishes_running_and_requeues_rest_once(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for _ in 0..100 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         let slow = Slow::new();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .prefetch(100)
             .concurrency(2)
             .start({
@@ -71,12 +71,12 @@ on_every_broker! {
             .await
             .unwrap();
         eventually("two run", SOON, async || consumer.counters().in_flight == 2).await;
-        bench.eventually_ready(&bench.queue, 0).await;
+        fixture.eventually_ready(&fixture.queue, 0).await;
 
         let closing = consumer.close();
         let finish = async {
             // Another consumer must not start on later messages while these handlers run.
-            let queue = bench.mq.inspect_queue(&bench.queue).await.unwrap().unwrap();
+            let queue = fixture.mq.inspect_queue(&fixture.queue).await.unwrap().unwrap();
             assert_eq!((queue.messages, queue.consumers), (0, 1));
             slow.permits.add_permits(100);
         };
@@ -86,9 +86,9 @@ on_every_broker! {
         assert_eq!(consumer.state(), ConsumerState::Closed);
         let finished = slow.finished.lock().unwrap().clone();
         assert_eq!((finished.len(), consumer.counters().acknowledged), (2, 2));
-        bench.eventually_ready(&bench.queue, 98).await;
+        fixture.eventually_ready(&fixture.queue, 98).await;
         let (record, mut seen) = recorder::<String>();
-        let rest = bench.mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
+        let rest = fixture.mq.consumer::<String>(&*fixture.queue).start(record).await.unwrap();
         for _ in 0..98 {
             let message = next(&mut seen).await;
             assert!(!finished.contains(message.id()), "handled and handed back");
@@ -96,15 +96,15 @@ on_every_broker! {
         }
         rest.close().await.unwrap();
         assert!(seen.try_recv().is_err(), "handed back twice");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn acks_just_before_close_are_not_lost(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let payloads: Vec<String> = (0..500).map(|n| n.to_string()).collect();
-        bench.mq.publisher::<String>("", &*bench.queue).send_all(&payloads).await.unwrap();
+        fixture.mq.publisher::<String>("", &*fixture.queue).send_all(&payloads).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(100).concurrency(100);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(100).concurrency(100);
         let consumer = builder.start(record).await.unwrap();
         let mut handled = HashSet::new();
         for _ in 0..200 {
@@ -116,18 +116,18 @@ on_every_broker! {
         }
 
         let (record, mut seen) = recorder::<String>();
-        let rest = bench.mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
+        let rest = fixture.mq.consumer::<String>(&*fixture.queue).start(record).await.unwrap();
         for _ in handled.len()..payloads.len() {
             let message = next(&mut seen).await;
             assert!(!handled.contains(message.id()), "an acknowledgement was lost");
         }
         rest.close().await.unwrap();
-        bench.mq.close().await.unwrap();
-        assert_eq!(Bench::new(&broker).await.ready(&bench.queue).await, 0);
+        fixture.mq.close().await.unwrap();
+        assert_eq!(Fixture::new(&broker).await.ready(&fixture.queue).await, 0);
     }
 
     async fn drain_timeout_cancels_handler_and_releases_claim(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let bound = Duration::from_millis(300);
         let mq = acemq::connect(&*broker.url).drain_timeout(bound).await.unwrap();
         let store = MemoryIdempotencyStore::new();
@@ -143,39 +143,39 @@ on_every_broker! {
                 }
             }
         };
-        let builder = mq.consumer::<String>(&*bench.queue).idempotent(store.clone());
+        let builder = mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
         let consumer = builder.start(handler).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         eventually("it runs", SOON, async || consumer.counters().in_flight == 1).await;
 
         let begun = Instant::now();
         let error = consumer.close().await.unwrap_err();
         assert!(begun.elapsed() < Duration::from_secs(10), "the bound was not kept");
-        assert_eq!((error.kind(), error.queue()), (ErrorKind::Timeout, Some(&*bench.queue)));
+        assert_eq!((error.kind(), error.queue()), (ErrorKind::Timeout, Some(&*fixture.queue)));
         assert!(error.to_string().contains("1 handler was still running"), "{error}");
         assert!(stopped.load(Ordering::SeqCst), "the handler still runs");
         assert_eq!(consumer.state(), ConsumerState::Closed);
         assert_eq!(store.size().await.unwrap(), 0, "the claim was kept");
-        assert_eq!(bench.take(&bench.queue).await.attempt(), 1);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.take(&fixture.queue).await.attempt(), 1);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn consumer_close_is_idempotent(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.start(recorder().0).await.unwrap();
         let (first, second) = tokio::join!(consumer.close(), consumer.close());
         first.unwrap();
         second.unwrap();
         consumer.close().await.unwrap();
-        bench.mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        fixture.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         assert_eq!(builder.start(recorder().0).await.unwrap_err().kind(), ErrorKind::Closed);
     }
 
     async fn drop_cancels_handlers_and_requeues(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let stopped = Arc::new(AtomicBool::new(false));
         let handler = {
             let stopped = Arc::clone(&stopped);
@@ -188,21 +188,21 @@ on_every_broker! {
                 }
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
         for _ in 0..3 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         eventually("one runs", SOON, async || consumer.counters().in_flight == 1).await;
         drop(consumer);
         eventually("it is stopped", SOON, async || stopped.load(Ordering::SeqCst)).await;
-        bench.eventually_ready(&bench.queue, 3).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 3).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn drop_starts_no_prefetched_message(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for _ in 0..10 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         let begun = Arc::new(AtomicUsize::new(0));
         let handler = {
@@ -215,17 +215,17 @@ on_every_broker! {
                 }
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
         eventually("one runs", SOON, async || begun.load(Ordering::SeqCst) == 1).await;
-        bench.eventually_ready(&bench.queue, 0).await;
+        fixture.eventually_ready(&fixture.queue, 0).await;
         drop(consumer);
-        bench.eventually_ready(&bench.queue, 10).await;
+        fixture.eventually_ready(&fixture.queue, 10).await;
         assert_eq!(begun.load(Ordering::SeqCst), 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn drop_does_not_duplicate_waiting_retry(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let policy = RetryPolicy::fixed(2, VERY_LONG).wait_in_broker_from(Duration::ZERO);
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
@@ -235,42 +235,42 @@ on_every_broker! {
                 Err::<(), _>(HandlerError::transient("not yet"))
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let consumer = builder.start(handler).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         next(&mut seen).await;
         drop(consumer);
-        bench.eventually_ready(&bench.queue, 1).await;
-        assert_eq!(bench.take(&bench.queue).await.attempt(), 1);
-        assert_eq!(bench.ready(&bench.queue).await, 0);
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 1).await;
+        assert_eq!(fixture.take(&fixture.queue).await.attempt(), 1);
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn cancelled_start_leaves_no_consumer(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for step in 0..20 {
-            let start = bench.mq.consumer::<String>(&*bench.queue).start(recorder().0);
+            let start = fixture.mq.consumer::<String>(&*fixture.queue).start(recorder().0);
             let _ = tokio::time::timeout(Duration::from_micros(300 * step), start).await;
         }
         let consumers = async || {
-            bench.mq.inspect_queue(&bench.queue).await.unwrap().unwrap().consumers == 0
+            fixture.mq.inspect_queue(&fixture.queue).await.unwrap().unwrap().consumers == 0
         };
         eventually("no consumer is left", SOON, consumers).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn close_leaves_no_consumer_task(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        bench.mq.close().await.unwrap();
+        let fixture = Fixture::new(&broker).await;
+        fixture.mq.close().await.unwrap();
         let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
         eventually("the first client has ended", SOON, async || tasks() <= 1).await;
         let before = tasks();
 
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let builder = mq.consumer::<String>(&*bench.queue).idempotent(MemoryIdempotencyStore::new());
+        let builder = mq.consumer::<String>(&*fixture.queue).idempotent(MemoryIdempotencyStore::new());
         let consumer = builder.start(record).await.unwrap();
-        mq.send_to_queue(&bench.queue, "o-1").await.unwrap();
+        mq.send_to_queue(&fixture.queue, "o-1").await.unwrap();
         next(&mut seen).await;
         mq.close().await.unwrap();
         drop(consumer);
@@ -290,7 +290,7 @@ async fn close_during_outage_is_bounded() {
 }
 
 async fn closes_without_a_broker(broker: Broker, stalled: bool) {
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let mut proxy = Proxy::in_front_of(&broker.url).await;
     let mq = acemq::connect(proxy.url_for(&broker.url))
         .drain_timeout(Duration::from_secs(1))
@@ -302,8 +302,8 @@ async fn closes_without_a_broker(broker: Broker, stalled: bool) {
         let slow = slow.clone();
         move |message| slow.clone().handle(message)
     };
-    let consumer = mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
-    bench.send("o-1").await;
+    let consumer = mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
+    fixture.send("o-1").await;
     eventually("it runs", SOON, async || consumer.counters().in_flight == 1).await;
     if stalled {
         proxy.stall();
@@ -316,14 +316,14 @@ async fn closes_without_a_broker(broker: Broker, stalled: bool) {
     assert!(begun.elapsed() < Duration::from_secs(12), "it took {:?}", begun.elapsed());
     assert_eq!(consumer.state(), ConsumerState::Closed);
     proxy.cut().await;
-    bench.eventually_ready(&bench.queue, 1).await;
-    bench.mq.close().await.unwrap();
+    fixture.eventually_ready(&fixture.queue, 1).await;
+    fixture.mq.close().await.unwrap();
 }
 
 // Single-threaded, so that the finishing handler runs before the supervisor sees the close.
 #[tokio::test]
 async fn no_handler_starts_after_close() {
-    let bench = Bench::new(&Broker::memory()).await;
+    let fixture = Fixture::new(&Broker::memory()).await;
     let (begun, finish) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
     let handler = {
         let (begun, finish) = (Arc::clone(&begun), Arc::clone(&finish));
@@ -336,14 +336,14 @@ async fn no_handler_starts_after_close() {
             }
         }
     };
-    let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+    let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
     for order in ["o-1", "o-2"] {
-        bench.send(order).await;
+        fixture.send(order).await;
     }
     begun.acquire().await.unwrap().forget();
-    bench.eventually_ready(&bench.queue, 0).await;
+    fixture.eventually_ready(&fixture.queue, 0).await;
     finish.add_permits(1);
     consumer.close().await.unwrap();
     assert_eq!(begun.available_permits(), 0);
-    bench.eventually_ready(&bench.queue, 1).await;
+    fixture.eventually_ready(&fixture.queue, 1).await;
 }

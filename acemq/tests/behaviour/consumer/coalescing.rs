@@ -11,7 +11,7 @@ use acemq::{
 use tokio::time::sleep;
 
 use super::{
-    bench::{Bench, settled},
+    fixture::{Fixture, settled},
     gate::Gate,
 };
 use crate::support::Broker;
@@ -64,21 +64,21 @@ impl IdempotencyStore for Remote {
 }
 
 /// Starts a consumer on a backlog with these ids.
-async fn start(ids: &str) -> (Bench, Consumer, Remote, Gate) {
-    let (bench, store, gate) =
-        (Bench::new(&Broker::memory()).await, Remote::default(), Gate::open());
+async fn start(ids: &str) -> (Fixture, Consumer, Remote, Gate) {
+    let (fixture, store, gate) =
+        (Fixture::new(&Broker::memory()).await, Remote::default(), Gate::open());
     for id in ids.split(' ') {
-        bench.mq.send_to_queue(&bench.queue, id).id(id).await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, id).id(id).await.unwrap();
     }
-    let builder = bench.mq.consumer(&*bench.queue).concurrency(8).idempotent(store.clone());
+    let builder = fixture.mq.consumer(&*fixture.queue).concurrency(8).idempotent(store.clone());
     let consumer = builder.start(gate.handler()).await.unwrap();
-    (bench, consumer, store, gate)
+    (fixture, consumer, store, gate)
 }
 
 // promise: ID-24
 #[tokio::test(start_paused = true)]
 async fn first_claim_is_immediate_and_rest_coalesce() {
-    let (_bench, consumer, store, gate) = start("a b c d c").await;
+    let (_fixture, consumer, store, gate) = start("a b c d c").await;
     sleep(ROUND_TRIP / 2).await;
     assert_eq!(*store.claims.lock().unwrap(), [1]);
     settled(&consumer, 5).await;
@@ -90,7 +90,7 @@ async fn first_claim_is_immediate_and_rest_coalesce() {
 // promise: ID-24
 #[tokio::test(start_paused = true)]
 async fn blocked_claim_does_not_delay_other_keys() {
-    let (_bench, consumer, _, gate) = start("locked a b").await;
+    let (_fixture, consumer, _, gate) = start("locked a b").await;
     sleep(ROUND_TRIP * 10).await;
     assert_eq!(gate.begun_sorted(), ["a", "b"]);
     settled(&consumer, 3).await;
@@ -99,7 +99,7 @@ async fn blocked_claim_does_not_delay_other_keys() {
 // promise: ID-10
 #[tokio::test(start_paused = true)]
 async fn failed_coalesced_claim_falls_back_per_key() {
-    let (_bench, consumer, store, gate) = start("a broken b").await;
+    let (_fixture, consumer, store, gate) = start("a broken b").await;
     settled(&consumer, 3).await;
     assert_eq!(*store.claims.lock().unwrap(), [1, 2, 1, 1]);
     assert_eq!(gate.begun_sorted(), ["a", "b", "broken"]);

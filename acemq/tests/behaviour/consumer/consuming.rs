@@ -15,7 +15,7 @@ use tokio::sync::{Barrier, Semaphore};
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::{
-    consumer::bench::{AnyBytes, Bench, SOON, next, recorder, settled},
+    consumer::fixture::{AnyBytes, Fixture, SOON, next, recorder, settled},
     on_every_broker,
     support::Broker,
 };
@@ -28,7 +28,7 @@ const A_WHILE: Duration = Duration::from_secs(5);
 
 on_every_broker! {
     async fn concurrency_is_independent_of_core_count(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let all_here = Arc::new(Barrier::new(32));
         let handler = move |_: Message<String>| {
             let all_here = Arc::clone(&all_here);
@@ -37,19 +37,19 @@ on_every_broker! {
                 Ok::<_, HandlerError>(())
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(32).concurrency(32);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(32).concurrency(32);
         let consumer = builder.start(handler).await.unwrap();
         for _ in 0..32 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         settled(&consumer, 32).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn non_yielding_handlers_run_in_parallel(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for _ in 0..2 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         let (here, met) = (Arc::new((Mutex::new(0), Condvar::new())), Arc::new(AtomicUsize::new(0)));
         let handler = {
@@ -69,15 +69,15 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
         assert_eq!(met.load(Ordering::SeqCst), 2);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn in_flight_is_capped_by_prefetch(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let finish = Arc::new(Semaphore::new(0));
         let handler = {
             let finish = Arc::clone(&finish);
@@ -89,23 +89,23 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(3).concurrency(10);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(3).concurrency(10);
         let consumer = builder.start(handler).await.unwrap();
         for _ in 0..10 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         eventually("three run", SOON, async || consumer.counters().in_flight == 3).await;
-        bench.eventually_ready(&bench.queue, 7).await;
+        fixture.eventually_ready(&fixture.queue, 7).await;
         assert_eq!(consumer.counters().in_flight, 3);
 
         finish.add_permits(10);
         settled(&consumer, 10).await;
         eventually("none is in flight", SOON, async || consumer.counters().in_flight == 0).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn waiting_retry_occupies_no_handler(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             let fails = message.payload() == "fails";
@@ -114,26 +114,26 @@ on_every_broker! {
                 if fails { Err(HandlerError::transient("not yet")) } else { record(message).await }
             }
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .prefetch(2)
             .retry(RetryPolicy::fixed(2, VERY_LONG).wait_in_broker_from(Duration::ZERO))
             .start(handler)
             .await
             .unwrap();
-        bench.send("fails").await;
-        bench.send("works").await;
+        fixture.send("fails").await;
+        fixture.send("works").await;
         assert_eq!(next(&mut seen).await.payload(), "works");
 
         // Closing does not wait for the delay: the retry is published immediately.
         consumer.close().await.unwrap();
-        assert_eq!(bench.take(&bench.queue).await.attempt(), 2);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.take(&fixture.queue).await.attempt(), 2);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn handler_panic_fails_only_its_message(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             // Panics both before returning the future and inside it.
@@ -144,15 +144,15 @@ on_every_broker! {
                 record(message).await
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
         for payload in ["at once", "later", "works"] {
-            bench.send(payload).await;
+            fixture.send(payload).await;
         }
         assert_eq!(next(&mut seen).await.payload(), "works");
         eventually("both are set aside", SOON, async || consumer.counters().dead_lettered == 2).await;
         // Copies are published concurrently, and arrive in any order.
-        let queue = bench.dead_letters();
-        let mut both = [bench.take(&queue).await, bench.take(&queue).await];
+        let queue = fixture.dead_letters();
+        let mut both = [fixture.take(&queue).await, fixture.take(&queue).await];
         both.sort_by_key(|message| message.body() == "\"later\"");
         for (message, panicked) in both.iter().zip(["no future", "in the future"]) {
             assert_eq!(
@@ -160,58 +160,58 @@ on_every_broker! {
                 format!("exhausted 1 attempt: the handler panicked: {panicked}")
             );
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn handler_timeout_cancels_and_retries(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             if message.attempt() == 1 {
                 tokio::time::sleep(VERY_LONG).await;
             }
             Ok::<_, HandlerError>(())
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .handler_timeout(Duration::from_millis(50))
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
             .start(handler)
             .await
             .unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         settled(&consumer, 1).await;
         assert_eq!(consumer.counters().retried, 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn undecodable_messages_do_not_block_good_one(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let json = RawBytes::of_type("application/json");
-        let bad = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(json);
+        let bad = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(json);
         let bodies = vec![Bytes::from_static(b"{\"order\": "); 100];
         bad.send_all(&bodies).await.unwrap();
-        bench.send("good").await;
+        fixture.send("good").await;
 
         let (record, mut seen) = recorder::<String>();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.start(record).await.unwrap();
 
         assert_eq!(next(&mut seen).await.payload(), "good");
         eventually("all are parked", SOON, async || consumer.counters().parked == 100).await;
-        bench.eventually_ready(&bench.parked(), 100).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.parked(), 100).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn empty_body_is_delivered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(RawBytes::default());
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(RawBytes::default());
         publisher.send(&Bytes::new()).await.unwrap();
         let (record, mut seen) = recorder::<Bytes>();
-        let builder = bench.mq.consumer::<Bytes>(&*bench.queue).codec(AnyBytes);
+        let builder = fixture.mq.consumer::<Bytes>(&*fixture.queue).codec(AnyBytes);
         let _consumer = builder.start(record).await.unwrap();
         assert!(next(&mut seen).await.into_payload().is_empty());
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn start_on_missing_queue_is_not_found(broker: Broker) {
@@ -223,16 +223,16 @@ on_every_broker! {
     }
 
     async fn auto_delete_dead_letter_queue_fails_start(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let dead_letters = bench.dead_letters();
-        bench.mq.delete_queue(&dead_letters).await.unwrap();
+        let fixture = Fixture::new(&broker).await;
+        let dead_letters = fixture.dead_letters();
+        fixture.mq.delete_queue(&dead_letters).await.unwrap();
         let other = Queue::new(&*dead_letters).auto_delete();
-        bench.mq.declare_queue(&other).await.unwrap();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        fixture.mq.declare_queue(&other).await.unwrap();
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let error = builder.start(recorder().0).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
         assert_eq!(error.conflict().unwrap().argument, "auto_delete");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -266,9 +266,9 @@ async fn blocking_handlers_do_not_miss_heartbeats() {
         let broker = Broker::rabbitmq(Some(url)).unwrap();
         broker
             .run(async |broker| {
-                let bench = Bench::new(&broker).await;
+                let fixture = Fixture::new(&broker).await;
                 for _ in 0..MESSAGES {
-                    bench.send("o-1").await;
+                    fixture.send("o-1").await;
                 }
                 let mq = acemq::connect(format!("{}?heartbeat=1", broker.url)).await.unwrap();
                 let handler = |message: Message<String>| async move {
@@ -278,10 +278,10 @@ async fn blocking_handlers_do_not_miss_heartbeats() {
                     }
                     Ok::<_, HandlerError>(())
                 };
-                let consumer = mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+                let consumer = mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
                 settled(&consumer, MESSAGES).await;
                 mq.close().await.unwrap();
-                bench.mq.close().await.unwrap();
+                fixture.mq.close().await.unwrap();
             })
             .await;
     }
@@ -311,7 +311,7 @@ where
 async fn panic_after_handler_keeps_concurrency_limit() {
     let subscriber = tracing_subscriber::registry().with(Panics(AtomicBool::new(false)));
     let _guard = testkit::logs::to_this_thread(subscriber);
-    let bench = Bench::new(&Broker::memory()).await;
+    let fixture = Fixture::new(&Broker::memory()).await;
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let handler = {
         let most = Arc::clone(&most);
@@ -330,13 +330,13 @@ async fn panic_after_handler_keeps_concurrency_limit() {
             }
         }
     };
-    let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
-    bench.send("fails").await;
-    bench.eventually_ready(&bench.dead_letters(), 1).await;
+    let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
+    fixture.send("fails").await;
+    fixture.eventually_ready(&fixture.dead_letters(), 1).await;
     for _ in 0..10 {
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
     }
     settled(&consumer, 10).await;
     assert_eq!(most.load(Ordering::SeqCst), 1);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

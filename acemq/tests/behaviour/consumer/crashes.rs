@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    bench::{Bench, SOON, next, recorder},
+    fixture::{Fixture, SOON, next, recorder},
     spy::{Call, Spy},
 };
 use crate::support::Broker;
@@ -57,17 +57,17 @@ async fn assert_only_poison_dead_lettered(
     }
     let Some(broker) = Broker::rabbitmq(url) else { return };
     let run = async |broker: Broker| {
-        let bench = Bench::new(&broker).await;
-        let done = format!("{}.done", bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let done = format!("{}.done", fixture.queue);
         broker.leaves(&done);
-        bench.mq.declare_queue(&Queue::new(&*done).classic()).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(&*done).classic()).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let _watcher = bench.mq.consumer(&*done).declare(false).start(record).await.unwrap();
+        let _watcher = fixture.mq.consumer(&*done).declare(false).start(record).await.unwrap();
         for order in 0..30 {
             if poisoned.contains(&order) {
-                bench.send("poison").await;
+                fixture.send("poison").await;
             }
-            bench.send(&format!("o-{order}")).await;
+            fixture.send(&format!("o-{order}")).await;
         }
 
         let mut crashes = 0;
@@ -77,7 +77,10 @@ async fn assert_only_poison_dead_lettered(
                 child
                     .args(["--exact", &format!("consumer::crashes::{test}")])
                     .stdout(Stdio::null());
-                child.env(CHILD_URL, &broker.url).env(CHILD_QUEUE, &bench.queue).kill_on_drop(true);
+                child
+                    .env(CHILD_URL, &broker.url)
+                    .env(CHILD_QUEUE, &fixture.queue)
+                    .kill_on_drop(true);
                 assert_eq!(child.status().await.unwrap().code(), Some(CRASHED));
                 crashes += 1;
                 assert!(crashes < 10, "the crashes do not end");
@@ -88,7 +91,7 @@ async fn assert_only_poison_dead_lettered(
             while handled.len() < 30 {
                 handled.insert(next(&mut seen).await.into_payload());
             }
-            bench.eventually_ready(&bench.dead_letters(), poisoned.len() as _).await;
+            fixture.eventually_ready(&fixture.dead_letters(), poisoned.len() as _).await;
         };
         tokio::select! {
             () = restart_forever => {}
@@ -96,12 +99,12 @@ async fn assert_only_poison_dead_lettered(
         }
         let reason = format!("the process crashed {limit} times while this message was in flight");
         for _ in poisoned {
-            let dead = bench.take(&bench.dead_letters()).await;
+            let dead = fixture.take(&fixture.dead_letters()).await;
             assert_eq!(&dead.payload()[..], b"\"poison\"");
             assert_eq!(dead.envelope().error().unwrap(), reason);
         }
-        assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
+        fixture.mq.close().await.unwrap();
     };
     broker.run(run).await;
 }

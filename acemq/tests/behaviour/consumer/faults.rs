@@ -13,7 +13,7 @@ use testkit::eventually;
 use tokio::sync::Notify;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     consumer::spy::{Call, Spy},
     on_every_broker,
 };
@@ -21,28 +21,28 @@ use crate::{
 on_every_broker! {
     // promise: BX-7
     async fn store_outage_holds_message_until_recovery(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         // The consumer starts although the store is down.
         spy.fail(&[Call::Check, Call::Claim]);
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .prefetch(2)
             .idempotent(spy.clone())
             .start(record)
             .await
             .unwrap();
         for _ in 0..3 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
 
         eventually("it asks again", SOON, async || spy.count(Call::Claim) >= 4).await;
         assert!(seen.try_recv().is_err(), "handled without a claim");
         let counters = consumer.counters();
         assert_eq!((counters.returned, counters.retried, counters.dead_lettered), (0, 0, 0));
-        assert_eq!(bench.ready(&bench.queue).await, 1, "it takes more than its prefetch");
+        assert_eq!(fixture.ready(&fixture.queue).await, 1, "it takes more than its prefetch");
         assert_eq!(counters.waiting_for_store, 1);
         let ConsumerState::Waiting { reason } = consumer.state() else { panic!("it does not say so") };
         assert!(reason.contains("it is down"), "{reason}");
@@ -55,29 +55,29 @@ on_every_broker! {
         settled(&consumer, 3).await;
         assert_eq!(consumer.state(), ConsumerState::Receiving);
         assert_eq!(consumer.counters().waiting_for_store, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn close_during_store_outage_requeues(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         spy.fail(&[Call::Claim]);
-        let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(spy.clone());
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(spy.clone());
         let consumer = builder.start(recorder().0).await.unwrap();
         for _ in 0..2 {
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
         }
         eventually("it asks", SOON, async || spy.count(Call::Claim) >= 1).await;
         consumer.close().await.unwrap();
-        bench.eventually_ready(&bench.queue, 2).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 2).await;
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-7
     async fn duplicate_waiting_for_store_is_not_rehandled(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_millis(300)));
         let runs = Arc::new(AtomicU32::new(0));
         let finish = Arc::new(Notify::new());
@@ -92,10 +92,10 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let builder = builder.in_progress_wait(Duration::from_millis(50)).idempotent(spy.clone());
         let consumer = builder.start(handler).await.unwrap();
-        let send = || bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1");
+        let send = || fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1");
         send().await.unwrap();
         eventually("it runs", SOON, async || runs.load(Ordering::SeqCst) == 1).await;
 
@@ -115,7 +115,7 @@ on_every_broker! {
         settled(&consumer, 2).await;
         assert_eq!(runs.load(Ordering::SeqCst), 1);
         assert_eq!(consumer.counters().duplicates, 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-7
@@ -123,7 +123,7 @@ on_every_broker! {
         broker: Broker
     ) {
         for breaks in [Spy::fail, Spy::panic] {
-            let bench = Bench::new(&broker).await;
+            let fixture = Fixture::new(&broker).await;
             // The lease expires meanwhile, so the store alone would let the handler rerun.
             let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_millis(100)));
             breaks(&spy, &[Call::Confirm]);
@@ -135,9 +135,9 @@ on_every_broker! {
                     std::future::ready(Ok::<_, HandlerError>(()))
                 }
             };
-            let consumer = bench
+            let consumer = fixture
                 .mq
-                .consumer::<String>(&*bench.queue)
+                .consumer::<String>(&*fixture.queue)
                 .concurrency(2)
                 .in_progress_wait(Duration::from_millis(50))
                 .idempotent(spy.clone())
@@ -145,7 +145,7 @@ on_every_broker! {
                 .await
                 .unwrap();
             for _ in 0..2 {
-                bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+                fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
             }
             eventually("it tries again", SOON, async || spy.count(Call::Confirm) >= 4).await;
             assert_eq!(consumer.counters().acknowledged, 0, "acknowledged without a confirmation");
@@ -154,7 +154,7 @@ on_every_broker! {
             breaks(&spy, &[]);
             settled(&consumer, 2).await;
             assert_eq!(runs.load(Ordering::SeqCst), 1);
-            bench.mq.close().await.unwrap();
+            fixture.mq.close().await.unwrap();
         }
     }
 
@@ -162,7 +162,7 @@ on_every_broker! {
     async fn confirm_outlasting_lease_does_not_rerun_handler(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_millis(50)))
             .confirm_takes(Duration::from_secs(2));
         let runs = Arc::new(AtomicU32::new(0));
@@ -173,9 +173,9 @@ on_every_broker! {
                 std::future::ready(Ok::<_, HandlerError>(()))
             }
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(2)
             .in_progress_wait(Duration::from_millis(100))
             .idempotent(spy)
@@ -184,22 +184,22 @@ on_every_broker! {
             .unwrap();
 
         for _ in 0..2 {
-            bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         }
 
         settled(&consumer, 2).await;
         assert_eq!(runs.load(Ordering::SeqCst), 1);
         assert!(consumer.counters().in_progress > 1, "it did not come back while this was written");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn failed_release_delays_retry_without_loss(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_secs(2)));
         spy.fail(&[Call::Release]);
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .in_progress_wait(Duration::from_millis(50))
             .idempotent(spy)
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
@@ -211,11 +211,11 @@ on_every_broker! {
             })
             .await
             .unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         settled(&consumer, 1).await;
         let counters = consumer.counters();
         assert!(counters.in_progress > 0);
         assert_eq!((counters.retried, counters.duplicates), (1, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::bench::{Bench, SOON, next, recorder, settled};
+use super::fixture::{Fixture, SOON, next, recorder, settled};
 use crate::{on_every_broker, support::metrics::Metrics};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -50,16 +50,16 @@ async fn health(mq: &Client) -> (HealthStatus, String) {
 
 on_every_broker! {
     async fn healthy_message_overtakes_waiting_retries(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        broker.leaves(format!("{}.retry.quorum.29s", bench.queue));
+        let fixture = Fixture::new(&broker).await;
+        broker.leaves(format!("{}.retry.quorum.29s", fixture.queue));
         let (payloads, calls) = (Vec::from_iter(-100..=0), Calls::default());
-        bench.mq.publisher("", &*bench.queue).send_all(&payloads).await.unwrap();
-        let consumer = bench.mq.consumer(&*bench.queue).retry(RetryPolicy::fixed(2, 29 * SECOND));
+        fixture.mq.publisher("", &*fixture.queue).send_all(&payloads).await.unwrap();
+        let consumer = fixture.mq.consumer(&*fixture.queue).retry(RetryPolicy::fixed(2, 29 * SECOND));
         let consumer = consumer.with_state((Arc::clone(&calls), Instant::now())).start(call).await.unwrap();
         eventually("the healthy one is handled", SOON, async || consumer.counters().acknowledged == 1).await;
         assert_eq!(calls.lock().unwrap().len(), 101, "it waited for a retry");
 
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
         assert_eq!(consumer.counters().retried, 100);
     }
 
@@ -84,8 +84,8 @@ on_every_broker! {
     }
 
     async fn client_pauses_drains_and_resumes(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (mq, gate) = (&bench.mq, Arc::new(Semaphore::new(0)));
+        let fixture = Fixture::new(&broker).await;
+        let (mq, gate) = (&fixture.mq, Arc::new(Semaphore::new(0)));
         let (record, mut seen) = recorder::<String>();
         let handle = move |gate: Arc<Semaphore>, message| {
             let recorded = record(message);
@@ -94,10 +94,10 @@ on_every_broker! {
                 recorded.await
             }
         };
-        let start = || mq.consumer(&*bench.queue).with_state(Arc::clone(&gate)).start(handle.clone());
+        let start = || mq.consumer(&*fixture.queue).with_state(Arc::clone(&gate)).start(handle.clone());
         let first = start().await.unwrap();
         for order in ["o-1", "o-2", "o-3"] {
-            bench.send(order).await;
+            fixture.send(order).await;
         }
         next(&mut seen).await;
 
@@ -105,7 +105,7 @@ on_every_broker! {
         let second = start().await.unwrap();
         assert!(mq.is_paused());
         assert_eq!([first.state(), second.state()], [ConsumerState::Paused, ConsumerState::Paused]);
-        bench.eventually_ready(&bench.queue, 2).await;
+        fixture.eventually_ready(&fixture.queue, 2).await;
         let (drained, ()) = tokio::join!(mq.drain(), async { gate.add_permits(3) });
         drained.unwrap();
         assert_eq!((first.counters().acknowledged, first.counters().in_flight), (1, 0));

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    consumer::bench::{Bench, next, recorder, settled},
+    consumer::fixture::{Fixture, next, recorder, settled},
     on_every_broker,
 };
 
@@ -27,10 +27,10 @@ fn order(id: &str) -> OrderPlaced {
 }
 
 /// Sends an order in a format, and returns the payload that the consumer must receive.
-async fn send<C: Encode<OrderPlaced>>(bench: &Bench, codec: C) -> (OrderPlaced, String) {
+async fn send<C: Encode<OrderPlaced>>(fixture: &Fixture, codec: C) -> (OrderPlaced, String) {
     let content_type = codec.content_type().to_owned();
     let order = order(&content_type);
-    let publisher = bench.mq.publisher::<OrderPlaced>("", &*bench.queue).codec(codec);
+    let publisher = fixture.mq.publisher::<OrderPlaced>("", &*fixture.queue).codec(codec);
     publisher.send(&order).await.unwrap();
     (order, content_type)
 }
@@ -41,44 +41,44 @@ fn seen(message: &Message<OrderPlaced>) -> (OrderPlaced, String) {
 
 on_every_broker! {
     async fn consumer_decodes_each_message_by_content_type(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
-        let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
+        let consumer = fixture.mq.consumer(&*fixture.queue).start(record).await.unwrap();
         let sent = [
-            send(&bench, Json).await,
-            send(&bench, Toml).await,
-            send(&bench, Xml::new()).await,
-            send(&bench, Yaml).await,
-            send(&bench, Format::Yaml).await,
-            send(&bench, (Xml::new().root("order"), Json)).await,
+            send(&fixture, Json).await,
+            send(&fixture, Toml).await,
+            send(&fixture, Xml::new()).await,
+            send(&fixture, Yaml).await,
+            send(&fixture, Format::Yaml).await,
+            send(&fixture, (Xml::new().root("order"), Json)).await,
         ];
         for sent in sent {
             assert_eq!(seen(&next(&mut messages).await), sent);
         }
         settled(&consumer, 6).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn text_and_bytes_are_read_beside_other_formats(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut messages) = recorder::<String>();
-        let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
-        bench.send("in JSON").await;
-        let publisher = || bench.mq.publisher::<String>("", &*bench.queue);
+        let consumer = fixture.mq.consumer(&*fixture.queue).start(record).await.unwrap();
+        fixture.send("in JSON").await;
+        let publisher = || fixture.mq.publisher::<String>("", &*fixture.queue);
         publisher().codec(Text).send(&"as text".to_owned()).await.unwrap();
-        let raw = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(RawBytes::default());
+        let raw = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(RawBytes::default());
         raw.send(&Bytes::from_static(b"as bytes")).await.unwrap();
         for expected in ["in JSON", "as text", "as bytes"] {
             assert_eq!(next(&mut messages).await.payload(), expected);
         }
         settled(&consumer, 3).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn malformed_body_is_parked_with_reason(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
-        let consumer = bench.mq.consumer(&*bench.queue).start(record).await.unwrap();
+        let consumer = fixture.mq.consumer(&*fixture.queue).start(record).await.unwrap();
         let cases = [
             ("application/json", "{", "could not be decoded: cannot read the body as JSON: "),
             ("text/toml", "id = ", "could not be decoded: cannot read the body as TOML: "),
@@ -90,51 +90,51 @@ on_every_broker! {
         ];
         for (content_type, body, reason) in cases {
             let codec = RawBytes::of_type(content_type);
-            let publisher = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(codec);
+            let publisher = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(codec);
             publisher.send(&Bytes::from_static(body.as_bytes())).await.unwrap();
-            let parked = bench.take(&bench.parked()).await;
+            let parked = fixture.take(&fixture.parked()).await;
             assert_eq!((&parked.body()[..], parked.content_type()), (body.as_bytes(), Some(content_type)));
             let error = parked.envelope().error().unwrap();
             assert!(error.starts_with(reason), "{error}");
             assert_eq!(error.lines().count(), 1, "{error}");
         }
         // The consumer continues.
-        let sent = send(&bench, Yaml).await;
+        let sent = send(&fixture, Yaml).await;
         assert_eq!(seen(&next(&mut messages).await), sent);
         settled(&consumer, 1).await;
         assert_eq!(consumer.counters().parked, 7);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn explicit_codec_parks_other_content_types(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut messages) = recorder::<OrderPlaced>();
-        let builder = bench.mq.consumer(&*bench.queue).codec((Toml, Yaml));
+        let builder = fixture.mq.consumer(&*fixture.queue).codec((Toml, Yaml));
         let consumer = builder.start(record).await.unwrap();
-        send(&bench, Json).await;
-        let parked = bench.take(&bench.parked()).await;
+        send(&fixture, Json).await;
+        let parked = fixture.take(&fixture.parked()).await;
         let error = parked.envelope().error().unwrap();
         assert_eq!(
             error,
             "could not be decoded: no codec here reads 'application/json': the codec is \
              `(Toml, Yaml)`, but this needs `Json`; set it with `.codec(…)`, or several as a tuple"
         );
-        for sent in [send(&bench, Yaml).await, send(&bench, Toml).await] {
+        for sent in [send(&fixture, Yaml).await, send(&fixture, Toml).await] {
             assert_eq!(seen(&next(&mut messages).await), sent);
         }
         settled(&consumer, 2).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unencodable_payload_is_not_published(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let numbers = bench.mq.publisher::<Vec<f64>>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let numbers = fixture.mq.publisher::<Vec<f64>>("", &*fixture.queue);
         let error = numbers.send(&vec![1.0, f64::NAN]).await.unwrap_err();
         assert_eq!(error.kind(), acemq::ErrorKind::Encode);
         assert!(!error.may_have_been_published());
         let error = numbers.codec(Toml).send(&vec![1.0]).await.unwrap_err();
         assert_eq!(error.kind(), acemq::ErrorKind::Encode);
-        assert_eq!(bench.ready(&bench.queue).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -14,15 +14,15 @@ use testkit::eventually;
 
 use crate::{
     consumer::{
-        bench::{Bench, SOON, recorder},
+        fixture::{Fixture, SOON, recorder},
         gate::{Gate, payloads},
     },
     on_every_broker,
     support::Broker,
 };
 
-async fn send(bench: &Bench, payloads: &[String]) {
-    bench.mq.publisher::<String>("", &*bench.queue).send_all(payloads).await.unwrap();
+async fn send(fixture: &Fixture, payloads: &[String]) {
+    fixture.mq.publisher::<String>("", &*fixture.queue).send_all(payloads).await.unwrap();
 }
 
 async fn settled(group: &ConsumerGroup, acknowledged: u64) {
@@ -36,50 +36,50 @@ async fn settled(group: &ConsumerGroup, acknowledged: u64) {
 
 on_every_broker! {
     async fn group_members_share_queue_and_counters(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
-        let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(1).start(gate.handler());
         let group = start.group(3).await.unwrap();
-        assert_eq!((group.members(), group.queue()), (3, &*bench.queue));
-        bench.eventually_consumers(3).await;
+        assert_eq!((group.members(), group.queue()), (3, &*fixture.queue));
+        fixture.eventually_consumers(3).await;
 
-        send(&bench, &payloads(30)).await;
+        send(&fixture, &payloads(30)).await;
         eventually("each member is busy", SOON, async || group.counters().in_flight == 3).await;
-        bench.eventually_ready(&bench.queue, 27).await;
+        fixture.eventually_ready(&fixture.queue, 27).await;
         gate.let_go(30);
         settled(&group, 30).await;
         assert_eq!(gate.begun_sorted(), payloads(30));
         assert_eq!(group.member_states(), [const { ConsumerState::Receiving }; 3]);
         group.close().await.unwrap();
-        bench.eventually_consumers(0).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_consumers(0).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn scale_up_is_immediate_and_scale_down_drains(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
-        let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(2).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(2).start(gate.handler());
         let group = start.group(1).await.unwrap();
         group.scale_to(4).await.unwrap();
         assert_eq!(group.members(), 4);
-        bench.eventually_consumers(4).await;
+        fixture.eventually_consumers(4).await;
 
-        send(&bench, &payloads(20)).await;
+        send(&fixture, &payloads(20)).await;
         eventually("each member is busy", SOON, async || group.counters().in_flight == 4).await;
-        bench.eventually_ready(&bench.queue, 12).await;
+        fixture.eventually_ready(&fixture.queue, 12).await;
         let shrinking = group.scale_to(1);
         let finishing = async {
             eventually("three are closing", SOON, async || group.members() == 1).await;
-            assert_eq!(bench.ready(&bench.queue).await, 12, "they keep their prefetch until then");
+            assert_eq!(fixture.ready(&fixture.queue).await, 12, "they keep their prefetch until then");
             assert_eq!((group.members(), group.counters().in_flight), (1, 4));
             gate.let_go(4);
         };
         let (shrunk, ()) = tokio::join!(shrinking, finishing);
         shrunk.unwrap();
         assert_eq!(group.members(), 1);
-        bench.eventually_consumers(1).await;
+        fixture.eventually_consumers(1).await;
         assert!(group.counters().acknowledged >= 3, "{:?}", group.counters());
         eventually("the fourth is done too", SOON, async || group.counters().acknowledged == 4).await;
 
@@ -87,19 +87,19 @@ on_every_broker! {
         settled(&group, 20).await;
         assert_eq!(gate.begun_sorted(), payloads(20));
         assert_eq!(group.counters().returned, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn repeated_scaling_loses_and_duplicates_nothing(
         broker: Broker
     ) {
         const MESSAGES: usize = 2_000;
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         // A classic queue, because the many requeues would exhaust a quorum queue's delivery limit.
-        bench.mq.delete_queue(&bench.queue).await.unwrap();
-        bench.mq.declare_queue(&acemq::Queue::new(&*bench.queue).classic()).await.unwrap();
+        fixture.mq.delete_queue(&fixture.queue).await.unwrap();
+        fixture.mq.declare_queue(&acemq::Queue::new(&*fixture.queue).classic()).await.unwrap();
         let gate = Gate::open();
-        let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(10).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(10).start(gate.handler());
         let group = start.group(1).await.unwrap();
         let done = AtomicBool::new(false);
         let scaling = async {
@@ -122,61 +122,61 @@ on_every_broker! {
             }
         };
         let all = payloads(MESSAGES);
-        tokio::join!(send(&bench, &all), scaling, watching);
+        tokio::join!(send(&fixture, &all), scaling, watching);
         settled(&group, MESSAGES as u64).await;
         assert_eq!(gate.begun_sorted(), all);
         group.close().await.unwrap();
-        assert_eq!(bench.ready(&bench.queue).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn concurrent_scale_calls_are_serialized(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+        let fixture = Fixture::new(&broker).await;
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
         let group = start.group(2).await.unwrap();
         let (up, down, again) =
             tokio::join!(group.scale_to(6), group.scale_to(1), group.scale_to(4));
         up.and(down).and(again).unwrap();
         assert_eq!(group.members(), 4);
-        bench.eventually_consumers(4).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_consumers(4).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn group_prefetch_applies_to_old_and_new_members(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).concurrency(100);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(1).concurrency(100);
         let group = builder.start(gate.handler()).group(2).await.unwrap();
         group.set_prefetch(3).await.unwrap();
         group.scale_to(3).await.unwrap();
-        send(&bench, &payloads(20)).await;
+        send(&fixture, &payloads(20)).await;
         eventually("nine run", SOON, async || group.counters().in_flight == 9).await;
-        bench.eventually_ready(&bench.queue, 11).await;
+        fixture.eventually_ready(&fixture.queue, 11).await;
         gate.let_go(20);
         settled(&group, 20).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn group_pause_applies_to_new_members(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::open();
-        let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).start(gate.handler());
         let group = start.group(2).await.unwrap();
         group.pause().await.unwrap();
         group.scale_to(3).await.unwrap();
         assert_eq!(group.member_states(), [const { ConsumerState::Paused }; 3]);
-        bench.eventually_consumers(0).await;
-        send(&bench, &payloads(5)).await;
-        bench.eventually_ready(&bench.queue, 5).await;
+        fixture.eventually_consumers(0).await;
+        send(&fixture, &payloads(5)).await;
+        fixture.eventually_ready(&fixture.queue, 5).await;
 
         group.resume().await.unwrap();
-        bench.eventually_consumers(3).await;
+        fixture.eventually_consumers(3).await;
         settled(&group, 5).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn group_inherits_retry_and_idempotency(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             let (record, fails) = (record.clone(), message.attempt() == 1);
@@ -184,14 +184,14 @@ on_every_broker! {
                 if fails { Err(HandlerError::transient("not yet")) } else { record(message).await }
             }
         };
-        let start = bench
+        let start = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(3, Duration::from_millis(10)))
             .idempotent(MemoryIdempotencyStore::new())
             .start(handler);
         let group = start.group(4).await.unwrap();
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         for payload in payloads(20) {
             for _ in 0..2 {
                 publisher.send(&payload).id(&*payload).await.unwrap();
@@ -209,49 +209,49 @@ on_every_broker! {
         }
         handled.sort();
         assert_eq!(handled, payloads(20));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn group_on_missing_queue_fails_to_start(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let missing = broker.name("missing");
-        let start = bench.mq.consumer::<String>(&*missing).start(Gate::open().handler());
+        let start = fixture.mq.consumer::<String>(&*missing).start(Gate::open().handler());
         let error = start.group(3).await.unwrap_err();
         assert_eq!((error.kind(), error.queue()), (ErrorKind::NotFound, Some(&*missing)));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn failed_scale_up_leaves_group_unchanged(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::open();
-        let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).start(gate.handler());
         let group = start.group(2).await.unwrap();
         // A new member's declaration will conflict.
-        bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
-        let other = acemq::Queue::new(bench.dead_letters()).classic();
-        bench.mq.declare_queue(&other.auto_delete()).await.unwrap();
+        fixture.mq.delete_queue(&fixture.dead_letters()).await.unwrap();
+        let other = acemq::Queue::new(fixture.dead_letters()).classic();
+        fixture.mq.declare_queue(&other.auto_delete()).await.unwrap();
         let error = group.scale_to(4).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
         assert_eq!(group.members(), 2);
-        bench.eventually_consumers(2).await;
-        bench.send("o-1").await;
+        fixture.eventually_consumers(2).await;
+        fixture.send("o-1").await;
         settled(&group, 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn cancelled_scale_leaves_no_stray_member(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
-        let start = bench.mq.consumer::<String>(&*bench.queue).prefetch(1).start(gate.handler());
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(1).start(gate.handler());
         let group = start.group(3).await.unwrap();
-        send(&bench, &payloads(3)).await;
+        send(&fixture, &payloads(3)).await;
         eventually("each is busy", SOON, async || group.counters().in_flight == 3).await;
 
         assert!(group.scale_to(1).now_or_never().is_none(), "handlers were still running");
         assert_eq!(group.members(), 1);
         gate.let_go(3);
         settled(&group, 3).await;
-        bench.eventually_consumers(1).await;
+        fixture.eventually_consumers(1).await;
 
         // Cancels the scale-up at each await point.
         for polls in 1..40 {
@@ -268,15 +268,15 @@ on_every_broker! {
             }
             assert_eq!(group.members(), 1);
         }
-        bench.eventually_consumers(1).await;
+        fixture.eventually_consumers(1).await;
         group.scale_to(2).await.unwrap();
-        bench.eventually_consumers(2).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_consumers(2).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn closed_group_rejects_calls_and_closes_again(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+        let fixture = Fixture::new(&broker).await;
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
         let group = start.group(2).await.unwrap();
         group.close().await.unwrap();
         group.close().await.unwrap();
@@ -288,46 +288,46 @@ on_every_broker! {
             group.resume().await,
         ] {
             let error = refused.unwrap_err();
-            assert_eq!((error.kind(), error.queue()), (ErrorKind::Closed, Some(&*bench.queue)));
+            assert_eq!((error.kind(), error.queue()), (ErrorKind::Closed, Some(&*fixture.queue)));
         }
-        bench.eventually_consumers(0).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_consumers(0).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn close_during_scale_up_leaves_no_member(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let start = bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+        let fixture = Fixture::new(&broker).await;
+        let start = fixture.mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
         let group = start.group(1).await.unwrap();
         let (grown, closed) = tokio::join!(group.scale_to(5), group.close());
         closed.unwrap();
         if let Err(error) = grown {
             assert_eq!(error.kind(), ErrorKind::Closed);
         }
-        bench.eventually_consumers(0).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_consumers(0).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn client_close_or_drop_stops_group(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let group = || bench.mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+        let fixture = Fixture::new(&broker).await;
+        let group = || fixture.mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
         drop(group().group(3).await.unwrap());
-        bench.eventually_consumers(0).await;
+        fixture.eventually_consumers(0).await;
 
         let mq = acemq::connect(&*broker.url).await.unwrap();
-        let start = mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+        let start = mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
         let group = start.group(3).await.unwrap();
         mq.close().await.unwrap();
         assert_eq!(group.member_states(), [const { ConsumerState::Closed }; 3]);
-        bench.eventually_consumers(0).await;
+        fixture.eventually_consumers(0).await;
         assert_eq!(group.scale_to(4).await.unwrap_err().kind(), ErrorKind::Closed);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn empty_or_multi_exclusive_group_is_rejected() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let builder = || bench.mq.consumer::<String>(&*bench.queue);
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let builder = || fixture.mq.consumer::<String>(&*fixture.queue);
     let starts = [
         builder().start(Gate::open().handler()).group(0),
         builder().exclusive().start(Gate::open().handler()).group(2),
@@ -341,18 +341,18 @@ async fn empty_or_multi_exclusive_group_is_rejected() {
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::Config);
     }
     assert_eq!(group.members(), 1);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn group_close_shares_one_drain_timeout() {
     let broker = Broker::memory();
     let mq = acemq::connect(&*broker.url).drain_timeout(Duration::from_secs(20)).await.unwrap();
-    let bench = Bench { queue: Bench::new(&broker).await.queue, mq };
+    let fixture = Fixture { queue: Fixture::new(&broker).await.queue, mq };
     let gate = Gate::closed();
-    let start = bench.mq.consumer::<String>(&*bench.queue).start(gate.handler());
+    let start = fixture.mq.consumer::<String>(&*fixture.queue).start(gate.handler());
     let group = start.group(4).await.unwrap();
-    send(&bench, &payloads(4)).await;
+    send(&fixture, &payloads(4)).await;
     eventually("each is busy", SOON, async || group.counters().in_flight == 4).await;
 
     let begun = tokio::time::Instant::now();
@@ -362,9 +362,9 @@ async fn group_close_shares_one_drain_timeout() {
     let error = group.close().await.unwrap_err();
     assert!(error.to_string().contains("3 handlers were still running"), "{error}");
     assert!(begun.elapsed() < Duration::from_secs(45), "it took {:?}", begun.elapsed());
-    bench.eventually_ready(&bench.queue, 4).await;
+    fixture.eventually_ready(&fixture.queue, 4).await;
     drop(group);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -373,19 +373,19 @@ async fn partial_group_start_closes_started_members() {
         let broker = Broker::rabbitmq(Some(url)).unwrap();
         broker
             .run(async |broker| {
-                let bench = Bench::new(&broker).await;
+                let fixture = Fixture::new(&broker).await;
                 let mq = acemq::connect(format!("{}?channel_max=8", broker.url)).await.unwrap();
-                let start = mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+                let start = mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
                 start.group(40).await.unwrap_err();
-                bench.eventually_consumers(0).await;
+                fixture.eventually_consumers(0).await;
 
-                let start = mq.consumer::<String>(&*bench.queue).start(Gate::open().handler());
+                let start = mq.consumer::<String>(&*fixture.queue).start(Gate::open().handler());
                 let group = start.group(3).await.unwrap();
                 group.scale_to(40).await.unwrap_err();
                 assert_eq!(group.members(), 3);
-                bench.eventually_consumers(3).await;
+                fixture.eventually_consumers(3).await;
                 mq.close().await.unwrap();
-                bench.mq.close().await.unwrap();
+                fixture.mq.close().await.unwrap();
             })
             .await;
     }

@@ -16,7 +16,7 @@ use testkit::{eventually, unique};
 use tokio::sync::Notify;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     consumer::spy::{Call, Spy},
     on_every_broker,
 };
@@ -26,26 +26,26 @@ const MOMENT: Duration = Duration::from_millis(50);
 on_every_broker! {
     // promise: ID-1
     async fn confirmed_duplicate_skips_handler(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(MemoryIdempotencyStore::new())
             .start(record)
             .await
             .unwrap();
 
         for _ in 0..2 {
-            bench.mq.send_to_queue(&bench.queue, "o-1").id("the-same-id").await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, "o-1").id("the-same-id").await.unwrap();
         }
 
         settled(&consumer, 2).await;
         next(&mut seen).await;
         assert!(seen.try_recv().is_err(), "the handler ran twice");
         assert_eq!(consumer.counters().duplicates, 1);
-        bench.mq.close().await.unwrap();
-        assert_eq!(Bench::new(&broker).await.ready(&bench.queue).await, 0);
+        fixture.mq.close().await.unwrap();
+        assert_eq!(Fixture::new(&broker).await.ready(&fixture.queue).await, 0);
     }
 
     // promise: ID-2
@@ -53,11 +53,11 @@ on_every_broker! {
     async fn claim_precedes_handler_and_is_settled_after(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(spy.clone())
             .retry(RetryPolicy::fixed(3, MOMENT))
             .start({
@@ -75,32 +75,32 @@ on_every_broker! {
             .await
             .unwrap();
 
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
 
         settled(&consumer, 1).await;
         let first = [Call::Claim, Call::Handle, Call::Release];
         let second = [Call::Claim, Call::Handle, Call::Confirm];
         assert_eq!(spy.calls(), [first, second].concat());
-        assert_eq!(spy.keys(), [format!("{}/id-1", bench.queue)]);
-        bench.mq.close().await.unwrap();
+        assert_eq!(spy.keys(), [format!("{}/id-1", fixture.queue)]);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-2
     async fn key_shared_with_family_is_bare_message_id(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(spy.clone())
             .key_shared_with_family()
             .start(recorder().0)
             .await
             .unwrap();
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         settled(&consumer, 1).await;
         assert_eq!(spy.keys(), ["id-1"]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-5
@@ -108,16 +108,16 @@ on_every_broker! {
     async fn in_progress_message_is_deferred_until_confirmed(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new();
-        let key = format!("{}/id-1", bench.queue);
+        let key = format!("{}/id-1", fixture.queue);
         let Claim::Owned(theirs) = store.try_claim(&key).await.unwrap() else {
             panic!("a new key")
         };
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(store.clone())
             .in_progress_wait(MOMENT)
             .retry(RetryPolicy::none())
@@ -125,7 +125,7 @@ on_every_broker! {
             .await
             .unwrap();
 
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         eventually("it goes round", SOON, async || consumer.counters().in_progress >= 25).await;
         store.confirm(&theirs).await.unwrap();
         eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
@@ -136,46 +136,46 @@ on_every_broker! {
             (counters.retried, counters.dead_lettered, counters.rejected, counters.returned),
             (0, 0, 0, 0)
         );
-        assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-5
     // promise: ID-6
     async fn expired_claim_is_handled_as_first_attempt(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
-        let key = format!("{}/id-1", bench.queue);
+        let key = format!("{}/id-1", fixture.queue);
         store.try_claim(&key).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(store)
             .in_progress_wait(MOMENT)
             .start(record)
             .await
             .unwrap();
 
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
 
         let message = next(&mut seen).await;
         assert!(consumer.counters().in_progress > 0);
         assert_eq!((message.id(), message.attempt()), ("id-1", 1));
         assert!(!message.redelivered(), "it was requeued instead of published again");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-16
     async fn failed_handler_releases_only_own_claim(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_millis(100));
         let spy = Spy::on(store.clone());
         spy.fail(&[Call::Renew]);
         let (begun, taken_over) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(spy.clone())
             .start({
                 let (begun, taken_over) = (Arc::clone(&begun), Arc::clone(&taken_over));
@@ -190,10 +190,10 @@ on_every_broker! {
             })
             .await
             .unwrap();
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         begun.notified().await;
 
-        let key = format!("{}/id-1", bench.queue);
+        let key = format!("{}/id-1", fixture.queue);
         let other = store.clone();
         eventually("another takes the claim over", SOON, async || {
             matches!(other.try_claim(&key).await.unwrap(), Claim::Owned(_))
@@ -204,37 +204,37 @@ on_every_broker! {
         eventually("it is settled", SOON, async || consumer.counters().dead_lettered == 1).await;
 
         assert_eq!(store.size().await.unwrap(), 1, "the other's claim is gone");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-17
     async fn duplicate_after_retention_is_handled_again(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new().retention(MOMENT);
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(store.clone())
             .start(record)
             .await
             .unwrap();
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         next(&mut seen).await;
         settled(&consumer, 1).await;
-        let key = format!("{}/id-1", bench.queue);
+        let key = format!("{}/id-1", fixture.queue);
         eventually("it is forgotten", SOON, async || !store.is_confirmed(&key).await.unwrap())
             .await;
 
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
 
         assert_eq!(next(&mut seen).await.id(), "id-1");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-18
     async fn killed_consumer_message_is_handled_after_lease(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new().lease(Duration::from_secs(3));
         let begun = Arc::new(Notify::new());
         // A separate runtime simulates a process: dropping it ends all its tasks without cleanup.
@@ -244,7 +244,7 @@ on_every_broker! {
             .build()
             .unwrap();
         doomed.spawn({
-            let (url, queue) = (broker.url.clone(), bench.queue.clone());
+            let (url, queue) = (broker.url.clone(), fixture.queue.clone());
             let (store, begun) = (store.clone(), Arc::clone(&begun));
             async move {
                 let mq = acemq::connect(url).await.unwrap();
@@ -257,14 +257,14 @@ on_every_broker! {
                 drop(consumer);
             }
         });
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         begun.notified().await;
         doomed.shutdown_background();
 
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(store)
             .in_progress_wait(MOMENT)
             .start(record)
@@ -274,7 +274,7 @@ on_every_broker! {
         let message = next(&mut seen).await;
         assert_eq!((message.id(), message.attempt()), ("id-1", 1));
         assert!(consumer.counters().in_progress > 0, "the claim did not outlive its holder");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-20
@@ -311,7 +311,7 @@ on_every_broker! {
 
     // promise: BX-4
     async fn handler_slower_than_lease_runs_once(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new().lease(Duration::from_secs(1)));
         let runs = Arc::new(AtomicU32::new(0));
         let finish = Arc::new(Notify::new());
@@ -326,7 +326,7 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let consumer = builder
             .in_progress_wait(MOMENT)
             .idempotent(spy.clone())
@@ -334,7 +334,7 @@ on_every_broker! {
             .await
             .unwrap();
         for _ in 0..2 {
-            bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         }
 
         // Several lease periods pass while the second delivery is deferred.
@@ -345,41 +345,41 @@ on_every_broker! {
         settled(&consumer, 2).await;
         assert_eq!(runs.load(Ordering::SeqCst), 1);
         assert_eq!(consumer.counters().duplicates, 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-2
     async fn payload_key_deduplicates_across_message_ids(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(spy.clone())
             .idempotency_key(|message| message.payload().clone())
             .start(recorder().0)
             .await
             .unwrap();
         for id in ["id-1", "id-2"] {
-            bench.mq.send_to_queue(&bench.queue, "o-1").id(id).await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, "o-1").id(id).await.unwrap();
         }
         settled(&consumer, 2).await;
         assert_eq!(consumer.counters().duplicates, 1);
         // Scoped by the queue, as an id is.
-        assert_eq!(spy.keys(), [format!("{}/o-1", bench.queue)]);
-        bench.mq.close().await.unwrap();
+        assert_eq!(spy.keys(), [format!("{}/o-1", fixture.queue)]);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: ID-22
     async fn message_without_key_is_dead_lettered_unhandled(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let spy = Spy::on(MemoryIdempotencyStore::new());
         let (record, mut seen) = recorder::<String>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .idempotent(spy.clone())
             .idempotency_key(|message| match message.payload().as_str() {
                 "panics" => panic!("on purpose"),
@@ -390,24 +390,24 @@ on_every_broker! {
             .await
             .unwrap();
         for (payload, reason) in [("--", "is empty"), ("panics", "panicked: on purpose")] {
-            bench.mq.send_to_queue(&bench.queue, payload).id("id-1").await.unwrap();
-            bench.eventually_ready(&bench.dead_letters(), 1).await;
-            let message = bench.take(&bench.dead_letters()).await;
+            fixture.mq.send_to_queue(&fixture.queue, payload).id("id-1").await.unwrap();
+            fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+            let message = fixture.take(&fixture.dead_letters()).await;
             let error = message.envelope().error().unwrap();
             assert!(error.contains(reason), "{error}");
             assert_eq!(message.attempt(), 1);
         }
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         settled(&consumer, 1).await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         assert!(seen.try_recv().is_err());
-        assert_eq!(spy.keys(), [format!("{}/o-1", bench.queue)], "the id was taken for the key");
-        bench.mq.close().await.unwrap();
+        assert_eq!(spy.keys(), [format!("{}/o-1", fixture.queue)], "the id was taken for the key");
+        fixture.mq.close().await.unwrap();
     }
 
     async fn concurrent_confirms_are_coalesced(broker: Broker) {
         const HANDLERS: usize = 16;
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new();
         let spy = Spy::on(store.clone()).confirm_takes(Duration::from_millis(200));
         let all = Arc::new(tokio::sync::Barrier::new(HANDLERS));
@@ -421,23 +421,23 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(HANDLERS);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(HANDLERS);
         let consumer = builder.idempotent(spy.clone()).start(handler).await.unwrap();
         for n in 0..HANDLERS {
-            bench.mq.send_to_queue(&bench.queue, "o").id(format!("id-{n}")).await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, "o").id(format!("id-{n}")).await.unwrap();
         }
         settled(&consumer, HANDLERS as u64).await;
         let asked = spy.count(Call::Confirm) + spy.count(Call::ConfirmBatch);
         assert!(asked <= HANDLERS / 2, "the store was asked {asked} times");
         for n in 0..HANDLERS {
-            assert!(store.is_confirmed(&format!("{}/id-{n}", bench.queue)).await.unwrap());
+            assert!(store.is_confirmed(&format!("{}/id-{n}", fixture.queue)).await.unwrap());
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn missing_or_unusable_store_fails_start(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let consumer = || bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let consumer = || fixture.mq.consumer::<String>(&*fixture.queue);
         let keyed = consumer().idempotency_key(|message| message.id().to_owned());
         let error = keyed.start(recorder().0).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
@@ -446,6 +446,6 @@ on_every_broker! {
         spy.refuse(&[Call::Check]);
         let refused = consumer().idempotent(spy.clone()).start(recorder().0).await;
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::NotFound);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

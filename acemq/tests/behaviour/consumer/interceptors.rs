@@ -11,7 +11,7 @@ use acemq::{
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{Bench, SOON, recorder},
+    consumer::fixture::{Fixture, SOON, recorder},
     on_every_broker,
     support::Broker,
 };
@@ -80,7 +80,7 @@ async fn connect(broker: &Broker, interceptor: impl ConsumeInterceptor) -> Clien
 
 on_every_broker! {
     async fn interceptors_run_in_order_and_unwind_in_reverse(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let log = Log::default();
         let watcher = |name, order| Watcher { name, order, log: Arc::clone(&log) };
         let mq = acemq::connect(&*broker.url)
@@ -91,7 +91,7 @@ on_every_broker! {
             .await
             .unwrap();
         let consumer = mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
             .start(|message: Message<String>| async move {
                 match message.attempt() {
@@ -101,7 +101,7 @@ on_every_broker! {
             })
             .await
             .unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         eventually("it is handled", SOON, async || consumer.counters().acknowledged == 1).await;
         mq.close().await.unwrap();
 
@@ -119,36 +119,36 @@ on_every_broker! {
     }
 
     async fn modified_envelope_reaches_handler_and_dead_letter(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = connect(&broker, Judge).await;
         let handler = |message: Message<String>| async move {
             assert_eq!(message.header("x-mark").unwrap().as_str(), Some("seen"));
             Err::<(), _>(HandlerError::fatal("no"))
         };
-        let _consumer = mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
-        bench.mq.send_to_queue(&bench.queue, "o-1").message_type("marked").await.unwrap();
-        let dead = bench.take(&bench.dead_letters()).await;
+        let _consumer = mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").message_type("marked").await.unwrap();
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.envelope().error(), Some("the handler rejected it: no"));
         assert_eq!(dead.header("x-mark").unwrap().as_str(), Some("seen"));
         mq.close().await.unwrap();
     }
 
     async fn interceptor_error_fails_and_panic_is_fatal(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = connect(&broker, Judge).await;
         let (record, mut seen) = recorder::<String>();
         let consumer = mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(3, Duration::from_millis(10)))
             .start(record)
             .await
             .unwrap();
         for message_type in ["transient", "fatal", "panic"] {
-            let sent = bench.mq.send_to_queue(&bench.queue, "o-1").message_type(message_type);
+            let sent = fixture.mq.send_to_queue(&fixture.queue, "o-1").message_type(message_type);
             sent.await.unwrap();
         }
         for _ in 0..2 {
-            let dead = bench.take(&bench.dead_letters()).await;
+            let dead = fixture.take(&fixture.dead_letters()).await;
             let expected = match dead.envelope().message_type() {
                 "fatal" => "an interceptor refused it: never",
                 _ => "an interceptor refused it: it panicked",

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     on_every_rabbitmq,
     support::Broker,
 };
@@ -65,12 +65,12 @@ pub(crate) async fn own_broker(version: BrokerVersion, config: &str) -> Option<O
 on_every_rabbitmq! {
     // promise: BX-9
     async fn silent_broker_is_detected_by_heartbeats(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(format!("{}?heartbeat=1", proxy.url_for(&broker.url)));
         let mq = mq.connect_timeout(Duration::from_secs(2)).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let consumer = mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
+        let consumer = mq.consumer::<String>(&*fixture.queue).start(record).await.unwrap();
         let mut events = mq.events();
 
         // Traffic stops, but no connection closes.
@@ -84,42 +84,42 @@ on_every_rabbitmq! {
         proxy.restore().await;
 
         wait_for_resubscribe(&consumer, 1).await;
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-9
     async fn consumer_fails_over_to_another_node(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut nodes =
             [Proxy::in_front_of(&broker.url).await, Proxy::in_front_of(&broker.url).await];
         let urls = [nodes[0].url_for(&broker.url), nodes[1].url_for(&broker.url)];
         let mq = acemq::connect(urls.join(",")).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let consumer = mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
+        let consumer = mq.consumer::<String>(&*fixture.queue).start(record).await.unwrap();
         for (losses, now) in [(1, 0), (2, 1)] {
             nodes[1 - now].restore().await;
             nodes[now].cut().await;
             wait_for_resubscribe(&consumer, losses).await;
-            bench.send("o-1").await;
+            fixture.send("o-1").await;
             assert_eq!(next(&mut seen).await.payload(), "o-1");
         }
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-9
     async fn recovery_waits_for_missing_queue(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         let (record, mut seen) = recorder::<String>();
-        let consumer = mq.consumer::<String>(&*bench.queue).start(record).await.unwrap();
+        let consumer = mq.consumer::<String>(&*fixture.queue).start(record).await.unwrap();
         proxy.cut().await;
         state(&consumer, is_recovering).await;
-        bench.mq.delete_queue(&bench.queue).await.unwrap();
+        fixture.mq.delete_queue(&fixture.queue).await.unwrap();
         proxy.restore().await;
         let missing = state(&consumer, |state| is_retrying(state) && reason(state).contains("no queue"));
         let missing = missing.await;
@@ -127,17 +127,17 @@ on_every_rabbitmq! {
         // The connection is healthy, but the consumer is not.
         assert_eq!(mq.consuming().current(), ConnectionState::Connected);
 
-        bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
-        bench.send("o-1").await;
+        fixture.mq.declare_queue(&Queue::new(&*fixture.queue).dead_letters()).await.unwrap();
+        fixture.send("o-1").await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         assert_eq!(consumer.state(), ConsumerState::Receiving);
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-3
     async fn retry_copy_lost_in_flight_does_not_ack_original(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         let gate = Arc::new(Semaphore::new(0));
@@ -158,11 +158,11 @@ on_every_rabbitmq! {
             }
         };
         let policy = RetryPolicy::fixed(3, Duration::from_millis(1));
-        let builder = mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = mq.consumer::<String>(&*fixture.queue).retry(policy);
         let consumer = builder.start(handler).await.unwrap();
         // Large enough to be distinguished from other traffic.
         let order = "o".repeat(20_000);
-        bench.send(&order).await;
+        fixture.send(&order).await;
         next(&mut seen).await;
 
         proxy.stall();
@@ -176,13 +176,13 @@ on_every_rabbitmq! {
         let counters = consumer.counters();
         assert_eq!((counters.returned, counters.retried), (1, 0));
         mq.close().await.unwrap();
-        bench.eventually_ready(&bench.queue, 0).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 0).await;
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-9
     async fn stale_acks_do_not_settle_on_new_channel(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         // Deliveries of the first channel wait at one gate, and those of the second at another.
@@ -204,7 +204,7 @@ on_every_rabbitmq! {
                 }
             }
         };
-        let builder = mq.consumer::<String>(&*bench.queue).prefetch(5).concurrency(10);
+        let builder = mq.consumer::<String>(&*fixture.queue).prefetch(5).concurrency(10);
         let consumer = builder.start(handler).await.unwrap();
         let orders: Vec<_> = (0..10).map(|n| format!("o-{n}")).collect();
         let begun_with = |orders: &[String], times| {
@@ -212,7 +212,7 @@ on_every_rabbitmq! {
             orders.iter().filter(|order| begun.get(*order).copied().unwrap_or(0) >= times).count()
         };
         for order in &orders[..5] {
-            bench.send(order).await;
+            fixture.send(order).await;
         }
         eventually("five are in hand", SOON, async || begun_with(&orders, 1) == 5).await;
 
@@ -220,7 +220,7 @@ on_every_rabbitmq! {
         state(&consumer, is_recovering).await;
         proxy.restore().await;
         for order in &orders[5..] {
-            bench.send(order).await;
+            fixture.send(order).await;
         }
         // The same five tags are in use again.
         let again = "the new channel has five in hand";
@@ -237,14 +237,14 @@ on_every_rabbitmq! {
         drop(consumer);
         mq.close().await.unwrap();
         // No stale ack has removed a message.
-        bench.eventually_ready(&bench.queue, 10).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 10).await;
+        fixture.mq.close().await.unwrap();
     }
 }
 
 async fn waits_for_its_permission(version: BrokerVersion) {
     let Some(broker) = testkit::VirtualHost::create(version).await else { return };
-    let bench = Bench::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
     let user = broker.node().add_user().await;
     let may = async |what: &str| {
         broker.ctl(&["set_permissions", &user, what, what, what]).await;
@@ -253,7 +253,7 @@ async fn waits_for_its_permission(version: BrokerVersion) {
     let url = broker.url().replace("guest:guest", &format!("{user}:secret"));
     let mq = acemq::connect(url).await.unwrap();
     let (record, mut seen) = recorder::<String>();
-    let builder = mq.consumer::<String>(&*bench.queue).declare(false);
+    let builder = mq.consumer::<String>(&*fixture.queue).declare(false);
     let consumer = builder.start(record).await.unwrap();
 
     may("^$").await;
@@ -266,12 +266,12 @@ async fn waits_for_its_permission(version: BrokerVersion) {
     may(".*").await;
     wait_for_resubscribe(&consumer, 1).await;
     eventually("it is sent", SOON, async || {
-        bench.mq.send_to_queue(&bench.queue, "o-1").await.is_ok()
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").await.is_ok()
     })
     .await;
     assert_eq!(next(&mut seen).await.payload(), "o-1");
     mq.close().await.unwrap();
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: BX-9

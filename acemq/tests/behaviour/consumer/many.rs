@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use testkit::{BrokerVersion, eventually};
 
 use super::{
-    bench::{SOON, next, recorder, settled},
+    fixture::{SOON, next, recorder, settled},
     losses::{own_broker, wait_for_resubscribe},
 };
 

@@ -2,7 +2,6 @@
 
 pub(crate) mod ack_timeout;
 mod batches;
-pub(crate) mod bench;
 mod closing;
 mod coalescing;
 mod consuming;
@@ -11,6 +10,7 @@ mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
 mod faults;
+pub(crate) mod fixture;
 mod fleet;
 mod flow_control;
 #[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]

@@ -10,7 +10,7 @@ use acemq::{HealthStatus, IdempotencyStore, Lease, Result};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder},
+    consumer::fixture::{Fixture, SOON, next, recorder},
     support::Broker,
 };
 
@@ -45,20 +45,20 @@ impl IdempotencyStore for Keys {
 #[tokio::test(start_paused = true)]
 async fn minimal_store_tells_in_progress_from_duplicate() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let store = Keys::default();
-    let theirs = Lease::new(format!("{}/id-1", bench.queue), "");
+    let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
     assert!(store.claim(theirs.key()).await.unwrap());
     let (record, mut seen) = recorder::<String>();
-    let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store.clone());
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();
 
-    bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+    fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
     eventually("it goes round", SOON, async || consumer.counters().in_progress > 0).await;
     store.release(&theirs).await.unwrap();
     assert_eq!(next(&mut seen).await.id(), "id-1");
 
-    bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+    fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
     eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
     assert!(seen.try_recv().is_err(), "the handler ran twice");
 }
@@ -67,25 +67,25 @@ async fn minimal_store_tells_in_progress_from_duplicate() {
 #[tokio::test(start_paused = true)]
 async fn long_deferred_message_degrades_health() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let store = Keys::default();
-    let theirs = Lease::new(format!("{}/id-1", bench.queue), "");
+    let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
     assert!(store.claim(theirs.key()).await.unwrap());
     let (record, _seen) = recorder::<String>();
-    let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store.clone());
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();
-    bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+    fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
 
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(bench.mq.health().await.status, HealthStatus::Up);
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
     tokio::time::sleep(Duration::from_secs(20)).await;
-    let health = bench.mq.health().await;
+    let health = fixture.mq.health().await;
     assert_eq!(health.status, HealthStatus::Degraded);
     assert!(health.to_string().contains("1 message deferred for over 30s, the oldest being id-1"));
     assert_eq!(log.lines_with(&["WARN", "deferred", "id-1"]).len(), 1);
 
     store.confirm(&theirs).await.unwrap();
     eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
-    assert_eq!(bench.mq.health().await.status, HealthStatus::Up);
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{HandlerError, Message, Queue, RetryPolicy};
 
-use super::bench::{Bench, next, recorder};
+use super::fixture::{Fixture, next, recorder};
 use crate::{on_every_rabbitmq, support::wire};
 
 on_every_rabbitmq! {
@@ -32,8 +32,8 @@ on_every_rabbitmq! {
     }
 
     async fn quorum_delay_queue_holds_no_priorities_and_the_dead_letter_has_its_own(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let waits = |suffix: &str| format!("{}.retry.quorum.{suffix}", bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let waits = |suffix: &str| format!("{}.retry.quorum.{suffix}", fixture.queue);
         let fails = async |message: Message<String>| {
             let delay = Duration::from_secs(if message.payload() == "waits" { 60 } else { 1 });
             Err::<(), _>(HandlerError::transient("on purpose").retry_after(delay))
@@ -41,17 +41,17 @@ on_every_rabbitmq! {
         ["1s", "1m"].map(waits).into_iter().for_each(|queue| broker.leaves(queue));
         let second = Duration::from_secs(1);
         let policy = RetryPolicy::fixed(2, second).wait_in_broker_from(second);
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let _consumer = builder.start(fails).await.unwrap();
         for payload in ["waits", "returns"] {
-            bench.mq.send_to_queue(&bench.queue, payload).priority(9).await.unwrap();
+            fixture.mq.send_to_queue(&fixture.queue, payload).priority(9).await.unwrap();
         }
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
-        let dead = wire::take_one(&broker, &bench.dead_letters()).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+        let dead = wire::take_one(&broker, &fixture.dead_letters()).await;
         assert_eq!(dead.properties["priority"], "9");
         assert!(!dead.headers.contains_key("x-acemq-priority"), "{dead:?}");
         let waiting = wire::take_one(&broker, &waits("1m")).await;
         assert!(!waiting.properties.contains_key("priority"), "{waiting:?}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 use acemq::{Consumer, ErrorKind, HandlerError, Message, Queue, RetryPolicy, Topology};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use super::bench::{Bench, SOON, recorder, settled};
+use super::fixture::{Fixture, SOON, recorder, settled};
 use crate::{on_every_broker, support::Broker};
 
 /// RabbitMQ repeats a move that was not confirmed after three minutes at the latest.
@@ -16,67 +16,67 @@ fn in_broker(attempts: u32, wait: Duration) -> RetryPolicy {
 }
 
 /// A consumer that fails every attempt but the last.
-async fn failing(bench: &Bench, policy: RetryPolicy) -> Consumer {
+async fn failing(fixture: &Fixture, policy: RetryPolicy) -> Consumer {
     let last = policy.max_attempts();
     let handler = move |message: Message<String>| async move {
         if message.attempt() < last { Err(HandlerError::transient("not yet")) } else { Ok(()) }
     };
-    bench.mq.consumer::<String>(&*bench.queue).retry(policy).start(handler).await.unwrap()
+    fixture.mq.consumer::<String>(&*fixture.queue).retry(policy).start(handler).await.unwrap()
 }
 
 on_every_broker! {
     async fn declare_false_uses_existing_delay_queue(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600));
-        let [classic, quorum] = ["1h", "quorum.1h"].map(|it| format!("{}.retry.{it}", bench.queue));
+        let [classic, quorum] = ["1h", "quorum.1h"].map(|it| format!("{}.retry.{it}", fixture.queue));
         broker.leaves(&*classic);
         broker.leaves(&*quorum);
         let fail = |_| async { Err::<(), _>(HandlerError::transient("not yet")) };
-        let builder = || bench.mq.consumer::<String>(&*bench.queue).retry(policy.clone());
+        let builder = || fixture.mq.consumer::<String>(&*fixture.queue).retry(policy.clone());
         let error = builder().declare(false).start(fail).await.unwrap_err();
         assert_eq!((error.kind(), error.queue()), (ErrorKind::NotFound, Some(&*quorum)));
 
-        let topology = |it| Topology::from(Queue::new(&*bench.queue).dead_letters().retries(it));
-        bench.mq.declare(&topology(policy.clone().wait_in_classic_queues())).await.unwrap();
+        let topology = |it| Topology::from(Queue::new(&*fixture.queue).dead_letters().retries(it));
+        fixture.mq.declare(&topology(policy.clone().wait_in_classic_queues())).await.unwrap();
         let (log, _guard) = testkit::logs::of_this_thread();
         let _consumer = builder().declare(false).start(fail).await.unwrap();
         assert_eq!(log.lines_with(&["WARN", &quorum, &classic]).len(), 1);
-        bench.mq.validate(&topology(policy.clone())).await.unwrap();
-        bench.send("o-1").await;
-        bench.eventually_ready(&classic, 1).await;
+        fixture.mq.validate(&topology(policy.clone())).await.unwrap();
+        fixture.send("o-1").await;
+        fixture.eventually_ready(&classic, 1).await;
 
-        bench.mq.declare(&topology(policy)).await.unwrap();
-        bench.send("o-2").await;
-        bench.eventually_ready(&quorum, 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.declare(&topology(policy)).await.unwrap();
+        fixture.send("o-2").await;
+        fixture.eventually_ready(&quorum, 1).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn classic_and_quorum_delay_queues_both_redeliver(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let policy = in_broker(3, Duration::from_millis(100));
         for (policy, rung) in
             [(policy.clone().wait_in_classic_queues(), "100ms"), (policy, "quorum.100ms")]
         {
-            let rung = format!("{}.retry.{rung}", bench.queue);
+            let rung = format!("{}.retry.{rung}", fixture.queue);
             broker.leaves(&*rung);
-            let consumer = failing(&bench, policy).await;
-            bench.send("o-1").await;
+            let consumer = failing(&fixture, policy).await;
+            fixture.send("o-1").await;
             settled(&consumer, 1).await;
-            assert_eq!((consumer.counters().retried, bench.ready(&rung).await), (2, 0));
+            assert_eq!((consumer.counters().retried, fixture.ready(&rung).await), (2, 0));
             consumer.close().await.unwrap();
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn only_classic_delay_queues_log_warning() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let [short, long] = [1, 60].map(|seconds| RetryPolicy::fixed(2, Duration::from_secs(seconds)));
     for (policy, warnings) in [(short, 0), (long.clone(), 0), (long.wait_in_classic_queues(), 1)] {
-        let _consumer = failing(&bench, policy).await;
+        let _consumer = failing(&fixture, policy).await;
         assert_eq!(log.lines_with(&["WARN", "wait_in_quorum_queues"]).len(), warnings);
     }
 }

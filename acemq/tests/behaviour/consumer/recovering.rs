@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     on_every_broker,
     support::Broker,
 };
@@ -102,7 +102,7 @@ on_every_broker! {
     async fn late_ack_after_loss_is_dropped_and_redelivered(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -123,11 +123,11 @@ on_every_broker! {
                 }
             }
         };
-        let consumer = mq.consumer::<String>(&*bench.queue).concurrency(2).start(handler);
+        let consumer = mq.consumer::<String>(&*fixture.queue).concurrency(2).start(handler);
         let consumer = consumer.await.unwrap();
         let mut states = consumer.states();
         assert_eq!(*states.borrow_and_update(), ConsumerState::Receiving);
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         begun.notified().await;
 
         line.cut(&mut states).await;
@@ -139,14 +139,14 @@ on_every_broker! {
         eventually("the first is lost", SOON, async || consumer.counters().returned == 1).await;
         settled(&consumer, 1).await;
         until(&mut states, |state| *state == ConsumerState::Receiving).await;
-        bench.send("o-2").await;
+        fixture.send("o-2").await;
         assert_eq!(next(&mut seen).await.payload(), "o-2");
         mq.close().await.unwrap();
-        assert_eq!(bench.ready(&bench.queue).await, 0);
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
     }
 
     async fn failure_after_connection_loss_makes_no_copy(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -165,9 +165,9 @@ on_every_broker! {
             }
         };
         let policy = RetryPolicy::fixed(3, Duration::from_millis(10));
-        let builder = mq.consumer::<String>(&*bench.queue).concurrency(2).retry(policy);
+        let builder = mq.consumer::<String>(&*fixture.queue).concurrency(2).retry(policy);
         let consumer = builder.start(handler).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         begun.notified().await;
         line.cut(&mut consumer.states()).await;
         eventually("it comes again", SOON, async || consumer.counters().acknowledged == 1).await;
@@ -175,11 +175,11 @@ on_every_broker! {
         eventually("the first is lost", SOON, async || consumer.counters().returned == 1).await;
         assert_eq!(consumer.counters().retried, 0);
         mq.close().await.unwrap();
-        assert_eq!(bench.ready(&bench.queue).await, 0, "the message was doubled");
+        assert_eq!(fixture.ready(&fixture.queue).await, 0, "the message was doubled");
     }
 
     async fn idempotent_handler_is_not_rerun_after_loss(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -195,14 +195,14 @@ on_every_broker! {
             }
         };
         let consumer = mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(2)
             .in_progress_wait(Duration::from_millis(50))
             .idempotent(MemoryIdempotencyStore::new())
             .start(handler)
             .await
             .unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         begun.notified().await;
         line.cut(&mut consumer.states()).await;
         // The redelivery finds the claim of the running handler.
@@ -210,26 +210,26 @@ on_every_broker! {
         finish.notify_one();
         eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
         mq.close().await.unwrap();
-        assert_eq!(bench.ready(&bench.queue).await, 0);
+        assert_eq!(fixture.ready(&fixture.queue).await, 0);
     }
 
     // promise: BX-9
     async fn consumer_resumes_when_queue_is_recreated(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.start(record).await.unwrap();
         let mut states = consumer.states();
-        bench.mq.delete_queue(&bench.queue).await.unwrap();
+        fixture.mq.delete_queue(&fixture.queue).await.unwrap();
         // More than one attempt fails.
         until(&mut states, |state| matches!(state, ConsumerState::Recovering { attempt: 3.., .. }))
             .await;
 
-        bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
-        bench.send("o-1").await;
+        fixture.mq.declare_queue(&Queue::new(&*fixture.queue).dead_letters()).await.unwrap();
+        fixture.send("o-1").await;
         assert_eq!(next(&mut seen).await.payload(), "o-1");
         assert_eq!(consumer.state(), ConsumerState::Receiving);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: BX-9
@@ -277,12 +277,12 @@ on_every_broker! {
     }
 
     async fn unconsumed_auto_delete_queue_is_not_recovered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mut line = Line::to(&broker).await;
         let (mq, queue) = (acemq::connect(line.url()).await.unwrap(), broker.name("session"));
         mq.declare_queue(&Queue::new(&*queue).exclusive().auto_delete()).await.unwrap();
         mq.consumer::<String>(&*queue).start(recorder().0).await.unwrap().close().await.unwrap();
-        let lasting = mq.consumer::<String>(&*bench.queue).start(recorder().0).await.unwrap();
+        let lasting = mq.consumer::<String>(&*fixture.queue).start(recorder().0).await.unwrap();
         let mut states = lasting.states();
 
         line.cut(&mut states).await;
@@ -297,9 +297,9 @@ on_every_broker! {
 #[tokio::test]
 async fn prefetched_message_is_not_started_after_loss() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    bench.send("o-1").await;
-    bench.send("o-2").await;
+    let fixture = Fixture::new(&broker).await;
+    fixture.send("o-1").await;
+    fixture.send("o-2").await;
     let finish = Arc::new(Notify::new());
     let (record, mut seen) = recorder::<String>();
     let handler = {
@@ -315,9 +315,9 @@ async fn prefetched_message_is_not_started_after_loss() {
             }
         }
     };
-    let consumer = bench.mq.consumer::<String>(&*bench.queue).start(handler).await.unwrap();
+    let consumer = fixture.mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
     assert_eq!(next(&mut seen).await.payload(), "o-1");
-    bench.eventually_ready(&bench.queue, 0).await;
+    fixture.eventually_ready(&fixture.queue, 0).await;
 
     finish.notify_one();
     broker.memory.as_ref().unwrap().drop_connections();
@@ -325,14 +325,14 @@ async fn prefetched_message_is_not_started_after_loss() {
     assert_eq!(next(&mut seen).await.payload(), "o-1");
     assert_eq!(next(&mut seen).await.payload(), "o-2");
     assert!(seen.try_recv().is_err(), "begun, and handled again");
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_restart_keeps_retry_delay() {
     let Some(mut server) = OwnBroker::start().await else { return };
-    let bench = Bench::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
     // Longer than a slow restart, because retries that are due during one are lost. See
     // docs/reference/failures.md.
     let wait = Duration::from_secs(45);
@@ -345,14 +345,14 @@ async fn broker_restart_keeps_retry_delay() {
             if fails { Err(HandlerError::transient("not yet")) } else { Ok(()) }
         }
     };
-    let consumer = bench
+    let consumer = fixture
         .mq
-        .consumer::<String>(&*bench.queue)
+        .consumer::<String>(&*fixture.queue)
         .retry(RetryPolicy::fixed(2, wait).wait_in_broker_from(wait))
         .start(handler)
         .await
         .unwrap();
-    bench.send("o-1").await;
+    fixture.send("o-1").await;
     next(&mut seen).await;
     eventually("it waits", SOON, async || consumer.counters().retried == 1).await;
     let failed = tokio::time::Instant::now();
@@ -361,5 +361,5 @@ async fn broker_restart_keeps_retry_delay() {
     // The TTL starts when the broker receives the copy, shortly before its confirm arrives.
     assert!(failed.elapsed() >= wait - Duration::from_secs(1), "after {:?}", failed.elapsed());
     assert_eq!(again.attempt(), 2);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -8,7 +8,7 @@ use acemq::{
 use testkit::{eventually, unique};
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     on_every_broker,
 };
 
@@ -26,7 +26,7 @@ fn fails_until(attempt: u32, message: &Message<String>) -> Result<(), HandlerErr
 
 on_every_broker! {
     async fn retry_changes_only_attempt(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             let result = fails_until(4, &message);
@@ -36,16 +36,16 @@ on_every_broker! {
                 result
             }
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::exponential(5, MOMENT, Duration::from_secs(1)))
             .start(handler)
             .await
             .unwrap();
-        bench
+        fixture
             .mq
-            .send_to_queue(&bench.queue, "o-1")
+            .send_to_queue(&fixture.queue, "o-1")
             .id("id-1")
             .message_type("order.placed")
             .version(3)
@@ -78,78 +78,78 @@ on_every_broker! {
         }
         settled(&consumer, 1).await;
         assert_eq!(consumer.counters().retried, 3);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-1
     async fn long_retry_waits_in_broker_and_outlives_consumer(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let rung = format!("{}.retry.quorum.400ms", bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let rung = format!("{}.retry.quorum.400ms", fixture.queue);
         broker.leaves(&*rung);
         let failed = Instant::now();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(in_broker(3))
             .start(|message: Message<String>| async move { fails_until(2, &message) })
             .await
             .unwrap();
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
         eventually("it waits", SOON, async || consumer.counters().retried == 1).await;
         consumer.close().await.unwrap();
 
-        let message = bench.take(&bench.queue).await;
+        let message = fixture.take(&fixture.queue).await;
         assert!(failed.elapsed() >= RUNG, "it came too early");
         assert_eq!((message.id(), message.attempt()), ("id-1", 2));
-        assert_eq!(bench.ready(&rung).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&rung).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-1
     async fn classic_delay_queue_matches_other_libraries(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let rung = format!("{}.retry.400ms", bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let rung = format!("{}.retry.400ms", fixture.queue);
         broker.leaves(&*rung);
         let policy = in_broker(2).wait_in_classic_queues();
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let _consumer = builder.start(recorder().0).await.unwrap();
         let familys = Queue::new(&*rung)
             .untyped()
             .argument("x-message-ttl", 400)
             .argument("x-dead-letter-exchange", "acemq.retry")
-            .argument("x-dead-letter-routing-key", &*bench.queue);
-        bench.mq.declare_queue(&familys).await.unwrap();
+            .argument("x-dead-letter-routing-key", &*fixture.queue);
+        fixture.mq.declare_queue(&familys).await.unwrap();
         let with_another = familys.argument("x-max-length", 1_000_000);
-        let error = bench.mq.declare_queue(&with_another).await.unwrap_err();
+        let error = fixture.mq.declare_queue(&with_another).await.unwrap_err();
         assert!(matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Unsupported), "{error}");
-        for name in [bench.dead_letters(), bench.parked()] {
-            bench.mq.declare_queue(&Queue::new(name).untyped()).await.unwrap();
+        for name in [fixture.dead_letters(), fixture.parked()] {
+            fixture.mq.declare_queue(&Queue::new(name).untyped()).await.unwrap();
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-3
     async fn deleted_delay_queue_is_redeclared(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let rung = format!("{}.retry.quorum.400ms", bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let rung = format!("{}.retry.quorum.400ms", fixture.queue);
         broker.leaves(&*rung);
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(in_broker(2))
             .start(|message: Message<String>| async move { fails_until(2, &message) })
             .await
             .unwrap();
-        bench.mq.delete_queue(&rung).await.unwrap();
-        bench.send("o-1").await;
+        fixture.mq.delete_queue(&rung).await.unwrap();
+        fixture.send("o-1").await;
         settled(&consumer, 1).await;
         assert_eq!((consumer.counters().retried, consumer.counters().returned), (1, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-3
     async fn missing_delay_queue_paces_without_using_attempts(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             let recorded = record(message);
@@ -158,20 +158,20 @@ on_every_broker! {
                 Err::<(), _>(HandlerError::transient("not yet"))
             }
         };
-        let queue = Queue::new(&*bench.queue).dead_letters().retries(in_broker(2));
-        bench.mq.declare_queue(&queue).await.unwrap();
-        let consumer = bench
+        let queue = Queue::new(&*fixture.queue).dead_letters().retries(in_broker(2));
+        fixture.mq.declare_queue(&queue).await.unwrap();
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .declare(false)
             .retry(in_broker(2))
             .start(handler)
             .await
             .unwrap();
-        bench.mq.delete_queue(&format!("{}.retry.quorum.400ms", bench.queue)).await.unwrap();
+        fixture.mq.delete_queue(&format!("{}.retry.quorum.400ms", fixture.queue)).await.unwrap();
         // Taken before the first attempt, which this task may observe late.
         let begun = Instant::now();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
 
         next(&mut seen).await;
         for _ in 0..2 {
@@ -185,7 +185,7 @@ on_every_broker! {
         let counters = consumer.counters();
         assert_eq!((counters.retried, counters.dead_lettered), (0, 0));
         assert!(counters.copies_failed >= 2);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn retry_is_not_seen_by_other_fanout_queues(broker: Broker) {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     on_every_broker,
 };
 
@@ -72,13 +72,13 @@ impl SchemaRegistry for Distant {
 on_every_broker! {
     // promise: SR-3
     async fn avro_reader_consumes_with_registry_only(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let registry = MemorySchemaRegistry::new();
         let (record, mut seen) = recorder::<Order>();
-        let builder = bench.mq.consumer::<Order>(&*bench.queue);
+        let builder = fixture.mq.consumer::<Order>(&*fixture.queue);
         let consumer = builder.codec(AvroReader::new(registry.clone())).start(record).await.unwrap();
         let avro = Avro::registered(SCHEMA, registry).unwrap();
-        let placed = bench.mq.publisher::<Order>("", &*bench.queue).codec(avro);
+        let placed = fixture.mq.publisher::<Order>("", &*fixture.queue).codec(avro);
         placed.send(&order()).await.unwrap();
 
         let message = next(&mut seen).await;
@@ -86,28 +86,28 @@ on_every_broker! {
         assert_eq!(message.content_type(), Some("application/vnd.acemq.avro"));
         assert_eq!(message.body()[..], b"\0\0\0\0\x01\x06o-1\xb4\x42"[..]);
         settled(&consumer, 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: SR-5
     async fn unknown_schema_id_parks_message_with_reason(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder::<Order>();
         let registry = MemorySchemaRegistry::new();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<Order>(&*bench.queue)
+            .consumer::<Order>(&*fixture.queue)
             .codec(AvroReader::new(registry.clone()))
             .retry(RetryPolicy::fixed(5, Duration::from_millis(20)))
             .start(record)
             .await
             .unwrap();
         let raw = RawBytes::of_type("application/vnd.acemq.avro");
-        let raw = bench.mq.publisher::<Bytes>("", &*bench.queue).codec(raw);
+        let raw = fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(raw);
         let body = Bytes::from_static(b"\0\0\0\0\x29\x06o-1\xb4\x42");
         raw.send(&body).await.unwrap();
 
-        let parked = bench.take(&bench.parked()).await;
+        let parked = fixture.take(&fixture.parked()).await;
         let reason = parked.envelope().error().unwrap();
         assert!(reason.contains("no schema 41"), "{reason}");
         assert!(reason.contains("publisher does not use another registry"), "{reason}");
@@ -115,23 +115,23 @@ on_every_broker! {
 
         // Other messages are unaffected.
         let avro = Avro::registered(SCHEMA, registry).unwrap();
-        bench.mq.publisher::<Order>("", &*bench.queue).codec(avro).send(&order()).await.unwrap();
+        fixture.mq.publisher::<Order>("", &*fixture.queue).codec(avro).send(&order()).await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), &order());
         settled(&consumer, 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn registry_outage_delays_message_without_parking(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let registry = Distant { registry: MemorySchemaRegistry::new(), away: Arc::default() };
         let avro = Avro::registered(SCHEMA, registry.clone()).unwrap();
-        let placed = bench.mq.publisher::<Order>("", &*bench.queue).codec(avro);
+        let placed = fixture.mq.publisher::<Order>("", &*fixture.queue).codec(avro);
         placed.send(&order()).await.unwrap();
         registry.away.store(true, Ordering::Relaxed);
         let (record, mut seen) = recorder::<Order>();
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<Order>(&*bench.queue)
+            .consumer::<Order>(&*fixture.queue)
             .codec(AvroReader::new(registry.clone()))
             .retry(RetryPolicy::fixed(10_000, Duration::from_millis(20)))
             .start(record)
@@ -144,7 +144,7 @@ on_every_broker! {
         registry.away.store(false, Ordering::Relaxed);
         assert_eq!(next(&mut seen).await.payload(), &order());
         assert_eq!(consumer.counters().parked, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

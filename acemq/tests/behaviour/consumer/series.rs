@@ -6,7 +6,7 @@ use acemq::Queue;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-use super::bench::{Bench, recorder, settled};
+use super::fixture::{Fixture, recorder, settled};
 use crate::support::Broker;
 
 /// The series of a counter, by the values of their labels.
@@ -25,7 +25,7 @@ fn counted(metrics: &DebuggingRecorder, name: &str) -> BTreeMap<String, u64> {
 async fn message_type_label_is_capped_at_100_per_queue() {
     let metrics = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&metrics);
-    let Bench { mq, queue } = Bench::new(&Broker::memory()).await;
+    let Fixture { mq, queue } = Fixture::new(&Broker::memory()).await;
     for types in [0..120, 90..210] {
         let consumer = mq.consumer::<u32>(&*queue).start(recorder().0).await.unwrap();
         for n in types {
@@ -97,8 +97,9 @@ impl Recorder for Panics {
 #[tokio::test]
 async fn panicking_recorder_does_not_stop_send_or_consume() {
     let _recording = metrics::set_default_local_recorder(&Panics);
-    let bench = Bench::new(&Broker::memory()).await;
-    let consumer = bench.mq.consumer::<String>(&*bench.queue).start(recorder().0).await.unwrap();
-    bench.send("o-1").await;
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let consumer =
+        fixture.mq.consumer::<String>(&*fixture.queue).start(recorder().0).await.unwrap();
+    fixture.send("o-1").await;
     settled(&consumer, 1).await;
 }

@@ -11,7 +11,7 @@ use acemq::{
     testing::MemoryBroker,
 };
 
-use super::bench::SOON;
+use super::fixture::SOON;
 
 type Log = Arc<Mutex<Vec<String>>>;
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder, settled},
     on_every_broker,
 };
 
@@ -22,18 +22,18 @@ async fn always_fails(_: Message<String>) -> Result<(), HandlerError> {
 on_every_broker! {
     // promise: RT-2
     async fn exhausted_attempts_dead_letter_with_reason(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let consumer = bench
+        let fixture = Fixture::new(&broker).await;
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(3, MOMENT))
             .start(always_fails)
             .await
             .unwrap();
-        let sent = bench.mq.send_to_queue(&bench.queue, "o-1").header("x-tenant", "acme");
+        let sent = fixture.mq.send_to_queue(&fixture.queue, "o-1").header("x-tenant", "acme");
         sent.id("id-1").await.unwrap();
 
-        let dead = bench.take(&bench.dead_letters()).await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.envelope().error(), Some("exhausted 3 attempts: out of stock"));
         assert_eq!((dead.id(), dead.attempt()), ("id-1", 3));
         assert_eq!(dead.header("x-tenant").unwrap().as_str(), Some("acme"));
@@ -42,24 +42,24 @@ on_every_broker! {
         assert!(dead.envelope().first_seen().is_some());
         eventually("it is settled", SOON, async || consumer.counters().dead_lettered == 1).await;
         assert_eq!(consumer.counters().retried, 2);
-        bench.mq.close().await.unwrap();
-        assert_eq!(Bench::new(&broker).await.ready(&bench.queue).await, 0);
+        fixture.mq.close().await.unwrap();
+        assert_eq!(Fixture::new(&broker).await.ready(&fixture.queue).await, 0);
     }
 
     // promise: RT-2
     async fn failure_without_retry_policy_is_dead_lettered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let _consumer = builder.start(always_fails).await.unwrap();
-        bench.send("o-1").await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.send("o-1").await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.envelope().error(), Some("exhausted 1 attempt: out of stock"));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-2
     async fn fatal_error_reject_and_park_skip_retries(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match message.payload().as_str() {
                 "fatal" => Err(HandlerError::fatal("no such customer")),
@@ -67,25 +67,25 @@ on_every_broker! {
                 _ => Ok(Ack::park("ask a person")),
             }
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .retry(RetryPolicy::fixed(5, MOMENT))
             .start(handler)
             .await
             .unwrap();
         for payload in ["fatal", "reject", "park"] {
-            bench.send(payload).await;
+            fixture.send(payload).await;
         }
         // Copies are published concurrently, and arrive in any order.
-        let queue = bench.dead_letters();
-        let mut both = [bench.take(&queue).await, bench.take(&queue).await];
+        let queue = fixture.dead_letters();
+        let mut both = [fixture.take(&queue).await, fixture.take(&queue).await];
         both.sort_by_key(|dead| dead.body().clone());
         for (dead, reason) in both.iter().zip(["no such customer", "a test order"]) {
             let text = format!("the handler rejected it: {reason}");
             assert_eq!((dead.envelope().error(), dead.attempt()), (Some(&*text), 1));
         }
-        let parked = bench.take(&bench.parked()).await;
+        let parked = fixture.take(&fixture.parked()).await;
         assert_eq!(parked.envelope().error(), Some("the handler parked it: ask a person"));
         eventually("all are settled", SOON, async || consumer.counters().in_flight == 0).await;
         let counters = consumer.counters();
@@ -93,32 +93,32 @@ on_every_broker! {
             (counters.rejected, counters.parked, counters.retried, counters.dead_lettered),
             (2, 1, 0, 0)
         );
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn ack_retry_retries_message(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             Ok::<_, HandlerError>(match message.attempt() {
                 1 => Ack::retry("not yet"),
                 _ => Ack::accept(),
             })
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer =
             builder.retry(RetryPolicy::fixed(2, MOMENT)).start(handler).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         settled(&consumer, 1).await;
         assert_eq!(consumer.counters().retried, 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-2
     async fn undecodable_message_is_parked_unchanged(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let raw = |content_type| {
             let codec = RawBytes::of_type(content_type);
-            bench.mq.publisher::<Bytes>("", &*bench.queue).codec(codec)
+            fixture.mq.publisher::<Bytes>("", &*fixture.queue).codec(codec)
         };
         let body = Bytes::from_static(b"\xff\x00 not text");
         let cases = [
@@ -128,9 +128,9 @@ on_every_broker! {
             ),
             ("application/pdf", "could not be decoded: no codec here reads 'application/pdf'"),
         ];
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .codec(Json)
             .retry(RetryPolicy::fixed(5, MOMENT))
             .start(recorder().0)
@@ -138,7 +138,7 @@ on_every_broker! {
             .unwrap();
         for (content_type, reason) in cases {
             raw(content_type).send(&body).header("x-tenant", "acme").await.unwrap();
-            let parked = bench.take(&bench.parked()).await;
+            let parked = fixture.take(&fixture.parked()).await;
             assert_eq!(parked.body(), &body);
             assert_eq!(parked.content_type(), Some(content_type));
             assert_eq!(parked.attempt(), 1);
@@ -149,82 +149,82 @@ on_every_broker! {
         consumer.close().await.unwrap();
         assert_eq!((consumer.counters().parked, consumer.counters().retried), (2, 0));
 
-        let _text = bench
+        let _text = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .codec(Text)
             .start(recorder().0)
             .await
             .unwrap();
         raw("text/plain").send(&body).await.unwrap();
-        assert_eq!(bench.take(&bench.parked()).await.body(), &body);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.take(&fixture.parked()).await.body(), &body);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn max_age_dead_letters_with_attempts_left(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let policy = RetryPolicy::fixed(1_000, MOMENT).give_up_after(Duration::from_secs(2));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let _consumer = builder.start(always_fails).await.unwrap();
-        bench.send("o-1").await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.send("o-1").await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(
             dead.envelope().error(),
             Some("exceeded the maximum message age of 2s: out of stock")
         );
         assert!(dead.attempt() > 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn error_reason_is_cut_to_1000_characters(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let handler = |_: Message<String>| async {
             Err::<(), _>(HandlerError::fatal("ü".repeat(5_000)))
         };
         let _consumer = builder.start(handler).await.unwrap();
-        bench.send("o-1").await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.send("o-1").await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         let error = dead.envelope().error().unwrap();
         assert_eq!(error.chars().count(), 1_000);
         assert!(error.ends_with('ü'));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn error_reason_is_cut_to_fit_frame(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let handler = |_: Message<String>| async {
             Err::<(), _>(HandlerError::fatal("ü".repeat(1_000)))
         };
         let _consumer = builder.start(handler).await.unwrap();
         // This leaves too little of the 128 KiB frame for the reason.
         let large = "x".repeat(128 * 1_024 - 1_600);
-        bench.mq.send_to_queue(&bench.queue, "o-1").header("large", &*large).await.unwrap();
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").header("large", &*large).await.unwrap();
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.header("large").unwrap().as_str(), Some(&*large));
         let error = dead.envelope().error().unwrap();
         assert!(error.len() < 1_500 && error.ends_with('ü'), "{}: {error}", error.len());
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-3
     async fn deleted_dead_letter_queue_is_redeclared(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.start(always_fails).await.unwrap();
-        bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
-        bench.send("o-1").await;
+        fixture.mq.delete_queue(&fixture.dead_letters()).await.unwrap();
+        fixture.send("o-1").await;
         eventually("it is set aside", SOON, async || consumer.counters().dead_lettered == 1).await;
-        assert_eq!(bench.take(&bench.dead_letters()).await.attempt(), 1);
+        assert_eq!(fixture.take(&fixture.dead_letters()).await.attempt(), 1);
         assert_eq!((consumer.counters().copies_failed, consumer.counters().returned), (0, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RT-3
     async fn failed_dead_lettering_is_paced_until_it_succeeds(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
+        let fixture = Fixture::new(&broker).await;
+        fixture.mq.delete_queue(&fixture.dead_letters()).await.unwrap();
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {
             let fails = message.payload() == "fails";
@@ -234,24 +234,24 @@ on_every_broker! {
                 if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).declare(false);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).declare(false);
         let consumer = builder.start(handler).await.unwrap();
-        bench.send("fails").await;
+        fixture.send("fails").await;
         let begun = Instant::now();
         for _ in 0..3 {
             let failing = next(&mut seen).await;
             assert_eq!((failing.payload().as_str(), failing.redelivered()), ("fails", false));
             // A held message does not block others.
-            bench.send("works").await;
+            fixture.send("works").await;
             assert_eq!(next(&mut seen).await.payload(), "works");
         }
         assert!(begun.elapsed() >= Duration::from_secs(3), "it went back unpaced");
         assert_eq!((consumer.counters().dead_lettered, consumer.counters().losses), (0, 0));
 
-        bench.mq.declare_queue(&Queue::new(bench.dead_letters()).classic()).await.unwrap();
-        let dead = bench.take(&bench.dead_letters()).await;
+        fixture.mq.declare_queue(&Queue::new(fixture.dead_letters()).classic()).await.unwrap();
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.attempt(), 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -11,7 +11,7 @@ use lapin::{
 use tracing::{Subscriber, span};
 use tracing_subscriber::{Layer, layer::Context, prelude::*};
 
-use super::bench::{Bench, next, recorder, settled};
+use super::fixture::{Fixture, next, recorder, settled};
 use crate::support::Broker;
 
 /// Publishes like a third-party client, with one header and no envelope.
@@ -40,20 +40,20 @@ async fn copy_exceeding_frame_max_is_dead_lettered() {
     for (_, url) in testkit::brokers() {
         let behaviour = |broker: Broker| async move {
             for (name, bytes, attempts, is_kept) in cases {
-                let bench = Bench::new(&broker).await;
-                let _failing = bench
+                let fixture = Fixture::new(&broker).await;
+                let _failing = fixture
                     .mq
-                    .consumer::<String>(&*bench.queue)
+                    .consumer::<String>(&*fixture.queue)
                     .retry(RetryPolicy::fixed(attempts, std::time::Duration::ZERO))
                     .start(async |_: Message<String>| {
                         Err::<(), _>(HandlerError::transient("no bank"))
                     })
                     .await
                     .unwrap();
-                send_with_header(&broker.url, &bench.queue, name, bytes).await;
+                send_with_header(&broker.url, &fixture.queue, name, bytes).await;
 
                 let (record, mut seen) = recorder::<String>();
-                let reader = bench.mq.consumer::<String>(bench.dead_letters()).declare(false);
+                let reader = fixture.mq.consumer::<String>(fixture.dead_letters()).declare(false);
                 let _reader = reader.start(record).await.unwrap();
                 let dead = next(&mut seen).await;
                 let reason = dead.envelope().error().unwrap();
@@ -61,7 +61,7 @@ async fn copy_exceeding_frame_max_is_dead_lettered() {
                 assert!(reason.contains("too large") && reason.ends_with("no bank"), "{reason}");
                 assert_eq!(reason.contains(&format!("{name:?} is left out")), !is_kept, "{reason}");
                 assert_eq!(dead.id().len() == bytes, is_kept);
-                bench.mq.close().await.unwrap();
+                fixture.mq.close().await.unwrap();
             }
         };
         Broker::rabbitmq(Some(url)).unwrap().run(behaviour).await;
@@ -84,17 +84,17 @@ async fn panic_before_handler_keeps_delivery_and_order() {
     for (is_ordered, expected) in [(false, ["o-2", "o-1"]), (true, ["o-1", "o-2"])] {
         let subscriber = tracing_subscriber::registry().with(Panics(AtomicBool::new(false)));
         let _guard = testkit::logs::to_this_thread(subscriber);
-        let bench = Bench::new(&Broker::memory()).await;
-        bench.send("o-1").await;
-        bench.send("o-2").await;
+        let fixture = Fixture::new(&Broker::memory()).await;
+        fixture.send("o-1").await;
+        fixture.send("o-2").await;
         let (record, mut seen) = recorder::<String>();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let builder = if is_ordered { builder.ordered_by_routing_key() } else { builder };
         let consumer = builder.start(record).await.unwrap();
         for order in expected {
             assert_eq!(next(&mut seen).await.payload(), order);
         }
         settled(&consumer, 2).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

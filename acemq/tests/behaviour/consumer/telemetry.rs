@@ -8,7 +8,7 @@ use acemq::{
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
 use crate::{
-    consumer::bench::{Bench, recorder},
+    consumer::fixture::{Fixture, recorder},
     consumer::spy::{Call, Spy},
     support::Broker,
 };
@@ -25,13 +25,13 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let store = MemoryIdempotencyStore::new();
-    let key = format!("{}/in-progress", bench.queue);
+    let key = format!("{}/in-progress", fixture.queue);
     let Claim::Owned(theirs) = store.try_claim(&key).await.unwrap() else { panic!("a new key") };
-    let consumer = bench
+    let consumer = fixture
         .mq
-        .consumer::<String>(&*bench.queue)
+        .consumer::<String>(&*fixture.queue)
         .retry(RetryPolicy::fixed(2, Duration::from_millis(5)))
         .in_progress_wait(Duration::from_millis(5))
         .idempotent(store.clone())
@@ -46,10 +46,10 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         .await
         .unwrap();
     for payload in ["accept", "reject", "park", "fail"] {
-        bench.mq.send_to_queue(&bench.queue, payload).message_type("t").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, payload).message_type("t").await.unwrap();
     }
     until("they are settled", || consumer.counters().dead_lettered == 1).await;
-    let again = bench.mq.send_to_queue(&bench.queue, "accept").message_type("t");
+    let again = fixture.mq.send_to_queue(&fixture.queue, "accept").message_type("t");
     again.id("in-progress").await.unwrap();
     until("it goes round", || consumer.counters().in_progress >= 1).await;
     store.confirm(&theirs).await.unwrap();
@@ -62,7 +62,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         let mut labels: Vec<String> = key
             .key()
             .labels()
-            .filter(|label| label.value() != bench.queue || label.key() != "queue")
+            .filter(|label| label.value() != fixture.queue || label.key() != "queue")
             .map(|label| format!("{}={}", label.key(), label.value()))
             .collect();
         labels.sort();
@@ -110,14 +110,14 @@ async fn failed_copies_are_counted_by_target_queue() {
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let wait = Duration::from_secs(5);
     let policy = RetryPolicy::fixed(2, wait).wait_in_broker_from(wait);
-    let queue = Queue::new(&*bench.queue).dead_letters().retries(policy.clone());
-    bench.mq.declare_queue(&queue).await.unwrap();
-    let consumer = bench
+    let queue = Queue::new(&*fixture.queue).dead_letters().retries(policy.clone());
+    fixture.mq.declare_queue(&queue).await.unwrap();
+    let consumer = fixture
         .mq
-        .consumer::<String>(&*bench.queue)
+        .consumer::<String>(&*fixture.queue)
         .declare(false)
         .retry(policy)
         .start(|message: Message<String>| async move {
@@ -128,10 +128,10 @@ async fn failed_copies_are_counted_by_target_queue() {
         })
         .await
         .unwrap();
-    bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
-    bench.mq.delete_queue(&format!("{}.retry.quorum.5s", bench.queue)).await.unwrap();
-    bench.send("reject").await;
-    bench.send("retry").await;
+    fixture.mq.delete_queue(&fixture.dead_letters()).await.unwrap();
+    fixture.mq.delete_queue(&format!("{}.retry.quorum.5s", fixture.queue)).await.unwrap();
+    fixture.send("reject").await;
+    fixture.send("retry").await;
     until("both went back", || consumer.counters().returned >= 2).await;
 
     let metrics = snapshotter.snapshot().into_vec();
@@ -142,8 +142,12 @@ async fn failed_copies_are_counted_by_target_queue() {
                 && matches!(counted, DebugValue::Counter(1..))
         })
     };
-    assert!(count("acemq.messages.set.aside.failed", "target", &bench.dead_letters()));
-    assert!(count("acemq.retry.rung.missing", "rung", &format!("{}.retry.quorum.5s", bench.queue)));
+    assert!(count("acemq.messages.set.aside.failed", "target", &fixture.dead_letters()));
+    assert!(count(
+        "acemq.retry.rung.missing",
+        "rung",
+        &format!("{}.retry.quorum.5s", fixture.queue)
+    ));
 }
 
 // promise: BX-7
@@ -161,13 +165,13 @@ async fn deliveries_waiting_for_store_are_gauged() {
             _ => None,
         })
     };
-    let bench = Bench::new(&Broker::memory()).await;
+    let fixture = Fixture::new(&Broker::memory()).await;
     let spy = Spy::on(MemoryIdempotencyStore::new());
     spy.fail(&[Call::Claim]);
-    let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
     let consumer = builder.idempotent(spy.clone()).start(recorder::<String>().0).await.unwrap();
     for _ in 0..2 {
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
     }
     until("both wait", || waiting().next() == Some(2.0)).await;
     spy.fail(&[]);
@@ -179,12 +183,12 @@ async fn deliveries_waiting_for_store_are_gauged() {
 #[tokio::test]
 async fn retention_shorter_than_retries_logs_warning() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let hour = Duration::from_secs(3_600);
     for (retention, warned) in [(4 * hour, false), (2 * hour, true)] {
         let store = MemoryIdempotencyStore::new().retention(retention);
-        let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store);
         let policy = RetryPolicy::fixed(4, hour);
         let _consumer = builder.retry(policy).start(recorder().0).await.unwrap();
         assert_eq!(!log.lines_with(&["WARN", "retention is shorter"]).is_empty(), warned);
@@ -195,15 +199,15 @@ async fn retention_shorter_than_retries_logs_warning() {
 #[tokio::test(start_paused = true)]
 async fn consumer_warns_on_expired_claim_takeover() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let store = MemoryIdempotencyStore::new();
-    let key = format!("{}/id-1", bench.queue);
+    let key = format!("{}/id-1", fixture.queue);
     store.try_claim(&key).await.unwrap();
     let (record, mut seen) = recorder::<String>();
-    let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store);
     let _consumer = builder.start(record).await.unwrap();
-    bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+    fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
     seen.recv().await.unwrap();
     assert_eq!(log.lines_with(&["WARN", "took over an expired claim"]).len(), 1);
 }
@@ -225,15 +229,15 @@ async fn quorum_queue_without_dead_letter_target_warns() {
 #[tokio::test]
 async fn consume_span_has_message_fields_and_outcome() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
-    let builder = bench.mq.consumer::<String>(&*bench.queue);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue);
     let consumer = builder.start(recorder().0).await.unwrap();
-    let sent = bench.mq.send_to_queue(&bench.queue, "o-1").message_type("order.placed");
+    let sent = fixture.mq.send_to_queue(&fixture.queue, "o-1").message_type("order.placed");
     sent.id("id-1").await.unwrap();
     until("it is handled", || consumer.counters().acknowledged == 1).await;
     consumer.close().await.unwrap();
-    let queue = format!("queue={}", bench.queue);
+    let queue = format!("queue={}", fixture.queue);
     let named = [&*queue, r#"message_id="id-1""#, r#"message_type="order.placed""#, "attempt=1"];
     let ended = [&named[..], &["consume{", r#"outcome="acked""#, "close"]].concat();
     assert_eq!(log.lines_with(&ended).len(), 1, "{log:?}");

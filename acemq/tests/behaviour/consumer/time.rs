@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use acemq::{Claim, HandlerError, IdempotencyStore, MemoryIdempotencyStore, Message, RetryPolicy};
 
 use crate::{
-    consumer::bench::{Bench, recorder},
+    consumer::fixture::{Fixture, recorder},
     support::Broker,
 };
 
@@ -22,17 +22,17 @@ fn assert_little_real_time(begun: Instant) {
 async fn hour_long_retries_are_exact_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
         drop(record(message));
         std::future::ready(Err::<(), _>(HandlerError::transient("not yet")))
     };
     let policy = RetryPolicy::exponential(5, HOUR, 6 * HOUR);
-    let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
     let consumer = builder.start(handler).await.unwrap();
     let begun = tokio::time::Instant::now();
-    bench.send("o-1").await;
+    fixture.send("o-1").await;
 
     let mut at = Vec::new();
     for attempt in 1..=5 {
@@ -63,15 +63,16 @@ async fn hour_long_retries_are_exact_under_paused_clock() {
 async fn broker_restart_does_not_shorten_four_hour_retry() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
         drop(record(message));
         std::future::ready(Err::<(), _>(HandlerError::transient("not yet")))
     };
-    let builder = bench.mq.consumer::<String>(&*bench.queue).retry(RetryPolicy::fixed(2, 4 * HOUR));
+    let builder =
+        fixture.mq.consumer::<String>(&*fixture.queue).retry(RetryPolicy::fixed(2, 4 * HOUR));
     let _consumer = builder.start(handler).await.unwrap();
-    bench.send("o-1").await;
+    fixture.send("o-1").await;
     seen.recv().await.unwrap();
     let failed = tokio::time::Instant::now();
     tokio::time::sleep(HOUR).await;
@@ -87,15 +88,15 @@ async fn broker_restart_does_not_shorten_four_hour_retry() {
 async fn lease_and_retention_expire_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let store = MemoryIdempotencyStore::new();
-    let key = format!("{}/id-1", bench.queue);
+    let key = format!("{}/id-1", fixture.queue);
     assert!(matches!(store.try_claim(&key).await.unwrap(), Claim::Owned(_)));
     let (record, mut seen) = recorder::<String>();
-    let builder = bench.mq.consumer::<String>(&*bench.queue).idempotent(store);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store);
     let consumer = builder.start(record).await.unwrap();
     let send = async || {
-        bench.mq.send_to_queue(&bench.queue, "o-1").id("id-1").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").await.unwrap();
     };
 
     let begun = tokio::time::Instant::now();
@@ -120,15 +121,15 @@ async fn lease_and_retention_expire_under_paused_clock() {
 async fn two_day_max_age_expires_under_paused_clock() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let policy = RetryPolicy::fixed(1_000, HOUR).give_up_after(48 * HOUR);
-    let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
     let handler = |_: Message<String>| async { Err::<(), _>(HandlerError::transient("no")) };
     let consumer = builder.start(handler).await.unwrap();
-    bench.send("o-1").await;
+    fixture.send("o-1").await;
     while consumer.counters().dead_lettered == 0 {
         tokio::time::sleep(HOUR).await;
     }
-    assert_eq!(bench.take(&bench.dead_letters()).await.attempt(), 49);
+    assert_eq!(fixture.take(&fixture.dead_letters()).await.attempt(), 49);
     assert_little_real_time(real);
 }

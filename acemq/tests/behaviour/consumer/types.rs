@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{Bench, SOON, next, recorder},
+    consumer::fixture::{Fixture, SOON, next, recorder},
     on_every_broker,
 };
 
@@ -37,7 +37,7 @@ fn events() -> ByType<Event, Json> {
         .read("order.cancelled", Event::Cancelled)
 }
 
-impl Bench {
+impl Fixture {
     async fn publish<T: Serialize + Sync>(&self, message_type: &str, version: u32, payload: &T) {
         let publisher = self.mq.publisher::<T>("", &*self.queue);
         publisher.message_type(message_type).version(version).send(payload).await.unwrap();
@@ -47,65 +47,65 @@ impl Bench {
 on_every_broker! {
     // promise: TY-1
     async fn by_type_decodes_by_type_and_version(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, mut seen) = recorder();
-        let builder = bench.mq.consumer::<Event>(&*bench.queue).codec(events());
+        let builder = fixture.mq.consumer::<Event>(&*fixture.queue).codec(events());
         let _consumer = builder.start(record).await.unwrap();
         let placed = |cents| Placed { order: "o-1".into(), cents };
-        bench.publish("order.placed", 2, &placed(250)).await;
+        fixture.publish("order.placed", 2, &placed(250)).await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Placed(placed(250)));
         let old = PlacedInEuros { order: "o-1".into(), euros: 3 };
-        bench.publish("order.placed", 1, &old).await;
+        fixture.publish("order.placed", 1, &old).await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Placed(placed(300)));
         // An unknown newer version is decoded, because it usually only adds fields.
-        bench.publish("order.placed", 7, &placed(1)).await;
+        fixture.publish("order.placed", 7, &placed(1)).await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Placed(placed(1)));
-        bench.publish("order.cancelled", 1, &"o-1").await;
+        fixture.publish("order.cancelled", 1, &"o-1").await;
         assert_eq!(*next(&mut seen).await.payload(), Event::Cancelled("o-1".into()));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     #[cfg(feature = "encryption")]
     async fn by_type_works_inside_other_codecs(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let keys = acemq::Keyring::new("k", [7; 32]).unwrap();
         let (record, mut seen) = recorder();
-        let builder = bench.mq.consumer::<Event>(&*bench.queue).codec((
+        let builder = fixture.mq.consumer::<Event>(&*fixture.queue).codec((
             ByType::new(Text),
             acemq::Encrypted::new(events(), keys.clone()),
         ));
         let _consumer = builder.start(record).await.unwrap();
-        let cancelled = bench.mq.publisher::<String>("", &*bench.queue);
+        let cancelled = fixture.mq.publisher::<String>("", &*fixture.queue);
         let cancelled = cancelled.codec(acemq::Encrypted::new(Json, keys));
         cancelled.message_type("order.cancelled").send(&"o-1".to_owned()).await.unwrap();
         assert_eq!(*next(&mut seen).await.payload(), Event::Cancelled("o-1".into()));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: TY-1
     async fn unknown_type_is_parked_listing_known_types(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (record, _seen) = recorder();
-        let builder = bench.mq.consumer::<Event>(&*bench.queue).codec(events());
+        let builder = fixture.mq.consumer::<Event>(&*fixture.queue).codec(events());
         let _consumer = builder.start(record).await.unwrap();
-        bench.publish("order.shipped", 4, &"o-1").await;
-        let parked = bench.take(&bench.parked()).await;
+        fixture.publish("order.shipped", 4, &"o-1").await;
+        let parked = fixture.take(&fixture.parked()).await;
         let reason = parked.envelope().error().unwrap();
         assert!(reason.contains("'order.shipped' in version 4"), "{reason}");
         assert!(reason.contains("order.cancelled, order.placed"), "{reason}");
 
         // A known type in a format that the codec does not read.
-        let text = bench.mq.publisher::<String>("", &*bench.queue).codec(Text);
+        let text = fixture.mq.publisher::<String>("", &*fixture.queue).codec(Text);
         text.message_type("order.cancelled").send(&"o-1".to_owned()).await.unwrap();
-        let parked = bench.take(&bench.parked()).await;
+        let parked = fixture.take(&fixture.parked()).await;
         let reason = parked.envelope().error().unwrap();
         let refusal = "no codec here reads 'text/plain': the codec is `Json`, but this needs `Text` (or `LenientJson` for JSON);";
         assert!(reason.contains(refusal), "{reason}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn by_type_otherwise_handles_unknown_types(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let events = ByType::new(Json)
             .read_version("order.placed", 2, Event::Placed)
             .otherwise(|envelope, body| {
@@ -117,12 +117,12 @@ on_every_broker! {
                 _ => Err(HandlerError::fatal("not expected")),
             }
         };
-        let builder = bench.mq.consumer::<Event>(&*bench.queue).codec(events);
+        let builder = fixture.mq.consumer::<Event>(&*fixture.queue).codec(events);
         let consumer = builder.start(ignore).await.unwrap();
-        bench.publish("order.shipped", 1, &"o-1").await;
-        bench.publish("order.placed", 3, &"o-1").await;
+        fixture.publish("order.shipped", 1, &"o-1").await;
+        fixture.publish("order.placed", 3, &"o-1").await;
         let handled = async || consumer.counters().acknowledged == 2;
         eventually("both are handled", SOON, handled).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -11,7 +11,7 @@ use tracing::{
 };
 
 use super::component;
-use crate::consumer::bench::SOON;
+use crate::consumer::fixture::SOON;
 
 /// A tracing subscriber that panics at one log message.
 struct Panics;

@@ -18,7 +18,7 @@ use testkit::eventually;
 
 use super::{component, words};
 use crate::{
-    consumer::{bench::SOON, gate::Gate},
+    consumer::{fixture::SOON, gate::Gate},
     on_every_broker,
     support::stores::Faulty,
 };

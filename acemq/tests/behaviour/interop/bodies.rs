@@ -15,7 +15,7 @@ use tokio::{
 
 use super::peer::Peer;
 use crate::{
-    consumer::bench::{Bench, SOON},
+    consumer::fixture::{Fixture, SOON},
     on_every_broker, on_every_rabbitmq,
 };
 
@@ -26,7 +26,10 @@ fn order() -> Value {
 }
 
 /// Reports each payload at its second attempt, which proves that copies stay readable.
-async fn consume(bench: &Bench, codec: impl Decode<Value>) -> (Consumer, UnboundedReceiver<Value>) {
+async fn consume(
+    fixture: &Fixture,
+    codec: impl Decode<Value>,
+) -> (Consumer, UnboundedReceiver<Value>) {
     let (sender, payloads) = unbounded_channel();
     let handler = move |message: Message<Value>| {
         std::future::ready(match message.attempt() {
@@ -34,7 +37,7 @@ async fn consume(bench: &Bench, codec: impl Decode<Value>) -> (Consumer, Unbound
             _ => sender.send(message.into_payload()).map_err(HandlerError::fatal),
         })
     };
-    let consumer = bench.mq.consumer(&*bench.queue).codec(codec);
+    let consumer = fixture.mq.consumer(&*fixture.queue).codec(codec);
     let policy = RetryPolicy::fixed(2, Duration::from_millis(1));
     (consumer.retry(policy).start(handler).await.unwrap(), payloads)
 }
@@ -43,39 +46,39 @@ async fn next(payloads: &mut UnboundedReceiver<Value>, what: &str) -> Value {
     timeout(SOON, payloads.recv()).await.expect(what).unwrap()
 }
 
-async fn parked_reason(bench: &Bench) -> String {
-    bench.take(&bench.parked()).await.envelope().error().unwrap().to_owned()
+async fn parked_reason(fixture: &Fixture) -> String {
+    fixture.take(&fixture.parked()).await.envelope().error().unwrap().to_owned()
 }
 
 on_every_rabbitmq! {
     // promise: IO-4
     async fn compressed_bodies_decode_or_park_naming_encoding(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (_consumer, mut payloads) = consume(&bench, Decompress::new(AnyFormat).limit(1 << 20)).await;
+        let fixture = Fixture::new(&broker).await;
+        let (_consumer, mut payloads) = consume(&fixture, Decompress::new(AnyFormat).limit(1 << 20)).await;
         for mut peer in Peer::all(&broker) {
             let (supported, unsupported, named) = match peer.name {
                 "pika" => (&["gzip", "deflate"][..], "bzip2", "'bzip2'"),
                 "kombu" => (&["gzip", "zlib"][..], "lzma", "'application/x-lzma'"),
                 _ => (&["gzip", "deflate", "raw"][..], "br", "'br'"),
             };
-            let message = |text: &str, how| json!({ "key": bench.queue, "text": text, "compress": how });
+            let message = |text: &str, how| json!({ "key": fixture.queue, "text": text, "compress": how });
             peer.ask("publish", message(ORDER, unsupported)).await;
-            let reason = parked_reason(&bench).await;
+            let reason = parked_reason(&fixture).await;
             assert!(reason.contains(&format!("{named} is not supported")), "{reason}");
             for &how in supported {
                 peer.ask("publish", message(ORDER, how)).await;
                 assert_eq!(next(&mut payloads, how).await, order());
                 peer.ask("publish", message(&format!("{}1", " ".repeat(1 << 20)), how)).await;
-                let reason = parked_reason(&bench).await;
+                let reason = parked_reason(&fixture).await;
                 assert!(reason.contains("expands to more than 1048576 bytes"), "{reason}");
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn plain_clients_read_compressed_publishes(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<Value>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<Value>("", &*fixture.queue);
         for mut peer in Peer::all(&broker) {
             let formats = match peer.name {
                 "kombu" => &[Compression::Kombu][..],
@@ -83,16 +86,16 @@ on_every_rabbitmq! {
             };
             for &format in formats {
                 publisher.send(&order()).compress(format).await.unwrap();
-                assert_eq!(peer.get(&bench.queue).await["value"], order(), "{}", peer.name);
+                assert_eq!(peer.get(&fixture.queue).await["value"], order(), "{}", peer.name);
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: IO-5
     async fn byte_order_marks_and_charsets_are_read_by_default(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (_consumer, mut payloads) = consume(&bench, AnyFormat).await;
+        let fixture = Fixture::new(&broker).await;
+        let (_consumer, mut payloads) = consume(&fixture, AnyFormat).await;
         let marked = format!("\u{feff}{ORDER}");
         for mut peer in Peer::all(&broker) {
             for (text, charset, properties) in [
@@ -102,60 +105,60 @@ on_every_rabbitmq! {
                 (ORDER, "latin1", json!({ "content_encoding": "latin-1" })),
                 (ORDER, "utf-16le", json!({ "content_encoding": "UTF-16LE" })),
             ] {
-                let message = json!({ "key": bench.queue, "text": text, "charset": charset, "properties": properties });
+                let message = json!({ "key": fixture.queue, "text": text, "charset": charset, "properties": properties });
                 let what = format!("{message} from {}", peer.name);
                 peer.ask("publish", message).await;
                 assert_eq!(next(&mut payloads, &what).await, order(), "{what}");
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn lenient_json_reads_json_labelled_as_text_or_bytes(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (_consumer, mut payloads) = consume(&bench, LenientJson).await;
+        let fixture = Fixture::new(&broker).await;
+        let (_consumer, mut payloads) = consume(&fixture, LenientJson).await;
         for mut peer in Peer::all(&broker) {
             for label in ["text/plain", "application/octet-stream"] {
                 let properties = json!({ "content_type": label });
-                peer.ask("publish", json!({ "key": bench.queue, "text": ORDER, "properties": properties })).await;
+                peer.ask("publish", json!({ "key": fixture.queue, "text": ORDER, "properties": properties })).await;
                 assert_eq!(next(&mut payloads, label).await, order());
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn pipeline_step_drops_compression_label(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let Some(mut kombu) = Peer::all(&broker).into_iter().nth(1) else { return };
         let name = broker.pipeline(&["a", "b"]);
-        let line = bench.mq.pipeline::<Value>(&*name);
+        let line = fixture.mq.pipeline::<Value>(&*name);
         let line = line.step("a", async |order| Ok(Some(order.into_payload()))).last("b", async |_| Ok(()));
         let line = line.start().await.unwrap();
         line.step("b").unwrap().close().await.unwrap();
         kombu.ask("publish", json!({ "exchange": name, "key": "a", "text": ORDER, "compress": "gzip" })).await;
         assert_eq!(kombu.get(&format!("{name}.b")).await["value"], order());
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 on_every_broker! {
     async fn mixed_size_batch_is_compressed_in_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let bodies = [1 << 20, 1, 1 << 16, 0].map(|length| json!("x".repeat(length)));
         for format in [Compression::Gzip, Compression::Deflate, Compression::Kombu] {
-            let publisher = bench.mq.publisher::<Value>("", &*bench.queue).compress(format);
+            let publisher = fixture.mq.publisher::<Value>("", &*fixture.queue).compress(format);
             publisher.send_all(&bodies).await.unwrap();
         }
         let (sender, mut messages) = unbounded_channel();
         let handler = move |message: Message<Value>| {
             std::future::ready(sender.send(message).map_err(|_| HandlerError::fatal("closed")))
         };
-        let consumer = bench.mq.consumer(&*bench.queue).start(handler).await.unwrap();
+        let consumer = fixture.mq.consumer(&*fixture.queue).start(handler).await.unwrap();
         eventually("all are handled", SOON, async || consumer.counters().acknowledged == 12).await;
         for body in bodies.iter().cycle().take(12) {
             let message = messages.recv().await.unwrap();
             assert!(message.payload() == body && message.body().len() < 2_000);
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

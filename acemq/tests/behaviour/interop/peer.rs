@@ -9,7 +9,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{consumer::bench::SOON, support::Broker};
+use crate::{consumer::fixture::SOON, support::Broker};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers");
 

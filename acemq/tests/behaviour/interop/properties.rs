@@ -8,7 +8,7 @@ use tokio::{sync::mpsc::unbounded_channel, time::timeout};
 
 use super::peer::Peer;
 use crate::{
-    consumer::bench::{Bench, SOON},
+    consumer::fixture::{Fixture, SOON},
     on_every_broker, on_every_rabbitmq,
     support::Broker,
 };
@@ -35,12 +35,12 @@ fn all_properties(broker: &Broker, at: SystemTime) -> Value {
 on_every_rabbitmq! {
     // promise: IO-2
     async fn handler_reads_every_amqp_property(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let at = SystemTime::now() - HOUR;
         for mut peer in Peer::all(&broker) {
             let properties = all_properties(&broker, at);
-            peer.ask("publish", json!({ "key": bench.queue, "text": "1", "properties": properties })).await;
-            let message = bench.take(&bench.queue).await;
+            peer.ask("publish", json!({ "key": fixture.queue, "text": "1", "properties": properties })).await;
+            let message = fixture.take(&fixture.queue).await;
             let of = message.properties();
             let read = json!({
                 "content_type": of.content_type(), "content_encoding": of.content_encoding(),
@@ -57,39 +57,39 @@ on_every_rabbitmq! {
             assert_eq!(message.envelope().correlation_id(), "checkout-7");
             assert!((HOUR..2 * HOUR).contains(&message.age()), "{:?}", message.age());
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: IO-2
     async fn publisher_sets_every_amqp_property(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let at = SystemTime::now() - HOUR;
-        let publisher = bench.mq.publisher::<u8>("", &*bench.queue).app_id("shop").user_id(user(&broker));
+        let publisher = fixture.mq.publisher::<u8>("", &*fixture.queue).app_id("shop").user_id(user(&broker));
         for mut peer in Peer::all(&broker) {
             let send = publisher.send(&1).id("m-1").transient().priority(3).reply_to("answers");
             let send = send.expiration(Duration::from_secs(600)).timestamp(at).cluster_id("eu");
             let send = send.type_property("order.placed").correlation_id_property("checkout-7");
             send.content_encoding("utf-8").await.unwrap();
-            let read = peer.get(&bench.queue).await;
+            let read = peer.get(&fixture.queue).await;
             for (name, value) in all_properties(&broker, at).as_object().unwrap() {
                 assert_eq!(read["properties"][name], *value, "{name} in {}", peer.name);
             }
 
             let send = publisher.send(&2).message_type("order.paid").correlation_id("checkout-8");
             send.standard_properties().await.unwrap();
-            let read = &peer.get(&bench.queue).await["properties"];
+            let read = &peer.get(&fixture.queue).await["properties"];
             assert_eq!([&read["type"], &read["correlation_id"]], ["order.paid", "checkout-8"]);
             assert!(read["timestamp"].as_u64().unwrap() >= seconds(at + HOUR), "{read}");
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: IO-3
     async fn by_type_falls_back_to_type_property(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let (queue, events) = (&*bench.queue, broker.exchange("events"));
+        let fixture = Fixture::new(&broker).await;
+        let (queue, events) = (&*fixture.queue, broker.exchange("events"));
         let topology = Topology::from(Exchange::fanout(&*events)).bind(queue, &*events, "");
-        bench.mq.declare(&topology).await.unwrap();
+        fixture.mq.declare(&topology).await.unwrap();
         let types = ByType::new(Json)
             .read("order.placed", |_: u8| "by key")
             .read(queue, |_: u8| "by queue")
@@ -100,7 +100,7 @@ on_every_rabbitmq! {
             sender.send((*message.payload(), message.envelope().message_type().to_owned())).unwrap();
             async move { if message.attempt() == 1 { Err(HandlerError::transient("again")) } else { Ok(()) } }
         };
-        let consumer = bench.mq.consumer(queue).codec(types);
+        let consumer = fixture.mq.consumer(queue).codec(types);
         let policy = RetryPolicy::fixed(2, Duration::from_millis(1));
         let _consumer = consumer.retry(policy).start(handler).await.unwrap();
         for mut peer in Peer::all(&broker) {
@@ -119,40 +119,40 @@ on_every_rabbitmq! {
                 }
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn millisecond_or_bogus_timestamp_gives_sane_age(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let Some(mut amqplib) = Peer::all(&broker).pop() else { return };
         let then = seconds(SystemTime::now() - HOUR);
         for (timestamp, least) in [(then * 1_000, HOUR), (0, Duration::ZERO), (then * 1_000_000, Duration::ZERO)] {
             let properties = json!({ "timestamp": timestamp });
-            amqplib.ask("publish", json!({ "key": bench.queue, "text": "1", "properties": properties })).await;
-            let first_seen = bench.take(&bench.queue).await.envelope().first_seen().unwrap();
+            amqplib.ask("publish", json!({ "key": fixture.queue, "text": "1", "properties": properties })).await;
+            let first_seen = fixture.take(&fixture.queue).await.envelope().first_seen().unwrap();
             let age = (SystemTime::now() + SOON).duration_since(first_seen).unwrap();
             assert!((least..least + HOUR).contains(&age), "{timestamp}: {age:?}");
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 on_every_broker! {
     async fn acemq_headers_take_precedence_over_properties(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let send = bench.mq.send_to_queue(&bench.queue, &1).message_type("ours").correlation_id("c-1");
+        let fixture = Fixture::new(&broker).await;
+        let send = fixture.mq.send_to_queue(&fixture.queue, &1).message_type("ours").correlation_id("c-1");
         let send = send.type_property("theirs").correlation_id_property("c-2");
         send.timestamp(SystemTime::now() - HOUR).await.unwrap();
-        let message = bench.take(&bench.queue).await;
+        let message = fixture.take(&fixture.queue).await;
         let envelope = message.envelope();
         assert_eq!([envelope.message_type(), envelope.correlation_id()], ["ours", "c-1"]);
         assert!(message.age() < HOUR);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn invalid_property_fails_only_its_send(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<u8>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<u8>("", &*fixture.queue);
         let long = "x".repeat(256);
         for (send, kind) in [
             (publisher.send(&1).user_id("somebody-else"), ErrorKind::Refused),
@@ -167,6 +167,6 @@ on_every_broker! {
         }
         let record = publisher.app_id("shop").record(&1).await;
         assert_eq!(record.unwrap_err().kind(), ErrorKind::Unsupported);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -14,7 +14,7 @@ use testkit::eventually;
 
 use super::{Log, key_of, payload, send_all};
 use crate::{
-    consumer::bench::{Bench, SOON, settled},
+    consumer::fixture::{Fixture, SOON, settled},
     on_every_broker,
 };
 
@@ -36,37 +36,37 @@ impl Decode<String> for Brittle {
 on_every_broker! {
     // promise: OR-1
     async fn same_key_is_sequential_and_keys_are_concurrent(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 10, 30).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 10, 30).await;
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).prefetch(100).concurrency(8);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(100).concurrency(8);
         let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&consumer, 300).await;
         log.in_order(10, 30);
         let most = log.most_at_once();
         assert!((2..=8).contains(&most), "{most} at once");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-1
     async fn ordering_key_from_payload_or_routing_key(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let exchange = testkit::unique("by_key");
         let topology = acemq::Topology::new()
             .exchange(acemq::Exchange::topic(&*exchange))
-            .bind(&*bench.queue, &*exchange, "#");
-        bench.mq.declare(&topology).await.unwrap();
+            .bind(&*fixture.queue, &*exchange, "#");
+        fixture.mq.declare(&topology).await.unwrap();
         for by_payload in [true, false] {
             for number in 0..20 {
                 for key in ["0", "1", "2"] {
-                    let sent = bench.mq.publisher::<String>(&*exchange, key);
+                    let sent = fixture.mq.publisher::<String>(&*exchange, key);
                     sent.send(&payload(key, number)).await.unwrap();
                 }
             }
             let log = Log::default();
             let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-            let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(3);
+            let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(3);
             let builder = if by_payload {
                 builder.ordered_by(|payload: &String| key_of(payload).to_owned())
             } else {
@@ -78,13 +78,13 @@ on_every_broker! {
             assert!(log.most_at_once() > 1, "nothing ran at the same time");
             consumer.close().await.unwrap();
         }
-        bench.mq.delete_exchange(&exchange).await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.delete_exchange(&exchange).await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn missing_ordering_key_is_dead_lettered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         let text = payload("k", 0);
         publisher.send(&text).id("none").await.unwrap();
         let odd: [(&str, HeaderValue); 5] = [
@@ -103,90 +103,90 @@ on_every_broker! {
 
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("all are settled", SOON, async || {
             let counters = consumer.counters();
             (counters.rejected, counters.acknowledged, counters.in_flight) == (6, 2, 0)
         })
         .await;
-        bench.eventually_ready(&bench.dead_letters(), 6).await;
-        let reasons = bench.mq.peek(bench.dead_letters()).reasons().await.unwrap().reasons;
+        fixture.eventually_ready(&fixture.dead_letters(), 6).await;
+        let reasons = fixture.mq.peek(fixture.dead_letters()).reasons().await.unwrap().reasons;
         let reasons: Vec<_> = reasons.into_iter().map(|group| (group.count, group.reason.unwrap())).collect();
         let said = |why: &str| format!("it cannot be put in order: its header `x-key` {why}");
         assert_eq!(reasons, [(5, said("is neither text nor an integer")), (1, said("is missing"))]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn key_function_panic_fails_only_its_message(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for payload in ["k:0", "panics", "k:1"] {
-            bench.send(payload).await;
+            fixture.send(payload).await;
         }
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).ordered_by(|payload: &String| {
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by(|payload: &String| {
             assert_ne!(payload, "panics", "on purpose");
             key_of(payload).to_owned()
         });
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         let error = dead.envelope().error().unwrap();
         assert!(error.contains("making its key panicked"), "{error}");
         assert_eq!(log.numbers("k"), [0, 1]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn codec_panic_fails_only_its_message(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         for payload in ["k:0", "panics", "k:1"] {
-            bench.send(payload).await;
+            fixture.send(payload).await;
         }
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).codec(Brittle);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).codec(Brittle);
         let builder = builder.ordered_by(|payload: &String| key_of(payload).to_owned());
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
-        let dead = bench.take(&bench.dead_letters()).await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         let error = dead.envelope().error().unwrap();
         assert!(error.contains("the codec or store panicked"), "{error}");
         assert_eq!(log.numbers("k"), [0, 1]);
         assert!(consumer.halted().is_empty());
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn undecodable_message_is_parked_and_key_continues(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        bench.send("k:0").await;
-        let number = bench.mq.publisher::<u32>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        fixture.send("k:0").await;
+        let number = fixture.mq.publisher::<u32>("", &*fixture.queue);
         number.send(&7).header("x-key", "k").await.unwrap();
-        bench.send("k:1").await;
+        fixture.send("k:1").await;
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let builder = builder.ordered_by(|payload: &String| key_of(payload).to_owned());
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
         eventually("it is parked", SOON, async || consumer.counters().parked == 1).await;
         assert_eq!(log.numbers("k"), [0, 1]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-1
     async fn duplicates_are_skipped_without_reordering(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         for number in [0, 1, 0, 2, 1, 3] {
             let text = payload("0", number);
             publisher.send(&text).id(&*text).header("x-key", "0").await.unwrap();
         }
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .idempotent(MemoryIdempotencyStore::new())
             .ordered_by_header("x-key")
@@ -196,26 +196,26 @@ on_every_broker! {
         settled(&consumer, 6).await;
         assert_eq!(consumer.counters().duplicates, 2);
         log.in_order(1, 4);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-1
     async fn in_progress_message_blocks_its_key(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let store = MemoryIdempotencyStore::new();
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         for number in 0..3 {
             let text = payload("0", number);
             publisher.send(&text).id(&*text).header("x-key", "0").await.unwrap();
         }
         use acemq::{Claim, IdempotencyStore as _};
-        let held = store.try_claim(&format!("{}/0:0", bench.queue)).await.unwrap();
+        let held = store.try_claim(&format!("{}/0:0", fixture.queue)).await.unwrap();
         let Claim::Owned(lease) = held else { panic!("{held:?}") };
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .idempotent(store.clone())
             .in_progress_wait(Duration::from_millis(20))
@@ -228,13 +228,13 @@ on_every_broker! {
         store.release(&lease).await.unwrap();
         settled(&consumer, 3).await;
         log.in_order(1, 3);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4
     async fn close_requeues_waiting_messages_in_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         send_all(&publisher, 2, 10).await;
         let (begun, mut begins) = tokio::sync::mpsc::unbounded_channel();
         let (go, gate) = tokio::sync::watch::channel(false);
@@ -246,11 +246,11 @@ on_every_broker! {
                 Ok::<_, HandlerError>(())
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
         let mut first = [
-            crate::consumer::bench::next(&mut begins).await,
-            crate::consumer::bench::next(&mut begins).await,
+            crate::consumer::fixture::next(&mut begins).await,
+            crate::consumer::fixture::next(&mut begins).await,
         ];
         first.sort();
         assert_eq!(first, ["0:0", "1:0"]);
@@ -261,41 +261,41 @@ on_every_broker! {
         closed.unwrap();
         assert!(begins.try_recv().is_err(), "something was begun while closing");
         assert_eq!(consumer.counters().acknowledged, 2);
-        bench.eventually_ready(&bench.queue, 18).await;
+        fixture.eventually_ready(&fixture.queue, 18).await;
 
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let again = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let again = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let again = again.ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&again, 18).await;
         for key in ["0", "1"] {
             assert_eq!(log.numbers(key), Vec::from_iter(1..10));
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4
     async fn dropped_ordered_consumer_keeps_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 4, 10).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 4, 10).await;
         let log = Log::default();
         for polls in [0, 1, 3, 7, 20, 60] {
             let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-            let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+            let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
             let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
             for _ in 0..polls {
                 tokio::task::yield_now().await;
             }
             drop(consumer);
             // Otherwise the next consumer would receive later messages first.
-            bench.eventually_consumers(0).await;
+            fixture.eventually_consumers(0).await;
         }
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("everything was handled", SOON, async || {
             let all = (0..4).all(|key| log.numbers(&key.to_string()).contains(&9));
-            all && consumer.counters().in_flight == 0 && bench.ready(&bench.queue).await == 0
+            all && consumer.counters().in_flight == 0 && fixture.ready(&fixture.queue).await == 0
         })
         .await;
         for key in 0..4 {
@@ -306,7 +306,7 @@ on_every_broker! {
                 last = last.max(number);
             }
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -13,7 +13,7 @@ use testkit::eventually;
 
 use super::{Log, payload, send_all};
 use crate::{
-    consumer::bench::{Bench, SOON, settled},
+    consumer::fixture::{Fixture, SOON, settled},
     on_every_broker,
 };
 
@@ -58,10 +58,10 @@ impl Fails {
 on_every_broker! {
     // promise: OR-2
     async fn failure_halts_only_its_key_until_resume(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 3, 5).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 3, 5).await;
         let fails = Fails::at("1:2");
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let consumer = consumer.ordered_by_header("x-key").start(fails.handler()).await.unwrap();
         eventually("the others are done", SOON, async || consumer.counters().acknowledged == 12).await;
         eventually("all of the key is held", SOON, async || {
@@ -83,14 +83,14 @@ on_every_broker! {
         settled(&consumer, 15).await;
         assert_eq!(fails.log.numbers("1"), [0, 1, 2, 2, 2, 3, 4]);
         assert!(consumer.halted().is_empty());
-        assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-2
     async fn retry_in_place_halts_key_when_exhausted(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 2, 3).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 2, 3).await;
         let attempts = Arc::new(std::sync::Mutex::new(Vec::new()));
         let fails = Fails::at("0:1");
         let handler = {
@@ -102,9 +102,9 @@ on_every_broker! {
                 handler(message)
             }
         };
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(2)
             .ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(3, MOMENT))
@@ -119,17 +119,17 @@ on_every_broker! {
         assert!(consumer.resume_key("0"));
         settled(&consumer, 6).await;
         assert_eq!(fails.log.numbers("0"), [0, 1, 1, 1, 1, 2]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-2
     async fn then_skip_dead_letters_and_key_continues(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 4).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 4).await;
         let fails = Fails::at("0:1");
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(2, MOMENT).then_skip())
@@ -140,16 +140,16 @@ on_every_broker! {
         assert_eq!(fails.log.numbers("0"), [0, 1, 1, 2, 3]);
         assert_eq!(consumer.counters().dead_lettered, 1);
         assert!(consumer.halted().is_empty());
-        let dead = bench.take(&bench.dead_letters()).await;
+        let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.envelope().error(), Some("exhausted 2 attempts: out of stock"));
         assert_eq!((dead.attempt(), &dead.body()[..]), (2, &b"\"0:1\""[..]));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-2
     async fn handler_panic_halts_key(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 2, 3).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 2, 3).await;
         let log = Log::default();
         let handler = {
             let log = log.clone();
@@ -161,18 +161,18 @@ on_every_broker! {
                 }
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("the other key is done", SOON, async || consumer.counters().acknowledged == 4).await;
         eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
         assert!(consumer.halted()[0].reason.contains("the handler panicked: "));
         assert_eq!(log.numbers("0"), [0]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn explicit_reject_or_park_does_not_halt_key(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 4).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 4).await;
         let log = Log::default();
         let handler = {
             let log = log.clone();
@@ -190,21 +190,21 @@ on_every_broker! {
                 }
             }
         };
-        let consumer = bench.mq.consumer::<String>(&*bench.queue);
+        let consumer = fixture.mq.consumer::<String>(&*fixture.queue);
         let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&consumer, 1).await;
         log.in_order(1, 4);
         assert_eq!((consumer.counters().rejected, consumer.counters().parked), (2, 1));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4
     async fn close_requeues_halted_key_in_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 2, 6).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 2, 6).await;
         let fails = Fails::at("0:2");
         let start = async || {
-            let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+            let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
             builder.ordered_by_header("x-key").start(fails.handler()).await.unwrap()
         };
         let consumer = start().await;
@@ -212,23 +212,23 @@ on_every_broker! {
         eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
         consumer.close().await.unwrap();
         assert!(consumer.halted().is_empty() && !consumer.resume_key("0"));
-        bench.eventually_ready(&bench.queue, 4).await;
+        fixture.eventually_ready(&fixture.queue, 4).await;
         fails.fix();
         let again = start().await;
         settled(&again, 4).await;
         assert_eq!(fails.log.numbers("0"), [0, 1, 2, 2, 3, 4, 5]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-2
     async fn failed_dead_lettering_is_not_overtaken(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        bench.mq.delete_queue(&bench.dead_letters()).await.unwrap();
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 3).await;
+        let fixture = Fixture::new(&broker).await;
+        fixture.mq.delete_queue(&fixture.dead_letters()).await.unwrap();
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 3).await;
         let fails = Fails::at("0:1");
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .declare(false)
             .ordered_by_header("x-key")
@@ -238,21 +238,21 @@ on_every_broker! {
             .unwrap();
         eventually("the copy failed twice", SOON, async || consumer.counters().copies_failed == 2).await;
         assert_eq!(fails.log.numbers("0"), [0, 1]);
-        bench.mq.declare_queue(&Queue::new(bench.dead_letters()).classic()).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(fixture.dead_letters()).classic()).await.unwrap();
         settled(&consumer, 2).await;
         assert_eq!(fails.log.numbers("0"), [0, 1, 2]);
         assert_eq!((consumer.counters().dead_lettered, consumer.counters().returned), (1, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4
     async fn close_does_not_wait_for_retry_in_place(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 3).await;
+        let fixture = Fixture::new(&broker).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 3).await;
         let fails = Fails::at("0:0");
-        let consumer = bench
+        let consumer = fixture
             .mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(5, Duration::from_secs(3_600)))
             .start(fails.handler())
@@ -262,12 +262,12 @@ on_every_broker! {
         let begun = Instant::now();
         consumer.close().await.unwrap();
         assert!(begun.elapsed() < Duration::from_secs(15));
-        bench.eventually_ready(&bench.queue, 3).await;
-        let messages = bench.mq.peek(&*bench.queue).messages().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 3).await;
+        let messages = fixture.mq.peek(&*fixture.queue).messages().await.unwrap();
         let left: Vec<_> = messages.iter().map(|message| &message.body()[..]).collect();
         assert_eq!(left, [b"\"0:0\"", b"\"0:1\"", b"\"0:2\""]);
         assert_eq!(messages[0].envelope().attempt(), 1);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -6,7 +6,7 @@ use acemq::{ErrorKind, Exchange, HeaderValue, Message, Queue, Topology, testing:
 use testkit::eventually;
 
 use super::{Log, key_of, partitions_of, payload};
-use crate::{consumer::bench::SOON, on_every_broker};
+use crate::{consumer::fixture::SOON, on_every_broker};
 
 on_every_broker! {
     // promise: OR-3

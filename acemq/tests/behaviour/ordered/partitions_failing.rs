@@ -13,7 +13,7 @@ use testkit::eventually;
 use tokio::time::timeout;
 
 use super::{Log, partitions_of, payload};
-use crate::{consumer::bench::SOON, on_every_broker, support::Broker};
+use crate::{consumer::fixture::SOON, on_every_broker, support::Broker};
 
 /// Two partitions with five messages each, and a handler that fails at the third of the first one.
 struct Two {

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::{Log, partitions_of, payload, send_all};
 use crate::{
     consumer::{
-        bench::{Bench, SOON, settled},
+        fixture::{Fixture, SOON, settled},
         gate::Gate,
     },
     on_every_broker,
@@ -20,23 +20,23 @@ const MOMENT: Duration = Duration::from_millis(50);
 on_every_broker! {
     // promise: OR-4
     async fn ordered_pause_drains_and_resumes_in_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(10).concurrency(2);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(10).concurrency(2);
         let consumer = builder.ordered_by_header("x-key").start(gate.handler()).await.unwrap();
-        send_all(&bench.mq.publisher("", &*bench.queue), 2, 3).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 2, 3).await;
         eventually("one of each key runs", SOON, async || gate.begun().len() == 2).await;
-        bench.eventually_ready(&bench.queue, 0).await;
+        fixture.eventually_ready(&fixture.queue, 0).await;
 
         let mut pausing = pin!(consumer.pause());
         assert!(timeout(MOMENT, &mut pausing).await.is_err(), "it did not wait for its handlers");
-        assert_eq!(bench.ready(&bench.queue).await, 0, "somebody may begin with what is behind");
+        assert_eq!(fixture.ready(&fixture.queue).await, 0, "somebody may begin with what is behind");
         gate.let_go(6);
         pausing.await.unwrap();
         assert_eq!(consumer.state(), ConsumerState::Paused);
         let begun = gate.begun().len() as u64;
         assert_eq!(consumer.counters().acknowledged, begun);
-        bench.eventually_ready(&bench.queue, 6 - begun).await;
+        fixture.eventually_ready(&fixture.queue, 6 - begun).await;
 
         consumer.resume().await.unwrap();
         settled(&consumer, 6).await;
@@ -45,13 +45,13 @@ on_every_broker! {
             let begun = gate.begun().into_iter().filter(|begun| begun.starts_with(key));
             assert_eq!(Vec::from_iter(begun), of_key);
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4
     async fn retry_in_place_does_not_delay_pause(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue).ordered_by_header("x-key");
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_header("x-key");
         let consumer = builder
             .on_failure(OnFailure::retry_in_place(2, SOON * 10))
             .start(async |_: acemq::Message<String>| {
@@ -59,20 +59,20 @@ on_every_broker! {
             })
             .await
             .unwrap();
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 2).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 2).await;
         eventually("it has failed", SOON, async || consumer.counters().retried == 1).await;
         timeout(SOON, consumer.pause()).await.expect("it waited").unwrap();
-        bench.eventually_ready(&bench.queue, 2).await;
-        bench.mq.close().await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 2).await;
+        fixture.mq.close().await.unwrap();
     }
 
     async fn raising_prefetch_keeps_order(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(2).concurrency(4);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(2).concurrency(4);
         let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
-        let publisher = bench.mq.publisher("", &*bench.queue);
+        let publisher = fixture.mq.publisher("", &*fixture.queue);
         let changing = async {
             for prefetch in [3, 5, 20, 50] {
                 consumer.set_prefetch(prefetch).await.unwrap();
@@ -81,13 +81,13 @@ on_every_broker! {
         tokio::join!(send_all(&publisher, 4, 40), changing);
         settled(&consumer, 160).await;
         log.in_order(4, 40);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn order_breaking_operations_are_rejected(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Gate::open();
-        let ordered = || bench.mq.consumer::<String>(&*bench.queue).ordered_by_header("x-key");
+        let ordered = || fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_header("x-key");
         let error = ordered().start(gate.handler()).group(2).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
         assert!(error.to_string().contains("`Client::partitions`"), "{error}");
@@ -103,7 +103,7 @@ on_every_broker! {
         consumer.pause().await.unwrap();
         assert_eq!(consumer.set_prefetch(4).await.unwrap_err().kind(), ErrorKind::Unsupported);
         consumer.set_prefetch(5).await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: OR-4

@@ -6,7 +6,7 @@ use acemq::{HandlerError, Message, PartitionedConsumer, Partitions};
 use testkit::eventually;
 
 use super::{Log, partitions_of, payload};
-use crate::{consumer::bench::SOON, on_every_broker};
+use crate::{consumer::fixture::SOON, on_every_broker};
 
 async fn start(orders: &Partitions, log: &Log) -> PartitionedConsumer {
     let log = log.clone();

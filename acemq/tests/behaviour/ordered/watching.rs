@@ -15,7 +15,7 @@ use testkit::eventually;
 
 use super::{partitions_of, send_all};
 use crate::{
-    consumer::bench::{Bench, SOON, settled},
+    consumer::fixture::{Fixture, SOON, settled},
     on_every_broker,
     support::Broker,
 };
@@ -89,7 +89,7 @@ async fn fails_unless_fine(message: Message<String>) -> Result<(), HandlerError>
 on_every_broker! {
     // promise: OR-2
     async fn interceptors_see_in_place_attempts_and_halt(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let watcher = Watcher::default();
         let mq = acemq::connect(&*broker.url).intercept_consume(watcher.clone()).await.unwrap();
         let marks = Arc::new(Mutex::new(Vec::new()));
@@ -105,13 +105,13 @@ on_every_broker! {
             }
         };
         let consumer = mq
-            .consumer::<String>(&*bench.queue)
+            .consumer::<String>(&*fixture.queue)
             .ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(3, MOMENT))
             .start(handler)
             .await
             .unwrap();
-        send_all(&bench.mq.publisher("", &*bench.queue), 1, 1).await;
+        send_all(&fixture.mq.publisher("", &*fixture.queue), 1, 1).await;
         eventually("it halts", SOON, async || consumer.counters().halted == 1).await;
         assert!(consumer.resume_key("0"));
         settled(&consumer, 1).await;
@@ -137,17 +137,17 @@ async fn in_place_attempts_and_halts_are_counted() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
-    let bench = Bench::new(&Broker::memory()).await;
-    let consumer = bench
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let consumer = fixture
         .mq
-        .consumer::<String>(&*bench.queue)
+        .consumer::<String>(&*fixture.queue)
         .ordered_by_routing_key()
         .on_failure(OnFailure::retry_in_place(3, MOMENT))
         .start(fails_unless_fine)
         .await
         .unwrap();
     for payload in ["fine", "fails"] {
-        bench.mq.send_to_queue(&bench.queue, payload).message_type("t").await.unwrap();
+        fixture.mq.send_to_queue(&fixture.queue, payload).message_type("t").await.unwrap();
     }
     eventually("it halts", SOON, async || consumer.counters().halted == 1).await;
     let counters = consumer.counters();
@@ -176,22 +176,22 @@ async fn in_place_attempts_and_halts_are_counted() {
     assert_eq!(of("acemq.consume.attempts", None), 4);
     assert_eq!(of("acemq.messages.retried.total", None), 2);
     assert_eq!(of("acemq.consume.in.flight", None), 0);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn each_in_place_attempt_has_own_span() {
-    let bench = Bench::new(&Broker::memory()).await;
+    let fixture = Fixture::new(&Broker::memory()).await;
     let (log, _guard) = testkit::logs::of_this_thread();
-    let consumer = bench
+    let consumer = fixture
         .mq
-        .consumer::<String>(&*bench.queue)
+        .consumer::<String>(&*fixture.queue)
         .ordered_by_routing_key()
         .on_failure(OnFailure::retry_in_place(2, MOMENT))
         .start(fails_unless_fine)
         .await
         .unwrap();
-    bench.send("fails").await;
+    fixture.send("fails").await;
     eventually("it halts", SOON, async || consumer.counters().halted == 1).await;
     for (attempt, outcome) in
         [("attempt=1", r#"outcome="retried""#), ("attempt=2", r#"outcome="failed""#)]
@@ -200,7 +200,7 @@ async fn each_in_place_attempt_has_own_span() {
         assert_eq!(lines.len(), 1, "{log:?}");
     }
     assert_eq!(log.lines_with(&["consume{", "attempt=2", "halted until resumed"]).len(), 1);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: OR-2

@@ -12,9 +12,9 @@ use acemq::{HandlerError, Message, Queue, RetryPolicy, Topology};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
     support::Broker,
 };
 
@@ -23,7 +23,7 @@ const MOMENT: Duration = Duration::from_millis(10);
 on_every_broker! {
     // promise: PL-7
     async fn each_step_has_own_retries_and_attempts(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let fails_until = |attempt: u32, step: &'static str| {
             let seen = seen.clone();
@@ -37,9 +37,9 @@ on_every_broker! {
                 }
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline::<String>(&*bench.name)
+            .pipeline::<String>(&*fixture.name)
             .step("a", fails_until(3, "a"))
             .retry(RetryPolicy::fixed(3, MOMENT))
             .step("b", fails_until(2, "b"))
@@ -50,7 +50,7 @@ on_every_broker! {
             .await
             .unwrap();
         line.send(&"o-1".to_owned()).await.unwrap();
-        assert_eq!(bench.reasons("c", 1).await.len(), 1);
+        assert_eq!(fixture.reasons("c", 1).await.len(), 1);
         assert_eq!(seen.all(), ["a1", "a2", "a3", "b1", "b2", "c1"]);
         for (step, failed) in [("a", 2), ("b", 1), ("c", 1), ("d", 0)] {
             eventually("the step knows", SOON, async || {
@@ -59,15 +59,15 @@ on_every_broker! {
             .await;
         }
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unroutable_next_step_fails_and_keeps_input(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "later", "end"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "later", "end"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .retry(RetryPolicy::fixed(100, Duration::from_millis(50)))
@@ -77,7 +77,7 @@ on_every_broker! {
             .unwrap();
         // Without retries it is dead-lettered.
         line.send(&"o-1".to_owned()).through(["a", "nobody"]).await.unwrap();
-        let reasons = bench.reasons("a", 1).await;
+        let reasons = fixture.reasons("a", 1).await;
         assert!(
             reasons[0].contains("exhausted 1 attempt: it was handled and did not arrive at the step")
                 && reasons[0].contains("nobody"),
@@ -88,17 +88,17 @@ on_every_broker! {
         // With retries it continues once the step exists.
         line.send(&"o-2".to_owned()).through(["b", "later"]).await.unwrap();
         eventually("it was tried", SOON, async || seen.all().len() >= 3).await;
-        let later = bench.queue("later");
+        let later = fixture.queue("later");
         let serves =
-            Topology::new().queue(Queue::new(&*later)).bind(&*later, &*bench.name, "later");
-        bench.mq.declare(&serves).await.unwrap();
-        eventually("it went on", SOON, async || bench.ready(&later).await == 1).await;
+            Topology::new().queue(Queue::new(&*later)).bind(&*later, &*fixture.name, "later");
+        fixture.mq.declare(&serves).await.unwrap();
+        eventually("it went on", SOON, async || fixture.ready(&later).await == 1).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn step_panic_fails_only_its_message(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let fragile = |message: Message<String>| {
             // Panics both before returning the future and inside it.
@@ -108,9 +108,9 @@ on_every_broker! {
                 Ok(Some(message.into_payload()))
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", fragile)
             .last("b", seen.last())
             .start()
@@ -120,17 +120,17 @@ on_every_broker! {
             line.send(&order.to_owned()).await.unwrap();
         }
         seen.eventually(&["o-1."]).await;
-        let reasons = bench.reasons("a", 2).await;
+        let reasons = fixture.reasons("a", 2).await;
         for panic in ["no future", "in the future"] {
             let said = format!("exhausted 1 attempt: the handler panicked: {panic}");
             assert!(reasons.iter().any(|reason| reason.contains(&said)), "{reasons:?}");
         }
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unencodable_or_oversized_output_is_not_retried(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let ran = Arc::new(AtomicU32::new(0));
         let count = {
             let ran = Arc::clone(&ran);
@@ -142,7 +142,7 @@ on_every_broker! {
         };
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         let line = mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", count)
             .retry(RetryPolicy::fixed(5, MOMENT))
             .last("b", async |_: Message<Vec<f64>>| Ok(()))
@@ -152,7 +152,7 @@ on_every_broker! {
         for size in [0, 10_000, 1] {
             line.send(&size).await.unwrap();
         }
-        let reasons = bench.reasons("a", 2).await;
+        let reasons = fixture.reasons("a", 2).await;
         for said in ["NaN", "bytes, but the broker's limit is"] {
             assert!(reasons.iter().any(|reason| reason.contains(said)), "{reasons:?}");
         }
@@ -160,7 +160,7 @@ on_every_broker! {
         assert_eq!(ran.load(Ordering::SeqCst), 3);
         line.close().await.unwrap();
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -12,9 +12,9 @@ use testkit::eventually;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
     support::Broker,
 };
 
@@ -33,9 +33,9 @@ fn noting<O: Copy>(
 /// The envelopes that the steps see of one message that goes through a, b, a and c, first on a
 /// declared route and then on an itinerary.
 async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
-    let bench = Bench::new(broker, &["a", "b", "c"]).await;
+    let fixture = Fixture::new(broker, &["a", "b", "c"]).await;
     let (sender, mut seen) = unbounded_channel();
-    let builder = bench.mq.pipeline::<u8>(&*bench.name);
+    let builder = fixture.mq.pipeline::<u8>(&*fixture.name);
     let builder = match mode {
         "derived" => builder.derive_hop_ids(),
         "shared" => builder.queues_shared_with_family(),
@@ -50,7 +50,7 @@ async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
         .unwrap();
     let steps = ["a", "b", "a", "c"];
     let slip =
-        steps.iter().fold(Itinerary::empty(), |slip, step| slip.then(&*bench.name, *step, ""));
+        steps.iter().fold(Itinerary::empty(), |slip, step| slip.then(&*fixture.name, *step, ""));
     let mut runs = [Vec::new(), Vec::new()];
     for (run, send) in
         runs.iter_mut().zip([line.send(&1).through(steps), line.send(&1).along(slip)])
@@ -65,7 +65,7 @@ async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
             assert_eq!(hop[1].first_seen(), hop[0].first_seen());
         }
     }
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
     runs
 }
 
@@ -86,12 +86,12 @@ on_every_broker! {
 
     // promise: PL-15
     async fn steps_sharing_bare_keys_drop_repeated_hop(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let store = SharedIdempotencyStore::new(MemoryIdempotencyStore::new());
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .idempotent(store.clone())
@@ -113,25 +113,25 @@ on_every_broker! {
         let b = line.step("b").unwrap().consumers();
         eventually("the hop is a duplicate", SOON, async || b.counters().duplicates == 1).await;
         assert_eq!(seen.all(), ["1a", "1ab", "1abc", "1abc.", "2a"]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn joined_step_derives_hop_ids_on_request(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
+        let fixture = Fixture::new(&broker, &["a"]).await;
         let next = broker.name("next");
-        for queue in [&bench.queue("a"), &next] {
-            bench.mq.declare_queue(&acemq::Queue::new(queue)).await.unwrap();
+        for queue in [&fixture.queue("a"), &next] {
+            fixture.mq.declare_queue(&acemq::Queue::new(queue)).await.unwrap();
         }
-        let joined = bench.mq.pipeline(&*bench.name).derive_hop_ids();
+        let joined = fixture.mq.pipeline(&*fixture.name).derive_hop_ids();
         let _step = joined.join("a", Seen::default().step("a")).start().await.unwrap();
-        let slip = Itinerary::empty().then("", bench.queue("a"), "").then("", &*next, "");
-        let send = bench.mq.send_to_queue(&bench.queue("a"), "1").id("m-1");
+        let slip = Itinerary::empty().then("", fixture.queue("a"), "").then("", &*next, "");
+        let send = fixture.mq.send_to_queue(&fixture.queue("a"), "1").id("m-1");
         send.header(Itinerary::HEADER, slip.to_header()).await.unwrap();
-        eventually("it is forwarded", SOON, async || bench.ready(&next).await == 1).await;
+        eventually("it is forwarded", SOON, async || fixture.ready(&next).await == 1).await;
         let hop = crate::support::wire::take_one(&broker, &next).await;
         let id = &hop.properties["message-id"];
         assert!(id != "m-1" && hop.headers["x-acemq-id"].contains(id), "{hop:?}");
         assert!(hop.headers["x-acemq-causation"].contains("m-1"), "{hop:?}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -8,23 +8,23 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use crate::{
     consumer::{
-        bench::SOON,
+        fixture::SOON,
         spy::{Call, Spy},
     },
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
 };
 
 on_every_broker! {
     async fn idempotent_step_drops_hop_duplicated_by_crash(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         // The first step's output is published, but its key is never confirmed.
         let hangs = Spy::on(MemoryIdempotencyStore::new()).confirm_takes(100 * SOON);
         let handled = Spy::on(MemoryIdempotencyStore::new());
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .idempotent(hangs.clone())
             .last("b", seen.last())
@@ -34,14 +34,14 @@ on_every_broker! {
             .unwrap();
         let sent = line.send(&"o-1".to_owned()).await.unwrap();
         seen.eventually(&["o-1a", "o-1a."]).await;
-        let key = format!("{}/{}", bench.queue("b"), sent.message_id);
+        let key = format!("{}/{}", fixture.queue("b"), sent.message_id);
         let is_done = async || handled.is_confirmed(&key).await.unwrap();
         eventually("the second step is done", SOON, is_done).await;
         drop(line); // the process is killed
 
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .idempotent(handled.clone())
@@ -53,22 +53,22 @@ on_every_broker! {
         seen.eventually(&["o-1a", "o-1a.", "o-1a"]).await;
         eventually("it came again", SOON, async || handled.count(Call::Claim) >= 2).await;
         eventually("all of it was settled", SOON, async || {
-            let waiting = bench.ready(&bench.queue("b")).await;
+            let waiting = fixture.ready(&fixture.queue("b")).await;
             waiting == 0 && line.counters().in_flight == 0
         })
         .await;
         line.close().await.unwrap();
         assert_eq!(seen.all(), ["o-1a", "o-1a.", "o-1a"]);
         assert_eq!(handled.keys(), [key]);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn revisited_step_is_not_a_duplicate(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .idempotent(store.clone())
             .step("b", seen.step("b"))
@@ -81,10 +81,10 @@ on_every_broker! {
         seen.eventually(&["1a", "1ab", "1aba", "1abaa", "1abaa."]).await;
         let slip = ["a", "b", "a", "c"]
             .iter()
-            .fold(acemq::Itinerary::empty(), |slip, step| slip.then(&*bench.name, *step, ""));
+            .fold(acemq::Itinerary::empty(), |slip, step| slip.then(&*fixture.name, *step, ""));
         line.send(&"2".to_owned()).id("m-2").along(slip).await.unwrap();
         eventually("it arrived", SOON, async || seen.all().last().unwrap() == "2aba.").await;
-        let key = |step: &str, id: &str| format!("{}/{id}", bench.queue(step));
+        let key = |step: &str, id: &str| format!("{}/{id}", fixture.queue(step));
         assert_eq!(
             store.keys(),
             [
@@ -98,15 +98,15 @@ on_every_broker! {
             ]
         );
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn failed_hop_releases_claim(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "end"]).await;
+        let fixture = Fixture::new(&broker, &["a", "end"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .idempotent(store.clone())
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
@@ -115,26 +115,26 @@ on_every_broker! {
             .await
             .unwrap();
         line.send(&"o-1".to_owned()).through(["a", "nobody"]).await.unwrap();
-        bench.reasons("a", 1).await;
+        fixture.reasons("a", 1).await;
         assert_eq!(
             store.calls(),
             [Call::Claim, Call::Release, Call::Claim, Call::Release]
         );
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn pipeline_dropped_mid_step_loses_nothing(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let (begun, mut running) = unbounded_channel();
         let hangs = move |_: Message<String>| {
             begun.send(()).unwrap();
             std::future::pending()
         };
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline::<String>(&*bench.name)
+            .pipeline::<String>(&*fixture.name)
             .step::<String, _, _>("a", hangs)
             .last("b", seen.last())
             .start()
@@ -143,10 +143,10 @@ on_every_broker! {
         line.send(&"o-1".to_owned()).await.unwrap();
         running.recv().await.unwrap();
         drop(line);
-        eventually("it is back", SOON, async || bench.ready(&bench.queue("a")).await == 1).await;
-        let line = bench
+        eventually("it is back", SOON, async || fixture.ready(&fixture.queue("a")).await == 1).await;
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()
@@ -154,6 +154,6 @@ on_every_broker! {
             .unwrap();
         seen.eventually(&["o-1a", "o-1a."]).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! Pipelines, on every broker.
 
-mod bench;
 mod failing;
+mod fixture;
 mod hop_ids;
 mod idempotency;
 mod routes;

@@ -4,19 +4,19 @@ use acemq::{ErrorKind, Itinerary, Message};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
 };
 
 on_every_broker! {
     // promise: PL-14
     async fn messages_take_different_routes_through_pipeline(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c", "d"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .step("c", seen.step("c"))
@@ -25,7 +25,7 @@ on_every_broker! {
             .await
             .unwrap();
         let along = |steps: &[&str]| {
-            let to = |slip: Itinerary, step: &&str| slip.then(&*bench.name, *step, *step);
+            let to = |slip: Itinerary, step: &&str| slip.then(&*fixture.name, *step, *step);
             steps.iter().fold(Itinerary::empty(), to)
         };
         line.send(&"1".to_owned()).through(["a", "c", "d"]).await.unwrap();
@@ -38,15 +38,15 @@ on_every_broker! {
             .await;
         eventually("three runs are over", SOON, async || line.counters().completed == 3).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn joined_step_runs_in_separate_client(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .last("c", seen.last())
@@ -57,12 +57,12 @@ on_every_broker! {
         line.step("c").unwrap().close().await.unwrap();
 
         let other = broker.client().await;
-        let joined = other.pipeline(&*bench.name).join("b", seen.step("B")).start().await.unwrap();
-        let last = other.pipeline(&*bench.name).join_last("c", seen.last()).start().await.unwrap();
+        let joined = other.pipeline(&*fixture.name).join("b", seen.step("B")).start().await.unwrap();
+        let last = other.pipeline(&*fixture.name).join_last("c", seen.last()).start().await.unwrap();
         let run = line.send(&"o-1".to_owned()).await.unwrap();
         seen.eventually(&["o-1a", "o-1aB", "o-1aB."]).await;
         assert_eq!(run.run_id.len(), 36);
-        assert_eq!((joined.name(), joined.queue()), ("b", &*bench.queue("b")));
+        assert_eq!((joined.name(), joined.queue()), ("b", &*fixture.queue("b")));
         eventually("both have completed", SOON, async || {
             joined.stats().await.unwrap().completed == 1 && last.stats().await.unwrap().completed == 1
         })
@@ -71,24 +71,24 @@ on_every_broker! {
         drop(last);
         other.close().await.unwrap();
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn joining_undeclared_step_is_not_found(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        let start = bench.mq.pipeline(&*bench.name).join("a", Seen::default().step("a")).start();
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        let start = fixture.mq.pipeline(&*fixture.name).join("a", Seen::default().step("a")).start();
         let error = start.await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
-        assert!(error.to_string().contains(&bench.queue("a")), "{error}");
-        bench.mq.close().await.unwrap();
+        assert!(error.to_string().contains(&fixture.queue("a")), "{error}");
+        fixture.mq.close().await.unwrap();
     }
 
     async fn route_continues_after_last_step(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()
@@ -99,14 +99,14 @@ on_every_broker! {
         assert_eq!(seen.all(), ["o-1.", "o-1a"]);
         assert_eq!(line.counters().ended_early, 0);
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn invalid_route_is_rejected_on_send(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
+        let fixture = Fixture::new(&broker, &["a"]).await;
         let seen = Seen::default();
         let line =
-            bench.mq.pipeline(&*bench.name).last("a", seen.last()).start().await.unwrap();
+            fixture.mq.pipeline(&*fixture.name).last("a", seen.last()).start().await.unwrap();
         let order = "o-1".to_owned();
         let no_steps: [&str; 0] = [];
         for (send, kind) in [
@@ -126,14 +126,14 @@ on_every_broker! {
         // A route that exceeds the frame size, initially or at a later hop.
         let mut slip = Itinerary::empty();
         for stop in 0..10_000 {
-            slip = slip.then(&*bench.name, "a", format!("stop-{stop}"));
+            slip = slip.then(&*fixture.name, "a", format!("stop-{stop}"));
         }
         let error = line.send(&order).along(slip).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
         let mut slip = Itinerary::empty();
         while slip.to_header().len() < 100_000 {
             for _ in 0..50 {
-                slip = slip.then("", bench.queue("a"), "");
+                slip = slip.then("", fixture.queue("a"), "");
             }
         }
         let error = line.send(&order).along(slip).await.unwrap_err();
@@ -145,11 +145,11 @@ on_every_broker! {
         line.send(&order).await.unwrap();
         seen.eventually(&["o-1."]).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn handler_sees_route_position_and_run_id(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let look = {
             let seen = seen.clone();
@@ -168,11 +168,11 @@ on_every_broker! {
             }
         };
         let line =
-            bench.mq.pipeline(&*bench.name).step("a", look).last("b", last).start().await.unwrap();
+            fixture.mq.pipeline(&*fixture.name).step("a", look).last("b", last).start().await.unwrap();
         let run = line.send(&"o-1".to_owned()).correlation_id("checkout-7").await.unwrap();
         let (first, second) = (format!("a,b 0 {}", run.run_id), format!("1 {}", run.message_id));
         seen.eventually(&[&first, &second]).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -8,9 +8,9 @@ use testkit::eventually;
 use tokio::sync::{Barrier, Semaphore};
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
     support::Broker,
 };
 
@@ -27,11 +27,11 @@ fn stats(stats: StepStats) -> (u64, u64, u64, u64, u64) {
 on_every_broker! {
     // promise: PL-1
     async fn each_step_has_own_queue_and_consumer(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .last("c", seen.last())
@@ -39,8 +39,8 @@ on_every_broker! {
             .await
             .unwrap();
         for (step, name) in line.steps().iter().zip(["a", "b", "c"]) {
-            assert_eq!((step.name(), step.queue()), (name, &*bench.queue(name)));
-            let info = bench.mq.inspect_queue(step.queue()).await.unwrap().unwrap();
+            assert_eq!((step.name(), step.queue()), (name, &*fixture.queue(name)));
+            let info = fixture.mq.inspect_queue(step.queue()).await.unwrap().unwrap();
             assert_eq!(info.consumers, 1, "{name}");
         }
         line.send(&"o-1".to_owned()).await.unwrap();
@@ -57,12 +57,12 @@ on_every_broker! {
         .await;
         assert_eq!(seen.all()[3..], ["o-2a", "o-3a"]);
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-3
     async fn step_returning_none_ends_run_early(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let decide = |message: Message<String>| async move {
             match message.payload().as_str() {
@@ -71,9 +71,9 @@ on_every_broker! {
                 _ => Ok(Some(message.into_payload())),
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", decide)
             .last("b", seen.last())
             .start()
@@ -82,7 +82,7 @@ on_every_broker! {
         for order in ["ends", "fails", "o-1", "ends"] {
             line.send(&order.to_owned()).await.unwrap();
         }
-        bench.reasons("a", 1).await;
+        fixture.reasons("a", 1).await;
         eventually("all are done", SOON, async || counts(line.counters()) == (4, 1, 2, 0)).await;
         eventually("the first step knows", SOON, async || {
             stats(line.step("a").unwrap().stats().await.unwrap()) == (0, 0, 1, 2, 1)
@@ -91,16 +91,16 @@ on_every_broker! {
         assert_eq!(stats(line.step("b").unwrap().stats().await.unwrap()), (0, 0, 1, 0, 0));
         assert_eq!(seen.all(), ["o-1."]);
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-4
     async fn none_at_end_of_route_completes_run(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline::<String>(&*bench.name)
+            .pipeline::<String>(&*fixture.name)
             .step("a", async |_| Ok(None::<String>))
             .filter("b", async |_| Ok(false))
             .last("c", seen.last())
@@ -112,12 +112,12 @@ on_every_broker! {
         }
         eventually("all are done", SOON, async || counts(line.counters()) == (3, 3, 0, 0)).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-7
     async fn step_concurrency_is_respected(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let (here, most) = (Arc::new(Barrier::new(8)), Arc::new(Semaphore::new(1)));
         let together = {
             let here = Arc::clone(&here);
@@ -137,9 +137,9 @@ on_every_broker! {
                 Ok(())
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", together)
             .concurrency(8)
             .last("b", alone)
@@ -151,12 +151,12 @@ on_every_broker! {
         }
         eventually("all are done", SOON, async || counts(line.counters()) == (16, 16, 0, 0)).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: PL-7
     async fn scaling_one_step_leaves_others_unchanged(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let here = Arc::new(Barrier::new(4));
         let together = {
             let here = Arc::clone(&here);
@@ -169,9 +169,9 @@ on_every_broker! {
             }
         };
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", together)
             .prefetch(1)
             .consumers(2)
@@ -180,7 +180,7 @@ on_every_broker! {
             .await
             .unwrap();
         let consumers = async |step: &str| {
-            let info = bench.mq.inspect_queue(&bench.queue(step)).await.unwrap();
+            let info = fixture.mq.inspect_queue(&fixture.queue(step)).await.unwrap();
             info.unwrap().consumers
         };
         assert_eq!((consumers("a").await, consumers("b").await), (2, 1));
@@ -200,15 +200,15 @@ on_every_broker! {
         // The counters include removed members.
         assert_eq!(stats(step.stats().await.unwrap()), (0, 0, 4, 0, 0));
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn single_handler_keeps_order_with_hops_in_flight(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b", "c"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline::<String>(&*bench.name)
+            .pipeline::<String>(&*fixture.name)
             .step("a", async |order: Message<String>| Ok(Some(order.into_payload())))
             .filter("b", async |_| Ok(true))
             .last("c", seen.last())
@@ -222,11 +222,11 @@ on_every_broker! {
         let expected: Vec<String> = orders.iter().map(|order| format!("{order}.")).collect();
         eventually("all arrived in order", SOON, async || seen.all() == expected).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn close_forwards_in_flight_step_output(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
         let (begun, finish) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
         let slow = {
@@ -240,9 +240,9 @@ on_every_broker! {
                 }
             }
         };
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", slow)
             .last("b", seen.last())
             .start()
@@ -255,21 +255,21 @@ on_every_broker! {
         let (closed, ()) = tokio::join!(line.close(), async { finish.add_permits(1) });
         closed.unwrap();
         // The first message was forwarded, and the second requeued.
-        let (first, second) = (bench.queue("a"), bench.queue("b"));
-        eventually("one went back", SOON, async || bench.ready(&first).await == 1).await;
+        let (first, second) = (fixture.queue("a"), fixture.queue("b"));
+        eventually("one went back", SOON, async || fixture.ready(&first).await == 1).await;
         eventually("one went on", SOON, async || {
-            bench.ready(&second).await + seen.all().len() as u64 == 1
+            fixture.ready(&second).await + seen.all().len() as u64 == 1
         })
         .await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn cancelled_pipeline_send_publishes_at_most_once(broker: Broker) {
         use std::{pin::pin, task::{Context, Waker}};
-        let bench = Bench::new(&broker, &["a"]).await;
+        let fixture = Fixture::new(&broker, &["a"]).await;
         let seen = Seen::default();
         let line =
-            bench.mq.pipeline(&*bench.name).last("a", seen.last()).start().await.unwrap();
+            fixture.mq.pipeline(&*fixture.name).last("a", seen.last()).start().await.unwrap();
         let order = "o-1".to_owned();
         for polls in 0..20 {
             let mut send = pin!(line.send(&order).id(format!("m-{polls}")).into_future());
@@ -285,7 +285,7 @@ on_every_broker! {
         eventually("the last arrived", SOON, async || seen.all().contains(&"last.".into())).await;
         assert!(seen.all().len() <= 21, "{:?}", seen.all());
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -296,11 +296,11 @@ async fn run_metrics_have_pipeline_step_and_outcome() {
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let bench = Bench::new(&broker, &[]).await;
+    let fixture = Fixture::new(&broker, &[]).await;
     let seen = Seen::default();
-    let line = bench
+    let line = fixture
         .mq
-        .pipeline::<String>(&*bench.name)
+        .pipeline::<String>(&*fixture.name)
         .filter("a", async |order: Message<String>| Ok(order.payload() != "ends"))
         .last("b", seen.last())
         .start()
@@ -322,7 +322,7 @@ async fn run_metrics_have_pipeline_step_and_outcome() {
             let found = key.key().labels().find(|label| label.key() == wanted);
             found.map(|label| label.value().to_owned()).unwrap_or_default()
         };
-        assert_eq!(label("pipeline"), bench.name);
+        assert_eq!(label("pipeline"), fixture.name);
         let count = match value {
             DebugValue::Counter(count) => count as usize,
             DebugValue::Gauge(_) => 0,
@@ -343,7 +343,7 @@ async fn run_metrics_have_pipeline_step_and_outcome() {
             run("total", "b", "completed", 2),
         ]
     );
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -352,15 +352,15 @@ async fn run_duration_covers_all_steps() {
     let snapshotter = recorder.snapshotter();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let bench = Bench::new(&broker, &[]).await;
+    let fixture = Fixture::new(&broker, &[]).await;
     let slow = |message: Message<String>| async move {
         tokio::time::sleep(Duration::from_secs(40)).await;
         Ok(Some(message.into_payload()))
     };
     let seen = Seen::default();
-    let line = bench
+    let line = fixture
         .mq
-        .pipeline(&*bench.name)
+        .pipeline(&*fixture.name)
         .step("a", slow)
         .step("b", slow)
         .last("c", seen.last())
@@ -379,5 +379,5 @@ async fn run_duration_covers_all_steps() {
     let seconds = durations.unwrap()[0].into_inner();
     assert!((80.0..81.0).contains(&seconds), "{seconds}");
     line.close().await.unwrap();
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -4,7 +4,7 @@ use acemq::{ErrorKind, Exchange, HandlerError, Message, Queue, RetryPolicy};
 
 use crate::{
     on_every_broker,
-    pipeline::bench::{Bench, Seen},
+    pipeline::fixture::{Fixture, Seen},
     support::Broker,
 };
 
@@ -117,14 +117,14 @@ async fn step_descriptions_are_logged() {
 
 on_every_broker! {
     async fn foreign_step_queues_are_reused(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         for step in ["a", "b"] {
-            bench.mq.declare_queue(&Queue::new(bench.queue(step))).await.unwrap();
+            fixture.mq.declare_queue(&Queue::new(fixture.queue(step))).await.unwrap();
         }
         let seen = Seen::default();
-        let line = bench
+        let line = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()
@@ -133,56 +133,56 @@ on_every_broker! {
         line.send(&"o-1".to_owned()).await.unwrap();
         seen.eventually(&["o-1a", "o-1a."]).await;
         line.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn shared_step_queues_match_other_libraries(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        let line = || bench.mq.pipeline::<String>(&*bench.name).queues_shared_with_family();
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        let line = || fixture.mq.pipeline::<String>(&*fixture.name).queues_shared_with_family();
         let running = line().last("a", nothing).start().await.unwrap();
         // The same declaration as in Java.
-        bench.mq.declare_queue(&Queue::new(bench.queue("a"))).await.unwrap();
-        bench.mq.declare(&Exchange::direct(&*bench.name).into()).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(fixture.queue("a"))).await.unwrap();
+        fixture.mq.declare(&Exchange::direct(&*fixture.name).into()).await.unwrap();
         running.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn step_queue_conflict_leaves_no_consumer(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
-        bench.mq.declare_queue(&Queue::new(bench.queue("b")).classic()).await.unwrap();
-        let start = bench
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
+        fixture.mq.declare_queue(&Queue::new(fixture.queue("b")).classic()).await.unwrap();
+        let start = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", Seen::default().step("a"))
             .last("b", nothing)
             .start();
         let error = start.await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict);
-        assert_eq!(bench.mq.inspect_queue(&bench.queue("a")).await.unwrap().unwrap().consumers, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.mq.inspect_queue(&fixture.queue("a")).await.unwrap().unwrap().consumers, 0);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn failed_step_start_stops_started_steps(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
-        let start = bench
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
+        let start = fixture
             .mq
-            .pipeline(&*bench.name)
+            .pipeline(&*fixture.name)
             .step("a", Seen::default().step("a"))
             .last("b", nothing)
             .prefetch(0)
             .start();
         assert_eq!(start.await.unwrap_err().kind(), ErrorKind::Config);
-        testkit::eventually("nobody consumes", crate::consumer::bench::SOON, async || {
-            bench.mq.inspect_queue(&bench.queue("a")).await.unwrap().unwrap().consumers == 0
+        testkit::eventually("nobody consumes", crate::consumer::fixture::SOON, async || {
+            fixture.mq.inspect_queue(&fixture.queue("a")).await.unwrap().unwrap().consumers == 0
         })
         .await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn cancelled_pipeline_start_leaves_no_consumer(broker: Broker) {
-        let bench = Bench::new(&broker, &["a", "b"]).await;
+        let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let start = || {
-            let line = bench.mq.pipeline(&*bench.name).step("a", Seen::default().step("a"));
+            let line = fixture.mq.pipeline(&*fixture.name).step("a", Seen::default().step("a"));
             line.last("b", nothing).start()
         };
         // Times a full start, in order to cancel others partway.
@@ -192,29 +192,29 @@ on_every_broker! {
         for part in 1..10 {
             let _ = tokio::time::timeout(all * part / 10, start()).await;
         }
-        testkit::eventually("nobody consumes", crate::consumer::bench::SOON, async || {
+        testkit::eventually("nobody consumes", crate::consumer::fixture::SOON, async || {
             let mut consumers = 0;
             for step in ["a", "b"] {
-                let queue = bench.mq.inspect_queue(&bench.queue(step)).await.unwrap();
+                let queue = fixture.mq.inspect_queue(&fixture.queue(step)).await.unwrap();
                 consumers += queue.unwrap().consumers;
             }
             consumers == 0
         })
         .await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn pipeline_with_declare_false_declares_nothing(broker: Broker) {
-        let bench = Bench::new(&broker, &["a"]).await;
-        let line = || bench.mq.pipeline::<String>(&*bench.name).declare(false).last("a", nothing);
+        let fixture = Fixture::new(&broker, &["a"]).await;
+        let line = || fixture.mq.pipeline::<String>(&*fixture.name).declare(false).last("a", nothing);
         let error = line().start().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
-        bench.mq.declare_queue(&Queue::new(bench.queue("a"))).await.unwrap();
+        fixture.mq.declare_queue(&Queue::new(fixture.queue("a"))).await.unwrap();
         let running = line().start().await.unwrap();
-        assert!(!bench.mq.exchange_exists(&bench.name).await.unwrap());
-        let dead_letters = format!("{}.dlq", bench.queue("a"));
-        assert_eq!(bench.mq.inspect_queue(&dead_letters).await.unwrap(), None);
+        assert!(!fixture.mq.exchange_exists(&fixture.name).await.unwrap());
+        let dead_letters = format!("{}.dlq", fixture.queue("a"));
+        assert_eq!(fixture.mq.inspect_queue(&dead_letters).await.unwrap(), None);
         running.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }

@@ -6,7 +6,7 @@ use acemq::{
     ErrorKind, MemoryOutboxStore, OutboxRecord, OutboxStore, StoredRecord, testing::MemoryBroker,
 };
 
-use super::bench::{connected, pending, record};
+use super::fixture::{connected, pending, record};
 
 // promise: OB-18
 #[tokio::test]

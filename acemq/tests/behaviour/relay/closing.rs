@@ -13,7 +13,7 @@ use acemq::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::bench::{connected, in_queue, pending, record};
+use super::fixture::{connected, in_queue, pending, record};
 
 // promise: OB-11
 #[tokio::test(start_paused = true)]

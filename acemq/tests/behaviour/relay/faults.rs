@@ -15,7 +15,7 @@ use acemq::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::bench::{connected, in_queue, pending, record};
+use super::fixture::{connected, in_queue, pending, record};
 use crate::support::stores::{Faulty, Minimal};
 
 const HOUR: Duration = Duration::from_secs(3_600);

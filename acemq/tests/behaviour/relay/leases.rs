@@ -6,7 +6,7 @@ use acemq::{ErrorKind, MemoryOutboxStore, OutboxRelay, OutboxStore as _, testing
 use futures_util::FutureExt as _;
 use tokio::time::sleep;
 
-use super::bench::{connected, in_queue, pending, record};
+use super::fixture::{connected, in_queue, pending, record};
 use crate::support::stores::Faulty;
 
 // promise: OB-24

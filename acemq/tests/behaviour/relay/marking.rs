@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use acemq::{ErrorKind, MemoryOutboxStore, OutboxRelay, OutboxStore, testing::MemoryBroker};
 use tokio::time::{Instant, sleep};
 
-use super::bench::{connected, in_queue, pending, record};
+use super::fixture::{connected, in_queue, pending, record};
 use crate::support::stores::Faulty;
 
 // promise: OB-22

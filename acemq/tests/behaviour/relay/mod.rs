@@ -1,9 +1,9 @@
 //! The outbox relay, on every broker and through faults.
 
 mod adding;
-mod bench;
 mod closing;
 mod faults;
+mod fixture;
 mod leases;
 mod marking;
 mod ordering;

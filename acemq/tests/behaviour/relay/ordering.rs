@@ -18,7 +18,7 @@ use acemq::{
 use testkit::{eventually, unique};
 use tokio::{sync::Notify, time::sleep};
 
-use super::bench::{connected, in_queue, pending};
+use super::fixture::{connected, in_queue, pending};
 use crate::{
     on_every_broker,
     support::{

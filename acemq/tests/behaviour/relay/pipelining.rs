@@ -3,8 +3,8 @@
 use acemq::{MemoryOutboxStore, OutboxRelay, Queue};
 use testkit::{Direction, Proxy, eventually, unique};
 
-use super::bench::record;
-use crate::{consumer::bench::SOON, on_every_rabbitmq};
+use super::fixture::record;
+use crate::{consumer::fixture::SOON, on_every_rabbitmq};
 
 on_every_rabbitmq! {
     // promise: BX-5

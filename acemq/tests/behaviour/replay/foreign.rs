@@ -9,7 +9,7 @@ use lapin::{
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::{AnyBytes, Bench, SOON, next, recorder},
+    consumer::fixture::{AnyBytes, Fixture, SOON, next, recorder},
     support::Broker,
 };
 
@@ -48,29 +48,29 @@ async fn on_rabbitmq<F: Future<Output = ()>>(behaviour: impl Fn(Broker) -> F) {
 #[tokio::test]
 async fn broker_dead_letter_replays_with_original_type() {
     on_rabbitmq(|broker| async move {
-        let bench = Bench::new(&broker).await;
-        publish(&broker.url, "", &bench.queue, BasicProperties::default()).await;
+        let fixture = Fixture::new(&broker).await;
+        publish(&broker.url, "", &fixture.queue, BasicProperties::default()).await;
         let connection =
             Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
         let channel = connection.create_channel().await.unwrap();
-        bench.eventually_ready(&bench.queue, 1).await;
-        let got = channel.basic_get((&*bench.queue).into(), BasicGetOptions::default());
+        fixture.eventually_ready(&fixture.queue, 1).await;
+        let got = channel.basic_get((&*fixture.queue).into(), BasicGetOptions::default());
         let got = got.await.unwrap().unwrap();
         got.delivery.reject(BasicRejectOptions { requeue: false }).await.unwrap();
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
         connection.close(200, "OK".into()).await.unwrap();
 
-        let letters = bench.mq.peek(bench.dead_letters()).messages().await.unwrap();
+        let letters = fixture.mq.peek(fixture.dead_letters()).messages().await.unwrap();
         assert_eq!(letters[0].reason(), Some("rejected"));
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
-        assert_eq!(bench.mq.replay(&*bench.queue).await.unwrap().moved, 1);
-        let moved = bench.take(&bench.queue).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+        assert_eq!(fixture.mq.replay(&*fixture.queue).await.unwrap().moved, 1);
+        let moved = fixture.take(&fixture.queue).await;
         assert_eq!(moved.attempt(), 1);
-        assert_eq!(moved.envelope().message_type(), bench.queue);
+        assert_eq!(moved.envelope().message_type(), fixture.queue);
         assert_eq!(moved.envelope().replayed().count, 1);
         assert!(!moved.headers().contains_key("x-death"));
         assert_eq!(&moved.body()[..], b"{}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -79,7 +79,7 @@ async fn broker_dead_letter_replays_with_original_type() {
 #[tokio::test]
 async fn malformed_headers_do_not_block_replay() {
     on_rabbitmq(|broker| async move {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let odd = table([
             ("x-acemq-attempt", text("many")),
             ("x-acemq-version", AMQPValue::Boolean(true)),
@@ -101,14 +101,14 @@ async fn malformed_headers_do_not_block_replay() {
         let mut headers = properties.headers().clone().unwrap().inner().clone();
         headers.remove("CC");
         let properties = properties.with_headers(FieldTable::from(headers));
-        publish(&broker.url, "", &bench.dead_letters(), properties).await;
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        publish(&broker.url, "", &fixture.dead_letters(), properties).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
 
         assert_eq!(
-            bench.mq.replay(&*bench.queue).await.unwrap().to_string(),
+            fixture.mq.replay(&*fixture.queue).await.unwrap().to_string(),
             "moved 1, skipped 0 (drained)"
         );
-        let wire = crate::support::wire::take_one(&broker, &bench.queue).await;
+        let wire = crate::support::wire::take_one(&broker, &fixture.queue).await;
         assert_eq!(wire.properties["message-id"], "id-1");
         assert_eq!(wire.properties["priority"], "3");
         assert_eq!(wire.properties["correlation-id"], "c");
@@ -121,7 +121,7 @@ async fn malformed_headers_do_not_block_replay() {
         );
         assert_eq!(wire.headers["x-acemq-attempt"], "LongInt(1)");
         assert_eq!(wire.headers["acemq-replay-count"], "LongInt(5)");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -129,10 +129,10 @@ async fn malformed_headers_do_not_block_replay() {
 #[tokio::test]
 async fn replayed_foreign_message_gets_stable_id() {
     on_rabbitmq(|broker| async move {
-        let bench = Bench::new(&broker).await;
-        publish(&broker.url, "", &bench.dead_letters(), BasicProperties::default()).await;
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
-        assert_eq!(bench.mq.replay(&*bench.queue).await.unwrap().moved, 1);
+        let fixture = Fixture::new(&broker).await;
+        publish(&broker.url, "", &fixture.dead_letters(), BasicProperties::default()).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+        assert_eq!(fixture.mq.replay(&*fixture.queue).await.unwrap().moved, 1);
         let (record, mut seen) = recorder();
         let fails_once = {
             let failed = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
@@ -146,12 +146,12 @@ async fn replayed_foreign_message_gets_stable_id() {
             }
         };
         let policy = RetryPolicy::fixed(2, std::time::Duration::from_millis(5));
-        let consumer = bench.mq.consumer(&*bench.queue).codec(AnyBytes).retry(policy);
+        let consumer = fixture.mq.consumer(&*fixture.queue).codec(AnyBytes).retry(policy);
         let consumer = consumer.start(fails_once).await.unwrap();
         let (first, second) = (next(&mut seen).await, next(&mut seen).await);
         assert_eq!(first.id(), second.id());
         eventually("it is handled", SOON, async || consumer.counters().acknowledged == 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -160,30 +160,30 @@ async fn replayed_foreign_message_gets_stable_id() {
 #[tokio::test]
 async fn replay_reads_from_quorum_queue() {
     on_rabbitmq(|broker| async move {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let source = broker.name("dead");
-        bench.mq.declare_queue(&Queue::new(&*source)).await.unwrap();
-        super::fill(&bench.mq, &source, 0..600).await;
-        bench.eventually_ready(&source, 600).await;
-        let outcome = bench
+        fixture.mq.declare_queue(&Queue::new(&*source)).await.unwrap();
+        super::fill(&fixture.mq, &source, 0..600).await;
+        fixture.eventually_ready(&source, 600).await;
+        let outcome = fixture
             .mq
-            .replay(&*bench.queue)
+            .replay(&*fixture.queue)
             .out_of(&*source)
             .filter(|message| super::number(message.body()).is_multiple_of(2))
             .await
             .unwrap();
         assert_eq!(outcome.to_string(), "moved 300, skipped 300 (drained)");
-        bench.eventually_ready(&source, 300).await;
-        bench.eventually_ready(&bench.queue, 300).await;
-        let rest = bench.mq.replay(&*bench.queue).out_of(&*source).await.unwrap();
+        fixture.eventually_ready(&source, 300).await;
+        fixture.eventually_ready(&fixture.queue, 300).await;
+        let rest = fixture.mq.replay(&*fixture.queue).out_of(&*source).await.unwrap();
         assert_eq!(rest.to_string(), "moved 300, skipped 0 (drained)");
-        bench.eventually_ready(&bench.queue, 600).await;
+        fixture.eventually_ready(&fixture.queue, 600).await;
         let odd: Vec<u32> = (0..600).filter(|number| number % 2 == 1).collect();
         // Messages from several windows may be requeued in any window order.
-        let mut moved = super::numbers(&broker, &bench.queue).await.split_off(300);
+        let mut moved = super::numbers(&broker, &fixture.queue).await.split_off(300);
         moved.sort_unstable();
         assert_eq!(moved, odd);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }

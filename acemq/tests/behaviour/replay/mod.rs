@@ -2,18 +2,18 @@
 
 mod acks;
 mod complete;
+mod faults;
 mod foreign;
 mod looking;
 mod moving;
 mod quorum;
 mod saving;
 mod targets;
-mod trouble;
 
 use acemq::{Client, HandlerError, Message};
 
 use crate::{
-    consumer::bench::Bench,
+    consumer::fixture::Fixture,
     support::{Broker, wire},
 };
 
@@ -37,10 +37,10 @@ fn number(body: &[u8]) -> u32 {
     std::str::from_utf8(body).unwrap().trim_matches('"').parse().unwrap()
 }
 
-/// A bench with that many dead letters.
-async fn with_dead_letters(broker: &Broker, count: u32) -> Bench {
-    let bench = Bench::new(broker).await;
-    fill(&bench.mq, &bench.dead_letters(), 0..count).await;
-    bench.eventually_ready(&bench.dead_letters(), count.into()).await;
-    bench
+/// A fixture with that many dead letters.
+async fn with_dead_letters(broker: &Broker, count: u32) -> Fixture {
+    let fixture = Fixture::new(broker).await;
+    fill(&fixture.mq, &fixture.dead_letters(), 0..count).await;
+    fixture.eventually_ready(&fixture.dead_letters(), count.into()).await;
+    fixture
 }

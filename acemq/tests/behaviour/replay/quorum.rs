@@ -5,15 +5,19 @@ use std::time::Duration;
 use acemq::{ErrorKind, Exchange, Queue, QueuedMessage, ReplayReason, Topology};
 
 use super::{fill, number, numbers};
-use crate::{consumer::bench::Bench, on_every_broker, support::Broker};
+use crate::{consumer::fixture::Fixture, on_every_broker, support::Broker};
 
 /// A queue whose `.dlq` already exists as a quorum queue with this delivery limit.
-async fn with_limit(broker: &Broker, limit: u32, count: u32) -> Bench {
-    let bench = Bench { mq: broker.client().await, queue: broker.name("orders") };
-    bench.mq.declare_queue(&Queue::new(bench.dead_letters()).delivery_limit(limit)).await.unwrap();
-    bench.mq.declare_queue(&Queue::new(&*bench.queue).dead_letters()).await.unwrap();
-    fill(&bench.mq, &bench.dead_letters(), 0..count).await;
-    bench
+async fn with_limit(broker: &Broker, limit: u32, count: u32) -> Fixture {
+    let fixture = Fixture { mq: broker.client().await, queue: broker.name("orders") };
+    fixture
+        .mq
+        .declare_queue(&Queue::new(fixture.dead_letters()).delivery_limit(limit))
+        .await
+        .unwrap();
+    fixture.mq.declare_queue(&Queue::new(&*fixture.queue).dead_letters()).await.unwrap();
+    fill(&fixture.mq, &fixture.dead_letters(), 0..count).await;
+    fixture
 }
 
 fn payloads(messages: &[QueuedMessage]) -> Vec<u32> {
@@ -23,34 +27,34 @@ fn payloads(messages: &[QueuedMessage]) -> Vec<u32> {
 on_every_broker! {
     async fn dead_letters_are_never_requeued_and_keep_their_order(broker: Broker) {
         // With a limit of 0, a single requeue would drop the message.
-        let bench = with_limit(&broker, 0, 600).await;
-        let peek = || bench.mq.peek(bench.dead_letters());
+        let fixture = with_limit(&broker, 0, 600).await;
+        let peek = || fixture.mq.peek(fixture.dead_letters());
         assert_eq!(peek().delivery_limit().await.unwrap(), Some(0));
         let first = peek().limit(3).messages().await.unwrap();
         assert_eq!(payloads(&first), [0, 1, 2]);
         assert_eq!(peek().find(first[1].id()).await.unwrap().unwrap().position(), 2);
-        let odd = || bench.mq.replay(&*bench.queue).filter(|it| number(it.body()) % 2 == 1);
+        let odd = || fixture.mq.replay(&*fixture.queue).filter(|it| number(it.body()) % 2 == 1);
         assert_eq!(odd().dry_run().await.unwrap().to_string(), "moved 300, skipped 300 (drained)");
         assert_eq!(odd().limit(2).await.unwrap().to_string(), "moved 2, skipped 2 (limit)");
         assert_eq!(odd().discard().await.unwrap().to_string(), "moved 298, skipped 300 (drained)");
         let left = peek().limit(u64::MAX).messages().await.unwrap();
         assert_eq!(payloads(&left), Vec::from_iter((0..600).step_by(2)));
         assert_eq!(left[0].envelope().first_seen(), first[0].envelope().first_seen());
-        assert_eq!(numbers(&broker, &bench.queue).await, [1, 3]);
-        bench.mq.close().await.unwrap();
+        assert_eq!(numbers(&broker, &fixture.queue).await, [1, 3]);
+        fixture.mq.close().await.unwrap();
     }
 
     async fn quorum_dead_letters_keep_reason_across_peeks(broker: Broker) {
-        let bench = Bench { mq: broker.client().await, queue: broker.name("orders") };
+        let fixture = Fixture { mq: broker.client().await, queue: broker.name("orders") };
         let exchange = broker.exchange("shop");
-        let queue = Queue::new(&*bench.queue).classic().message_ttl(Duration::from_millis(1));
+        let queue = Queue::new(&*fixture.queue).classic().message_ttl(Duration::from_millis(1));
         let topology = Topology::from(Exchange::topic(&*exchange))
             .queue(queue.quorum_dead_letters())
-            .bind(&*bench.queue, &*exchange, "#");
-        bench.mq.declare(&topology).await.unwrap();
-        bench.mq.publisher(&*exchange, "order.placed").send(&1).await.unwrap();
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
-        let peek = || bench.mq.peek(bench.dead_letters());
+            .bind(&*fixture.queue, &*exchange, "#");
+        fixture.mq.declare(&topology).await.unwrap();
+        fixture.mq.publisher(&*exchange, "order.placed").send(&1).await.unwrap();
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+        let peek = || fixture.mq.peek(fixture.dead_letters());
         assert_eq!(peek().hazard().await.unwrap(), Some(acemq::PeekHazard::Quorum));
         for _ in 0..23 {
             let [message] = &*peek().messages().await.unwrap() else { panic!("not one message") };
@@ -58,7 +62,7 @@ on_every_broker! {
             assert_eq!(message.original_exchange(), exchange);
             assert_eq!(message.original_routing_key(), "order.placed");
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn peeks_do_not_reach_delivery_limit(broker: Broker) {
@@ -76,42 +80,42 @@ on_every_broker! {
     }
 
     async fn failed_replays_do_not_reach_the_delivery_limit(broker: Broker) {
-        let bench = with_limit(&broker, 1, 3).await;
+        let fixture = with_limit(&broker, 1, 3).await;
         let full = broker.name("full");
         let queue = Queue::new(&*full).classic().max_length(0);
-        bench.mq.declare_queue(&queue.overflow(acemq::Overflow::RejectPublish)).await.unwrap();
+        fixture.mq.declare_queue(&queue.overflow(acemq::Overflow::RejectPublish)).await.unwrap();
         for _ in 0..4 {
-            let outcome = bench.mq.replay(&*bench.queue).into_queue(&*full).await.unwrap();
+            let outcome = fixture.mq.replay(&*fixture.queue).into_queue(&*full).await.unwrap();
             assert_eq!((outcome.reason, outcome.moved), (ReplayReason::Failed, 0));
         }
-        assert_eq!(numbers(&broker, &bench.dead_letters()).await, [0, 1, 2]);
-        bench.mq.close().await.unwrap();
+        assert_eq!(numbers(&broker, &fixture.dead_letters()).await, [0, 1, 2]);
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn blocked_peek_fails_unless_requeue_is_allowed() {
     let broker = Broker::memory();
-    let bench = with_limit(&broker, 1, 3).await;
-    bench.send("o-1").await;
+    let fixture = with_limit(&broker, 1, 3).await;
+    fixture.send("o-1").await;
     broker.memory.as_ref().unwrap().block("low on memory");
     assert_eq!(
-        bench.mq.peek(&*bench.queue).messages().await.unwrap_err().kind(),
+        fixture.mq.peek(&*fixture.queue).messages().await.unwrap_err().kind(),
         ErrorKind::Blocked
     );
-    let peek = || bench.mq.peek(bench.dead_letters());
+    let peek = || fixture.mq.peek(fixture.dead_letters());
     assert_eq!(peek().messages().await.unwrap_err().kind(), ErrorKind::Blocked);
     assert!(!peek().allow_requeue().messages().await.unwrap()[0].redelivered());
-    let discarded = bench.mq.replay(&*bench.queue).discard().await.unwrap();
+    let discarded = fixture.mq.replay(&*fixture.queue).discard().await.unwrap();
     assert_eq!(discarded.to_string(), "moved 3, skipped 0 (drained)");
 }
 
 #[tokio::test(start_paused = true)]
 async fn dropped_peek_neither_loses_nor_duplicates() {
     let broker = Broker::memory();
-    let bench = with_limit(&broker, 0, 600).await;
+    let fixture = with_limit(&broker, 0, 600).await;
     for polls in 1..20 {
-        let mut peek = Box::pin(bench.mq.peek(bench.dead_letters()).reasons());
+        let mut peek = Box::pin(fixture.mq.peek(fixture.dead_letters()).reasons());
         for _ in 0..polls {
             if futures_util::poll!(&mut peek).is_ready() {
                 break;
@@ -121,19 +125,19 @@ async fn dropped_peek_neither_loses_nor_duplicates() {
         drop(peek);
         // The paused clock advances only once the reading task is idle.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(numbers(&broker, &bench.dead_letters()).await, Vec::from_iter(0..600));
+        assert_eq!(numbers(&broker, &fixture.dead_letters()).await, Vec::from_iter(0..600));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn dropped_replay_keeps_skipped_messages_once() {
     let broker = Broker::memory();
-    let bench = with_limit(&broker, 0, 600).await;
-    let replay = bench.mq.replay(&*bench.queue).filter(|_| false).start().unwrap();
+    let fixture = with_limit(&broker, 0, 600).await;
+    let replay = fixture.mq.replay(&*fixture.queue).filter(|_| false).start().unwrap();
     replay.progresses().wait_for(|progress| progress.skipped > 0).await.unwrap();
     drop(replay);
-    bench.mq.close().await.unwrap();
-    let mut left = numbers(&broker, &bench.dead_letters()).await;
+    fixture.mq.close().await.unwrap();
+    let mut left = numbers(&broker, &fixture.dead_letters()).await;
     left.sort_unstable();
     assert_eq!(left, Vec::from_iter(0..600));
 }

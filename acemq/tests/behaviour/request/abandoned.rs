@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use testkit::eventually;
 use tokio::time::sleep;
 
-use super::bench::{Bench, shout};
-use crate::{consumer::bench::SOON, support::Broker};
+use super::fixture::{Fixture, shout};
+use crate::{consumer::fixture::SOON, support::Broker};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -19,50 +19,50 @@ async fn slow(request: Message<String>) -> Result<String, HandlerError> {
 
 #[tokio::test(start_paused = true)]
 async fn skip_abandoned_answers_new_requests_behind_a_backlog() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let requester = bench.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
-    let (requests, payload) = (bench.requests(&requester), "r".to_owned());
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let requester = fixture.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
+    let (requests, payload) = (fixture.requests(&requester), "r".to_owned());
     let ask = |id: u32| requests.request(&payload).id(id.to_string()).into_future();
     for abandoned in join_all((0..300).map(ask)).await {
         assert_eq!(abandoned.unwrap_err().kind(), ErrorKind::Timeout);
     }
     sleep(Duration::from_secs(6)).await;
 
-    let builder = bench.mq.consumer::<String>(&*bench.queue);
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue);
     let responder = builder.idempotent(MemoryIdempotencyStore::new()).respond(slow).await.unwrap();
     // A skipped request has not used up its id.
     assert_eq!(ask(0).await.unwrap(), "R");
     assert_eq!((responder.counters().expired, responder.counters().answered), (300, 1));
-    assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
-    bench.mq.close().await.unwrap();
+    assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn request_within_the_clock_skew_or_without_a_deadline_is_handled() {
     for (skips, late) in [(true, 4), (false, 3_600)] {
-        let bench = Bench::new(&Broker::memory()).await;
-        let builder = bench.mq.requester().timeout(TIMEOUT);
+        let fixture = Fixture::new(&Broker::memory()).await;
+        let builder = fixture.mq.requester().timeout(TIMEOUT);
         let requester = if skips { builder.skip_abandoned() } else { builder }.await.unwrap();
-        bench.requests(&requester).request(&"r".to_owned()).await.unwrap_err();
+        fixture.requests(&requester).request(&"r".to_owned()).await.unwrap_err();
         sleep(Duration::from_secs(late)).await;
-        let responder = bench.shouter().await;
+        let responder = fixture.shouter().await;
         eventually("it is answered", SOON, async || responder.counters().answered == 1).await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn replayed_request_is_handled_after_its_deadline() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let requester = bench.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let requester = fixture.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
     let fails = async |_: Message<String>| Err::<String, _>(HandlerError::fatal("a bug"));
-    let failing = bench.mq.consumer::<String>(&*bench.queue).respond(fails).await.unwrap();
-    bench.requests(&requester).request(&"r".to_owned()).await.unwrap_err();
+    let failing = fixture.mq.consumer::<String>(&*fixture.queue).respond(fails).await.unwrap();
+    fixture.requests(&requester).request(&"r".to_owned()).await.unwrap_err();
     sleep(Duration::from_secs(3_600)).await;
     failing.close().await.unwrap();
 
-    let responder = bench.shouter().await;
-    assert_eq!(bench.mq.replay(&*bench.queue).await.unwrap().moved, 1);
+    let responder = fixture.shouter().await;
+    assert_eq!(fixture.mq.replay(&*fixture.queue).await.unwrap().moved, 1);
     eventually("it is answered", SOON, async || responder.counters().answered == 1).await;
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -13,9 +13,9 @@ use testkit::eventually;
 use tokio::sync::Semaphore;
 
 use crate::{
-    consumer::bench::{self as consuming, SOON},
+    consumer::fixture::{self as consuming, SOON},
     on_every_broker,
-    request::bench::{Bench, VERY_LONG, gated, shout},
+    request::fixture::{Fixture, VERY_LONG, gated, shout},
     support::Broker,
 };
 
@@ -32,95 +32,95 @@ fn counting(
 }
 
 /// The reason on the one message that is in the dead-letter queue.
-async fn reason(bench: &Bench) -> String {
-    eventually("it is set aside", SOON, async || bench.ready(&bench.dead_letters()).await == 1)
+async fn reason(fixture: &Fixture) -> String {
+    eventually("it is set aside", SOON, async || fixture.ready(&fixture.dead_letters()).await == 1)
         .await;
-    let taking = consuming::Bench { mq: bench.mq.clone(), queue: bench.queue.clone() };
-    let message = taking.take(&bench.dead_letters()).await;
+    let taking = consuming::Fixture { mq: fixture.mq.clone(), queue: fixture.queue.clone() };
+    let message = taking.take(&fixture.dead_letters()).await;
     message.envelope().error().unwrap().to_owned()
 }
 
 on_every_broker! {
     async fn responder_close_answers_in_flight_requests(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let other_client = broker.client().await;
-        let builder = other_client.consumer::<String>(&*bench.queue).concurrency(2);
+        let builder = other_client.consumer::<String>(&*fixture.queue).concurrency(2);
         let responder = builder.respond(gated(&gate)).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let payloads: Vec<_> = (0..5).map(|number| format!("r-{number}")).collect();
         let mut asking: Vec<_> = payloads.iter().map(|r| requests.request(r).into_future()).collect();
         let closing = async {
             let counters = || responder.consumer().counters();
             eventually("two run", SOON, async || counters().in_flight == 2).await;
             let finish = async {
-                eventually("it has the rest", SOON, async || bench.ready(&bench.queue).await == 0).await;
+                eventually("it has the rest", SOON, async || fixture.ready(&fixture.queue).await == 0).await;
                 gate.add_permits(2);
             };
             let (closed, ()) = tokio::join!(biased; responder.close(), finish);
             closed.unwrap();
             assert_eq!(responder.counters().answered, 2);
-            bench.shouter().await
+            fixture.shouter().await
         };
         let (replies, _successor) =
             tokio::join!(futures_util::future::try_join_all(asking.drain(..)), closing);
         assert_eq!(replies.unwrap(), ["R-0", "R-1", "R-2", "R-3", "R-4"]);
         other_client.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn request_without_reply_to_is_dead_lettered(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let runs = Arc::default();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let responder = builder.respond(counting(&runs)).await.unwrap();
-        bench.mq.publisher("", &*bench.queue).send(&"r-1".to_owned()).id("no-address").await.unwrap();
+        fixture.mq.publisher("", &*fixture.queue).send(&"r-1".to_owned()).id("no-address").await.unwrap();
         assert_eq!(
-            reason(&bench).await,
+            reason(&fixture).await,
             "request no-address carries neither the acemq-reply-to header nor a reply-to property, \
              so there is nowhere to reply"
         );
         assert_eq!((responder.counters().unanswerable, runs.load(Ordering::SeqCst)), (1, 0));
         assert_eq!(responder.counters().failed, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unroutable_reply_dead_letters_request_once(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let runs = Arc::default();
         let policy = RetryPolicy::fixed(5, Duration::from_millis(10));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let responder = builder.respond(counting(&runs)).await.unwrap();
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         publisher.send(&"r-1".to_owned()).reply_to("nobody-waits-here").await.unwrap();
-        let reason = reason(&bench).await;
+        let reason = reason(&fixture).await;
         assert!(reason.starts_with("its reply reached no queue: "), "{reason}");
         assert!(reason.contains("nobody-waits-here"), "{reason}");
         assert_eq!(runs.load(Ordering::SeqCst), 1);
         let counters = responder.counters();
         assert_eq!((counters.undelivered, counters.answered, counters.failed), (1, 0, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn invalid_reply_to_dead_letters_request(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let responder = bench.shouter().await;
-        let requester = bench.requester().await;
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        let fixture = Fixture::new(&broker).await;
+        let responder = fixture.shouter().await;
+        let requester = fixture.requester().await;
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         // As a header, since the property would not hold it.
         let payload = "r-1".to_owned();
         let request = publisher.send(&payload).header("acemq-reply-to", "q".repeat(300));
         request.await.unwrap();
-        let reason = reason(&bench).await;
+        let reason = reason(&fixture).await;
         assert!(reason.starts_with("its reply could not be sent: "), "{reason}");
         assert_eq!(responder.counters().answered, 0);
-        assert_eq!(bench.requests(&requester).request(&"r-2".to_owned()).await.unwrap(), "R-2");
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.requests(&requester).request(&"r-2".to_owned()).await.unwrap(), "R-2");
+        fixture.mq.close().await.unwrap();
     }
 
     async fn handler_timeout_and_oversized_reply_reach_caller(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         let handler = |message: Message<String>| async move {
             if message.payload() == "slow" {
@@ -128,11 +128,11 @@ on_every_broker! {
             }
             Ok("a".repeat(2_000))
         };
-        let builder = mq.consumer::<String>(&*bench.queue);
+        let builder = mq.consumer::<String>(&*fixture.queue);
         let builder = builder.handler_timeout(Duration::from_millis(50));
         let responder = builder.respond(handler).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let error = requests.request(&"slow".to_owned()).await.unwrap_err();
         assert!(error.to_string().contains("the handler ran longer than 50ms"), "{error}");
         let error = requests.request(&"large".to_owned()).await.unwrap_err();
@@ -140,38 +140,38 @@ on_every_broker! {
         assert!(error.to_string().contains("its reply could not be sent"), "{error}");
         assert_eq!((responder.counters().failed, responder.counters().answered), (2, 0));
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn idempotent_responder_answers_once(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let runs = Arc::default();
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let builder = builder.idempotent(MemoryIdempotencyStore::new());
         let responder = builder.respond(counting(&runs)).await.unwrap();
         let replies = broker.name("replies");
-        bench.mq.declare_queue(&Queue::new(&*replies)).await.unwrap();
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        fixture.mq.declare_queue(&Queue::new(&*replies)).await.unwrap();
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         for _ in 0..2 {
             publisher.send(&"r-1".to_owned()).id("once").reply_to(&*replies).await.unwrap();
         }
         let consumer = responder.consumer();
         consuming::settled(consumer, 2).await;
         assert_eq!((consumer.counters().duplicates, responder.counters().answered), (1, 1));
-        assert_eq!((bench.ready(&replies).await, runs.load(Ordering::SeqCst)), (1, 1));
-        bench.mq.close().await.unwrap();
+        assert_eq!((fixture.ready(&replies).await, runs.load(Ordering::SeqCst)), (1, 1));
+        fixture.mq.close().await.unwrap();
     }
 
     async fn responder_error_is_cut_to_1000_characters(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler =
             |_: Message<String>| async { Err::<(), _>(HandlerError::fatal("é".repeat(200_000))) };
-        let _responder = bench.mq.consumer::<String>(&*bench.queue).respond(handler).await.unwrap();
-        let requester = bench.requester().await;
-        let error = bench.requests(&requester).request(&"r-1".to_owned()).await.unwrap_err();
+        let _responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(handler).await.unwrap();
+        let requester = fixture.requester().await;
+        let error = fixture.requests(&requester).request(&"r-1".to_owned()).await.unwrap_err();
         let source = error.get_ref().unwrap().to_string();
         assert_eq!(source, "é".repeat(1_000));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -184,7 +184,7 @@ async fn outage_holds_reply_without_rerunning_handler() {
         .confirm_timeout(Duration::from_millis(10))
         .await
         .unwrap();
-    let bench = Bench { queue: Bench::new(&broker).await.queue, mq };
+    let fixture = Fixture { queue: Fixture::new(&broker).await.queue, mq };
     let (runs, gate) = (Arc::new(AtomicU64::new(0)), Arc::new(Semaphore::new(0)));
     let handler = {
         let (runs, gate) = (Arc::clone(&runs), Arc::clone(&gate));
@@ -197,9 +197,9 @@ async fn outage_holds_reply_without_rerunning_handler() {
             }
         }
     };
-    let responder = bench.mq.consumer::<String>(&*bench.queue).respond(handler).await.unwrap();
-    let requester = bench.requester().await;
-    let requests = bench.requests(&requester);
+    let responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(handler).await.unwrap();
+    let requester = fixture.requester().await;
+    let requests = fixture.requests(&requester);
     let outage = async {
         eventually("it runs", SOON, async || runs.load(Ordering::SeqCst) == 1).await;
         memory.block("low on memory");
@@ -215,5 +215,5 @@ async fn outage_holds_reply_without_rerunning_handler() {
     assert_eq!(runs.load(Ordering::SeqCst), 1);
     consuming::settled(responder.consumer(), 1).await;
     assert_eq!(responder.counters().answered, 1);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -20,22 +20,22 @@ use testkit::eventually;
 use tokio::sync::Semaphore;
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    request::bench::{Bench, VERY_LONG, gated, shout},
+    request::fixture::{Fixture, VERY_LONG, gated, shout},
     support::Broker,
 };
 
 on_every_broker! {
     // promise: RR-1
     async fn replies_reach_their_own_requester(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let responder = bench.shouter().await;
+        let fixture = Fixture::new(&broker).await;
+        let responder = fixture.shouter().await;
         let other_client = broker.client().await;
         let requesters =
-            [bench.requester().await, bench.requester().await, other_client.requester().await.unwrap()];
+            [fixture.requester().await, fixture.requester().await, other_client.requester().await.unwrap()];
         let asking = requesters.iter().enumerate().map(|(who, requester)| {
-            let requests = bench.requests(requester);
+            let requests = fixture.requests(requester);
             async move {
                 try_join_all((0..200).map(async |number| {
                     let reply = requests.request(&format!("r-{who}-{number}")).await?;
@@ -53,11 +53,11 @@ on_every_broker! {
         }
         assert_eq!(responder.counters().answered, 600);
         other_client.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn out_of_order_replies_match_their_requests(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let waiting = Arc::new(Mutex::new(Vec::new()));
         let handler = {
             let waiting = Arc::clone(&waiting);
@@ -70,10 +70,10 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue).prefetch(50).concurrency(50);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(50).concurrency(50);
         let _responder = builder.respond(handler).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let asking = try_join_all((0..50).map(async |number| {
             let reply = requests.request(&format!("r-{number}")).await?;
             assert_eq!(reply, format!("R-{number}"));
@@ -89,19 +89,19 @@ on_every_broker! {
         };
         let (asked, ()) = tokio::join!(asking, answering);
         asked.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RR-1
     async fn request_timeout_is_in_doubt_and_late_reply_counts(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let responder = builder.respond(gated(&gate)).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let payload = "r-1".to_owned();
         let request = requests.request(&payload).id("the-request");
         let error = request.timeout(Duration::from_millis(300)).await.unwrap_err();
@@ -122,12 +122,12 @@ on_every_broker! {
         gate.add_permits(1);
         let again = requests.request(&payload).id("the-request");
         assert_eq!(again.await.unwrap(), "R-1");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: RR-1
     async fn responder_error_reaches_caller(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| {
             assert!(message.payload() != "panics at once", "no future");
             async move {
@@ -139,10 +139,10 @@ on_every_broker! {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let responder = builder.respond(handler).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         for (payload, reason) in [
             ("fatal", "no such article"),
             ("transient", "the database is away"),
@@ -159,16 +159,16 @@ on_every_broker! {
         }
         assert_eq!(requests.request(&"works".to_owned()).await.unwrap(), "fine");
         // Each request is dead-lettered or parked, not dropped.
-        eventually("all are set aside", SOON, async || bench.ready(&bench.dead_letters()).await == 4)
+        eventually("all are set aside", SOON, async || fixture.ready(&fixture.dead_letters()).await == 4)
             .await;
         assert_eq!((responder.counters().failed, responder.counters().answered), (4, 1));
         assert_eq!((requester.counters().failed, requester.counters().answered), (4, 1));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unroutable_request_fails_immediately(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
         let nobody = requester.to::<String, String>("", "nobody-responds-here");
         let error = nobody.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable);
@@ -176,7 +176,7 @@ on_every_broker! {
         let error = nowhere.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
         assert_eq!(requester.counters().in_flight, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn requests_are_confirmed_despite_without_confirms(broker: Broker) {
@@ -189,51 +189,51 @@ on_every_broker! {
     }
 
     async fn payload_type_mismatch_reaches_caller(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.shouter().await;
-        let requester = bench.requester().await;
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.shouter().await;
+        let requester = fixture.requester().await;
         // The reply is not a number.
-        let number = requester.to::<String, u64>("", &*bench.queue);
+        let number = requester.to::<String, u64>("", &*fixture.queue);
         let error = number.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode, "{error}");
         assert!(error.to_string().contains("cannot decode the reply"), "{error}");
         // The request is not a string.
-        let list = requester.to::<Vec<u8>, String>("", &*bench.queue);
+        let list = requester.to::<Vec<u8>, String>("", &*fixture.queue);
         let error = list.request(&vec![1, 2]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
         assert!(error.to_string().contains("could not be decoded"), "{error}");
         // Neither is in the expected format.
-        let text = requester.to::<String, String>("", &*bench.queue).reply_codec(Text);
+        let text = requester.to::<String, String>("", &*fixture.queue).reply_codec(Text);
         let error = text.request(&"r-1".to_owned()).await.unwrap_err();
         assert!(error.to_string().contains("no codec here reads"), "{error}");
 
         let counters = requester.counters();
         assert_eq!((counters.failed, counters.answered, counters.in_flight), (3, 0, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn request_and_reply_have_separate_codecs(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let builder = bench.mq.consumer::<String>(&*bench.queue).codec(Text);
+        let fixture = Fixture::new(&broker).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).codec(Text);
         let _responder = builder.respond_in(Text, shout).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester).codec(Text).reply_codec(Text);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester).codec(Text).reply_codec(Text);
         let reply = requests.request(&"r-1".to_owned()).message().await.unwrap();
         assert_eq!((&**reply.payload(), reply.content_type()), ("R-1", Some("text/plain")));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn requester_close_fails_pending_requests(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let asking = join_all((0..50).map(|number| {
             let requests = requests.clone();
             async move { requests.request(&format!("r-{number}")).await }
         }));
         let closing = async {
             eventually("all are at the broker", SOON, async || {
-                bench.ready(&bench.queue).await == 50
+                fixture.ready(&fixture.queue).await == 50
             })
             .await;
             requester.close().await.unwrap();
@@ -248,22 +248,22 @@ on_every_broker! {
         assert_eq!((error.kind(), error.may_have_been_published()), (ErrorKind::Closed, false));
         requester.close().await.unwrap();
         let queue = requester.reply_queue();
-        assert_eq!(bench.mq.inspect_queue(&queue).await.unwrap(), None, "its queue is left");
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.mq.inspect_queue(&queue).await.unwrap(), None, "its queue is left");
+        fixture.mq.close().await.unwrap();
     }
 
     async fn client_close_lets_handler_receive_pending_reply(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
         let other_client = broker.client().await;
-        let builder = other_client.consumer::<String>(&*bench.queue);
+        let builder = other_client.consumer::<String>(&*fixture.queue);
         let _responder = builder.respond(gated(&gate)).await.unwrap();
 
         let jobs = broker.name("jobs");
-        bench.mq.declare_queue(&Queue::new(&*jobs)).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
-        let consumer = bench
+        fixture.mq.declare_queue(&Queue::new(&*jobs)).await.unwrap();
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
+        let consumer = fixture
             .mq
             .consumer::<String>(&*jobs)
             .start(move |message: Message<String>| {
@@ -275,9 +275,9 @@ on_every_broker! {
             })
             .await
             .unwrap();
-        bench.mq.send_to_queue(&jobs, "job").await.unwrap();
+        fixture.mq.send_to_queue(&jobs, "job").await.unwrap();
         eventually("it asks", SOON, async || requester.counters().in_flight == 1).await;
-        let (closed, ()) = tokio::join!(bench.mq.close(), async { gate.add_permits(1) });
+        let (closed, ()) = tokio::join!(fixture.mq.close(), async { gate.add_permits(1) });
         closed.unwrap();
         assert_eq!(consumer.counters().acknowledged, 1);
         let error = requester.to::<String, String>("", "q").request(&"r".to_owned()).await;
@@ -286,10 +286,10 @@ on_every_broker! {
     }
 
     async fn cancelled_request_leaves_nothing_in_flight(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.shouter().await;
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.shouter().await;
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let mut answered = 0;
         for polls in 0..60 {
             let payload = format!("r-{polls}");
@@ -311,30 +311,30 @@ on_every_broker! {
             async move { requests.request(&format!("r-{number}")).await }
         }));
         assert_eq!(asked.await.unwrap().len(), 1_500);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn dropping_requester_deletes_reply_queue(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
-        let (requests, queue) = (bench.requests(&requester), requester.reply_queue());
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
+        let (requests, queue) = (fixture.requests(&requester), requester.reply_queue());
         drop(requester);
-        assert!(bench.mq.inspect_queue(&queue).await.unwrap().is_some(), "requests keep it");
+        assert!(fixture.mq.inspect_queue(&queue).await.unwrap().is_some(), "requests keep it");
         drop(requests);
         eventually("it is gone", SOON, async || {
-            bench.mq.inspect_queue(&queue).await.unwrap().is_none()
+            fixture.mq.inspect_queue(&queue).await.unwrap().is_none()
         })
         .await;
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn concurrent_requests_with_same_id_conflict(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let _responder = builder.respond(gated(&gate)).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let (one, two) = ("r-1".to_owned(), "r-2".to_owned());
         let first = requests.request(&one).id("same").into_future();
         let second = async {
@@ -346,14 +346,14 @@ on_every_broker! {
         let (first, second) = tokio::join!(first, second);
         assert_eq!(first.unwrap(), "R-1");
         assert_eq!(second.kind(), ErrorKind::Conflict, "{second}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn ten_thousand_requests_in_flight_are_answered(broker: Broker) {
         const REQUESTS: usize = 10_000;
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let asking = try_join_all((0..REQUESTS).map(|number| {
             let requests = requests.clone();
             async move { requests.request(&format!("r-{number}")).await }
@@ -361,12 +361,12 @@ on_every_broker! {
         let answering = async {
             eventually("all are in flight", SOON, async || {
                 let waiting = requester.counters().in_flight == REQUESTS as u64;
-                waiting && bench.ready(&bench.queue).await == REQUESTS as u64
+                waiting && fixture.ready(&fixture.queue).await == REQUESTS as u64
             })
             .await;
-            bench
+            fixture
                 .mq
-                .consumer::<String>(&*bench.queue)
+                .consumer::<String>(&*fixture.queue)
                 .prefetch(200)
                 .concurrency(200)
                 .respond(shout)
@@ -380,11 +380,11 @@ on_every_broker! {
         let counters = requester.counters();
         assert_eq!((counters.answered, counters.in_flight), (REQUESTS as u64, 0));
         assert_eq!(responder.counters().answered, REQUESTS as u64);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn caller_waits_through_responder_retries(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let runs = Arc::new(AtomicU64::new(0));
         let handler = {
             let runs = Arc::clone(&runs);
@@ -399,17 +399,17 @@ on_every_broker! {
             }
         };
         let policy = RetryPolicy::fixed(3, Duration::from_millis(20));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);
         let responder = builder.respond(handler).await.unwrap();
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         assert_eq!(requests.request(&"r-1".to_owned()).await.unwrap(), "R-1");
         let error = requests.request(&"never".to_owned()).await.unwrap_err();
         assert!(error.to_string().ends_with("the responder failed: not yet"), "{error}");
         assert_eq!(runs.load(Ordering::SeqCst), 5);
         let counters = responder.counters();
         assert_eq!((counters.answered, counters.failed), (1, 1));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -429,41 +429,41 @@ async fn publish_interceptors_see_requests_not_replies() {
     let broker = Broker::memory();
     let seen = Arc::default();
     let connect = acemq::connect(&*broker.url).intercept_publish(Spy(Arc::clone(&seen)));
-    let bench = Bench { queue: Bench::new(&broker).await.queue, mq: connect.await.unwrap() };
-    let _responder = bench.shouter().await;
-    let requester = bench.requester().await;
-    bench.requests(&requester).request(&"r-1".to_owned()).await.unwrap();
-    assert_eq!(*seen.lock().unwrap(), [(bench.queue.clone(), true)]);
-    bench.mq.close().await.unwrap();
+    let fixture = Fixture { queue: Fixture::new(&broker).await.queue, mq: connect.await.unwrap() };
+    let _responder = fixture.shouter().await;
+    let requester = fixture.requester().await;
+    fixture.requests(&requester).request(&"r-1".to_owned()).await.unwrap();
+    assert_eq!(*seen.lock().unwrap(), [(fixture.queue.clone(), true)]);
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn zero_timeout_or_closed_client_fails_requester() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let error = bench.mq.requester().timeout(Duration::ZERO).await.unwrap_err();
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let error = fixture.mq.requester().timeout(Duration::ZERO).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
-    bench.mq.close().await.unwrap();
-    assert_eq!(bench.mq.requester().await.unwrap_err().kind(), ErrorKind::Closed);
+    fixture.mq.close().await.unwrap();
+    assert_eq!(fixture.mq.requester().await.unwrap_err().kind(), ErrorKind::Closed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn request_timeout_defaults_to_30s() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let requester = bench.mq.requester().await.unwrap();
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let requester = fixture.mq.requester().await.unwrap();
     let begun = tokio::time::Instant::now();
-    let error = bench.requests(&requester).request(&"r-1".to_owned()).await.unwrap_err();
+    let error = fixture.requests(&requester).request(&"r-1".to_owned()).await.unwrap_err();
     assert_eq!((error.kind(), begun.elapsed().as_secs()), (ErrorKind::Timeout, 30));
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn request_accepts_duration_max_timeout() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let _responder = bench.shouter().await;
+    let fixture = Fixture::new(&broker).await;
+    let _responder = fixture.shouter().await;
     let mq = broker.client().await;
     let requester = mq.requester().timeout(Duration::MAX).await.unwrap();
-    let (requests, question) = (bench.requests(&requester), "a".to_owned());
+    let (requests, question) = (fixture.requests(&requester), "a".to_owned());
     assert_eq!(requests.request(&question).await.unwrap(), "A");
     assert_eq!(requests.request(&question).timeout(Duration::MAX).await.unwrap(), "A");
 }

@@ -14,8 +14,8 @@ use testkit::{Proxy, eventually};
 use tokio::sync::Semaphore;
 
 use crate::{
-    consumer::bench::{self as consuming, SOON},
-    request::bench::{Bench, VERY_LONG, gated, shout},
+    consumer::fixture::{self as consuming, SOON},
+    request::fixture::{Fixture, VERY_LONG, gated, shout},
     support::Broker,
 };
 
@@ -30,7 +30,7 @@ async fn on_rabbitmq<F: Future<Output = ()>>(body: impl Fn(Broker) -> F) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn direct_reply_to_uses_no_queue_or_header() {
     on_rabbitmq(async |broker| {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let seen = Arc::new(Mutex::new(Vec::new()));
         let handler = {
             let seen = Arc::clone(&seen);
@@ -49,15 +49,15 @@ async fn direct_reply_to_uses_no_queue_or_header() {
             }
         };
         let policy = RetryPolicy::fixed(2, Duration::from_millis(10));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).retry(policy).concurrency(8);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy).concurrency(8);
         let responder = builder.respond(handler).await.unwrap();
-        let starting = bench.mq.requester().timeout(VERY_LONG).direct_reply_to();
+        let starting = fixture.mq.requester().timeout(VERY_LONG).direct_reply_to();
         let requester = starting.await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
 
         // Interleaved with returned messages on the same channel.
         let asking = try_join_all((0..200).map(async |number| {
-            let unroutable = bench.mq.send_to_queue("nobody-is-here", "m").await.unwrap_err();
+            let unroutable = fixture.mq.send_to_queue("nobody-is-here", "m").await.unwrap_err();
             assert_eq!(unroutable.kind(), ErrorKind::Unroutable);
             let reply = requests.request(&format!("r-{number}")).await?;
             assert_eq!(reply, format!("R-{number}"));
@@ -77,7 +77,7 @@ async fn direct_reply_to_uses_no_queue_or_header() {
         let counters = requester.counters();
         assert_eq!((counters.answered, counters.unmatched, counters.in_flight), (202, 0, 0));
         assert_eq!((responder.counters().answered, responder.counters().undelivered), (202, 0));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -85,20 +85,20 @@ async fn direct_reply_to_uses_no_queue_or_header() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_direct_reply_to_requester_per_client() {
     on_rabbitmq(async |broker| {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.shouter().await;
-        let first = bench.mq.requester().direct_reply_to().await.unwrap();
-        let error = bench.mq.requester().direct_reply_to().await.unwrap_err();
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.shouter().await;
+        let first = fixture.mq.requester().direct_reply_to().await.unwrap();
+        let error = fixture.mq.requester().direct_reply_to().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
         first.close().await.unwrap();
-        let second = bench.mq.requester().direct_reply_to().await.unwrap();
+        let second = fixture.mq.requester().direct_reply_to().await.unwrap();
         // A second requester, with a reply queue.
-        let other = bench.requester().await;
+        let other = fixture.requester().await;
         for requester in [&second, &other] {
-            let requests = bench.requests(requester);
+            let requests = fixture.requests(requester);
             assert_eq!(requests.request(&"r-1".to_owned()).await.unwrap(), "R-1");
         }
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -106,14 +106,14 @@ async fn one_direct_reply_to_requester_per_client() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_loss_fails_direct_requests_and_recovers() {
     on_rabbitmq(async |broker| {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let responder = builder.respond(gated(&gate)).await.unwrap();
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         let requester = mq.requester().timeout(VERY_LONG).direct_reply_to().await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
         let asking = join_all((0..4).map(|number| {
             let requests = requests.clone();
             async move { requests.request(&format!("r-{number}")).await }
@@ -135,7 +135,7 @@ async fn connection_loss_fails_direct_requests_and_recovers() {
         let after = requests.request(&"after".to_owned()).timeout(SOON).await;
         assert_eq!(after.unwrap(), "AFTER");
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -143,8 +143,8 @@ async fn connection_loss_fails_direct_requests_and_recovers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn direct_request_waits_for_channel_after_unseen_loss() {
     on_rabbitmq(async |broker| {
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.shouter().await;
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.shouter().await;
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         // The requester's task gets a runtime that stalls until `resume` is dropped.
@@ -162,11 +162,11 @@ async fn direct_request_waits_for_channel_after_unseen_loss() {
             });
         });
         let requester = requester.await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
 
         proxy.cut().await;
         proxy.restore().await;
-        let probes = format!("{}.dlq", bench.queue);
+        let probes = format!("{}.dlq", fixture.queue);
         let is_connected = async || mq.send_to_queue(&probes, "probe").await.is_ok();
         eventually("the client reconnects", SOON, is_connected).await;
         let request = "after".to_owned();
@@ -174,7 +174,7 @@ async fn direct_request_waits_for_channel_after_unseen_loss() {
         let (reply, ()) = tokio::join!(biased; request, async { drop(resume) });
         assert_eq!(reply.unwrap(), "AFTER");
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
@@ -182,7 +182,7 @@ async fn direct_request_waits_for_channel_after_unseen_loss() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn direct_reply_to_closed_requester_is_dropped() {
     on_rabbitmq(async |broker| {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let (gate, runs) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)));
         let handler = {
             let (gate, runs) = (Arc::clone(&gate), Arc::clone(&runs));
@@ -195,11 +195,11 @@ async fn direct_reply_to_closed_requester_is_dropped() {
                 }
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let responder = builder.respond(handler).await.unwrap();
         let other_client = broker.client().await;
         let requester = other_client.requester().direct_reply_to().await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
         let request = "r-1".to_owned();
         let closing = async {
             eventually("it runs", SOON, async || runs.load(Ordering::SeqCst) == 1).await;
@@ -210,16 +210,16 @@ async fn direct_reply_to_closed_requester_is_dropped() {
         let (asked, ()) = tokio::join!(requests.request(&request).into_future(), closing);
         assert_eq!(asked.unwrap_err().kind(), ErrorKind::Closed);
         consuming::settled(responder.consumer(), 1).await;
-        assert_eq!(bench.ready(&bench.dead_letters()).await, 0);
-        bench.mq.close().await.unwrap();
+        assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
+        fixture.mq.close().await.unwrap();
     })
     .await;
 }
 
 #[tokio::test]
 async fn direct_reply_to_is_unsupported_in_memory() {
-    let bench = Bench::new(&Broker::memory()).await;
-    let error = bench.mq.requester().direct_reply_to().await.unwrap_err();
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let error = fixture.mq.requester().direct_reply_to().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -7,26 +7,26 @@ use testkit::eventually;
 use tokio::sync::Semaphore;
 
 use crate::{
-    consumer::{bench::SOON, recovering::Line},
+    consumer::{fixture::SOON, recovering::Line},
     on_every_broker,
-    request::bench::{Bench, gated},
+    request::fixture::{Fixture, gated},
 };
 
 on_every_broker! {
     async fn deleted_reply_queue_is_redeclared(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(2);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
         let responder = builder.respond(gated(&gate)).await.unwrap();
-        let requester = bench.requester().await;
-        let (requests, queue) = (bench.requests(&requester), requester.reply_queue());
+        let requester = fixture.requester().await;
+        let (requests, queue) = (fixture.requests(&requester), requester.reply_queue());
         let request = "before".to_owned();
         let deleting = async {
             let consumer = responder.consumer();
             eventually("it runs", SOON, async || consumer.counters().in_flight == 1).await;
-            bench.mq.delete_queue(&queue).await.unwrap();
+            fixture.mq.delete_queue(&queue).await.unwrap();
             eventually("it is there again", SOON, async || {
-                bench.mq.inspect_queue(&queue).await.unwrap().is_some_and(|q| q.consumers == 1)
+                fixture.mq.inspect_queue(&queue).await.unwrap().is_some_and(|q| q.consumers == 1)
             })
             .await;
             gate.add_permits(2);
@@ -36,36 +36,36 @@ on_every_broker! {
         assert_eq!(reply.unwrap(), "BEFORE");
         assert_eq!(requests.request(&"after".to_owned()).await.unwrap(), "AFTER");
         assert_eq!(requester.reply_queue(), queue);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn request_timeout_mentions_lost_reply_queue(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
-        let (requests, queue) = (bench.requests(&requester), requester.reply_queue());
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
+        let (requests, queue) = (fixture.requests(&requester), requester.reply_queue());
         let request = "lost".to_owned();
         let request = requests.request(&request).timeout(Duration::from_secs(3));
         let deleting = async {
-            eventually("it is at the broker", SOON, async || bench.ready(&bench.queue).await == 1)
+            eventually("it is at the broker", SOON, async || fixture.ready(&fixture.queue).await == 1)
                 .await;
-            bench.mq.delete_queue(&queue).await.unwrap();
+            fixture.mq.delete_queue(&queue).await.unwrap();
         };
         let (missed, ()) = tokio::join!(request.into_future(), deleting);
         let error = missed.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Timeout);
         assert!(error.to_string().contains("the reply queue was lost meanwhile"), "{error}");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn requester_survives_connection_loss(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let gate = Arc::new(Semaphore::new(0));
-        let builder = bench.mq.consumer::<String>(&*bench.queue).concurrency(4);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let responder = builder.respond(gated(&gate)).await.unwrap();
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let requester = mq.requester().timeout(SOON).await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
         // A consumer, to observe the loss and the reconnect.
         let other = broker.name("other");
         mq.declare_queue(&acemq::Queue::new(&*other)).await.unwrap();
@@ -102,7 +102,7 @@ on_every_broker! {
         }
         assert_eq!(requester.counters().in_flight, 0);
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn request_during_outage_times_out_as_not_sent(
@@ -112,12 +112,12 @@ on_every_broker! {
         if broker.memory.is_some() {
             return;
         }
-        let bench = Bench::new(&broker).await;
-        let _responder = bench.shouter().await;
+        let fixture = Fixture::new(&broker).await;
+        let _responder = fixture.shouter().await;
         let mut proxy = testkit::Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
         let requester = mq.requester().timeout(SOON).await.unwrap();
-        let requests = bench.requests(&requester);
+        let requests = fixture.requests(&requester);
         proxy.cut().await;
         // Until the link notices the cut, a publish counts as possibly sent.
         for mut states in [mq.consuming(), mq.publishing()] {
@@ -135,7 +135,7 @@ on_every_broker! {
         let (reply, _) = tokio::join!(requests.request(&request).into_future(), restoring);
         assert_eq!(reply.unwrap(), "R-1");
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use acemq::{HandlerError, Message};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-use crate::{request::bench::Bench, support::Broker};
+use crate::{request::fixture::Fixture, support::Broker};
 
 #[tokio::test]
 async fn requests_are_counted_and_timed_by_outcome() {
@@ -13,9 +13,9 @@ async fn requests_are_counted_and_timed_by_outcome() {
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let mut bench = Bench::new(&broker).await;
-    bench.queue = "prices".to_owned();
-    bench.mq.declare_queue(&acemq::Queue::new("prices").dead_letters()).await.unwrap();
+    let mut fixture = Fixture::new(&broker).await;
+    fixture.queue = "prices".to_owned();
+    fixture.mq.declare_queue(&acemq::Queue::new("prices").dead_letters()).await.unwrap();
     let handler = |message: Message<String>| async move {
         match &**message.payload() {
             "slow" => std::future::pending().await,
@@ -23,10 +23,10 @@ async fn requests_are_counted_and_timed_by_outcome() {
             _ => Ok(message.into_payload()),
         }
     };
-    let builder = bench.mq.consumer::<String>("prices").concurrency(8);
+    let builder = fixture.mq.consumer::<String>("prices").concurrency(8);
     let responder = builder.respond(handler).await.unwrap();
-    let requester = bench.requester().await;
-    let requests = bench.requests(&requester);
+    let requester = fixture.requester().await;
+    let requests = fixture.requests(&requester);
     let moment = Duration::from_millis(50);
 
     requests.request(&"works".to_owned()).await.unwrap();
@@ -71,5 +71,5 @@ async fn requests_are_counted_and_timed_by_outcome() {
     assert_eq!(series, expected);
     // Two of its handlers would run for ever.
     drop(responder);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

@@ -3,8 +3,8 @@
 mod abandoned;
 mod answering;
 mod asking;
-mod bench;
 mod direct;
+mod fixture;
 mod losses;
 mod metrics;
 mod wire;

@@ -4,18 +4,18 @@ use acemq::{HandlerError, Message, Queue};
 use serde_json::{Value, json};
 use testkit::eventually;
 
-use crate::{consumer::bench::SOON, on_every_broker, request::bench::Bench, support::wire};
+use crate::{consumer::fixture::SOON, on_every_broker, request::fixture::Fixture, support::wire};
 
 on_every_broker! {
     async fn request_sets_reply_to_header_and_property(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let requester = bench.requester().await;
-        let requests = bench.requests(&requester);
+        let fixture = Fixture::new(&broker).await;
+        let requester = fixture.requester().await;
+        let requests = fixture.requests(&requester);
         let payload = "r-1".to_owned();
         let asking = requests.request(&payload).header("x-tenant", "acme").into_future();
         let looking = async {
-            eventually("it is there", SOON, async || bench.ready(&bench.queue).await == 1).await;
-            let request = wire::take_one(&broker, &bench.queue).await;
+            eventually("it is there", SOON, async || fixture.ready(&fixture.queue).await == 1).await;
+            let request = wire::take_one(&broker, &fixture.queue).await;
             requester.close().await.unwrap();
             request
         };
@@ -31,33 +31,33 @@ on_every_broker! {
         assert!(request.headers["x-tenant"].contains("acme"));
         assert_eq!(request.properties["correlation-id"], request.properties["message-id"]);
         assert_eq!(request.properties["delivery-mode"], "2");
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn reply_uses_default_exchange_and_correlation_id(
         broker: Broker
     ) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match &**message.payload() {
                 "fails" => Err(HandlerError::fatal("no such article")),
                 _ => Ok(1_250),
             }
         };
-        let builder = bench.mq.consumer::<String>(&*bench.queue);
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let _responder = builder.respond(handler).await.unwrap();
         let replies = broker.name("replies");
-        bench.mq.declare_queue(&Queue::new(&*replies)).await.unwrap();
-        let publisher = bench.mq.publisher::<String>("", &*bench.queue);
+        fixture.mq.declare_queue(&Queue::new(&*replies)).await.unwrap();
+        let publisher = fixture.mq.publisher::<String>("", &*fixture.queue);
         let mut taken = Vec::new();
         for payload in ["works", "fails"] {
             let payload = payload.to_owned();
             let request = publisher.send(&payload).id("the-request").correlation_id("the-business");
             request.reply_to(&*replies).await.unwrap();
-            eventually("it is answered", SOON, async || bench.ready(&replies).await >= 1).await;
+            eventually("it is answered", SOON, async || fixture.ready(&replies).await >= 1).await;
             let mut reply = wire::take(&broker, &replies).await;
             if broker.memory.is_some() {
-                bench.mq.purge_queue(&replies).await.unwrap();
+                fixture.mq.purge_queue(&replies).await.unwrap();
             }
             assert_eq!(reply.len(), 1);
             taken.push(reply.remove(0));
@@ -78,27 +78,28 @@ on_every_broker! {
         assert_eq!(fails.body, b"null");
         assert!(fails.headers["acemq-error"].contains("(no such article)")
             || fails.headers["acemq-error"].contains("\"no such article\""));
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn error_reply_to_a_nestjs_request_is_its_error_packet() {
     let broker = crate::support::Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let fails = async |_: Message<Value>| Err::<(), _>(HandlerError::fatal("no such article"));
-    let _responder = bench.mq.consumer::<Value>(&*bench.queue).respond(fails).await.unwrap();
-    bench.mq.declare_queue(&Queue::new("replies")).await.unwrap();
+    let _responder = fixture.mq.consumer::<Value>(&*fixture.queue).respond(fails).await.unwrap();
+    fixture.mq.declare_queue(&Queue::new("replies")).await.unwrap();
     for id in ["c-1", "not the correlation id"] {
         let packet = json!({"pattern": "price", "data": "dragon", "id": id});
-        let request = bench.mq.send_to_queue(&bench.queue, &packet).correlation_id_property("c-1");
+        let request =
+            fixture.mq.send_to_queue(&fixture.queue, &packet).correlation_id_property("c-1");
         request.reply_to("replies").await.unwrap();
     }
-    eventually("both are answered", SOON, async || bench.ready("replies").await == 2).await;
+    eventually("both are answered", SOON, async || fixture.ready("replies").await == 2).await;
     let replies = wire::take(&broker, "replies").await;
     let bodies: Vec<Value> =
         replies.iter().map(|reply| serde_json::from_slice(&reply.body).unwrap()).collect();
     let err = json!({"status": "error", "message": "no such article"});
     assert_eq!(bodies, [json!({"id": "c-1", "err": err, "isDisposed": true}), Value::Null]);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

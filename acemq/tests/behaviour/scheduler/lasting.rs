@@ -10,18 +10,18 @@ use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 use tokio::time::timeout;
 
 use crate::{
-    consumer::{bench::SOON, recovering::Line},
+    consumer::{fixture::SOON, recovering::Line},
     on_every_broker,
-    scheduler::bench::{Arrivals, Bench, DUE, MOMENT},
+    scheduler::fixture::{Arrivals, DUE, Fixture, MOMENT},
     support::Broker,
 };
 
 const MANY: usize = 300;
 
 /// Schedules many messages for about the same time.
-async fn schedule_many(bench: &Bench) {
+async fn schedule_many(fixture: &Fixture) {
     let scheduling = (0..MANY).map(|number| async move {
-        bench.after(2 * MOMENT, &number.to_string()).await;
+        fixture.after(2 * MOMENT, &number.to_string()).await;
     });
     futures_util::future::join_all(scheduling).await;
 }
@@ -52,61 +52,61 @@ async fn wait_until_idle(scheduler: &Scheduler) {
 on_every_broker! {
     // promise: SC-6
     async fn closing_one_of_several_schedulers_loses_nothing(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         let other = broker.client().await;
         let second = other.scheduler().prefetch(10).await.unwrap();
-        let mut arrivals = bench.receive().await;
-        schedule_many(&bench).await;
+        let mut arrivals = fixture.receive().await;
+        schedule_many(&fixture).await;
         let seen = some_arrive(&mut arrivals).await;
         second.close().await.unwrap();
         let twice = all_arrive(&mut arrivals, seen).await;
-        wait_until_idle(&bench.scheduler).await;
+        wait_until_idle(&fixture.scheduler).await;
         // On a shared broker, other tests' schedulers move them too, and may stop abruptly.
         if broker.memory.is_some() {
-            let (first, second) = (bench.scheduler.counters(), second.counters());
+            let (first, second) = (fixture.scheduler.counters(), second.counters());
             assert_eq!(first.delivered + second.delivered, MANY as u64);
             assert_eq!((twice, arrivals.rest()), (0, Vec::new()));
         }
         other.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: SC-6
     async fn dropping_scheduler_midway_loses_nothing(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let mut arrivals = bench.receive().await;
+        let fixture = Fixture::new(&broker).await;
+        let mut arrivals = fixture.receive().await;
         let other = broker.client().await;
         let second = other.scheduler().await.unwrap();
-        schedule_many(&bench).await;
+        schedule_many(&fixture).await;
         let seen = some_arrive(&mut arrivals).await;
         drop(second);
         all_arrive(&mut arrivals, seen).await;
         other.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     // promise: SC-6
     async fn scheduler_connection_loss_loses_nothing(broker: Broker) {
-        let bench = Bench::new(&broker).await;
+        let fixture = Fixture::new(&broker).await;
         // Only the scheduler whose connection is cut may move the messages.
-        bench.scheduler.close().await.unwrap();
+        fixture.scheduler.close().await.unwrap();
         let mut line = Line::to(&broker).await;
         let mq = acemq::connect(line.url()).await.unwrap();
         let scheduler = mq.scheduler().await.unwrap();
         let scheduling = broker.client().await;
-        let mut arrivals = Arrivals::at(&scheduling, &bench.queue).await;
-        let bench = Bench {
+        let mut arrivals = Arrivals::at(&scheduling, &fixture.queue).await;
+        let fixture = Fixture {
             scheduler: scheduling.scheduler().moves(false).await.unwrap(),
             mq: scheduling,
-            queue: bench.queue,
+            queue: fixture.queue,
         };
-        schedule_many(&bench).await;
+        schedule_many(&fixture).await;
         let seen = some_arrive(&mut arrivals).await;
         line.cut(&mut scheduler.consumer().unwrap().states()).await;
         all_arrive(&mut arrivals, seen).await;
         // The scheduler resumes.
         let before = scheduler.counters();
-        bench.after(MOMENT, "afterwards").await;
+        fixture.after(MOMENT, "afterwards").await;
         while arrivals.next().await.payload() != "afterwards" {}
         if broker.memory.is_some() {
             eventually("it has moved it", SOON, async || {
@@ -115,7 +115,7 @@ on_every_broker! {
             .await;
         }
         mq.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -128,28 +128,28 @@ async fn restarted(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(mut server) = OwnBroker::start_with(options).await else { return };
     let broker = Broker::rabbitmq(Some(server.url())).unwrap();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
     let (begun, wait) = (Instant::now(), Duration::from_secs(12));
-    bench.after(wait, "soon").await;
-    bench.after(Duration::from_secs(86_400), "tomorrow").await;
+    fixture.after(wait, "soon").await;
+    fixture.after(Duration::from_secs(86_400), "tomorrow").await;
 
     server.restart().await;
     assert_eq!(arrivals.whenever().await.payload(), "soon");
     assert!(begun.elapsed() >= wait - Duration::from_secs(1), "after {:?}", begun.elapsed());
-    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 1);
+    assert_eq!(fixture.ready("acemq.schedule.quorum.1h").await, 1);
 
     // This includes a message that leaves a delay queue while no scheduler runs.
-    bench.scheduler.close().await.unwrap();
-    let scheduling = bench.mq.scheduler().moves(false).await.unwrap();
-    scheduling.after(MOMENT, "", &*bench.queue, "unmoved").await.unwrap();
-    eventually("it is due", SOON, async || bench.ready(DUE).await >= 1).await;
+    fixture.scheduler.close().await.unwrap();
+    let scheduling = fixture.mq.scheduler().moves(false).await.unwrap();
+    scheduling.after(MOMENT, "", &*fixture.queue, "unmoved").await.unwrap();
+    eventually("it is due", SOON, async || fixture.ready(DUE).await >= 1).await;
     server.restart().await;
-    let scheduler = again(&bench.mq).await;
+    let scheduler = again(&fixture.mq).await;
     assert_eq!(arrivals.whenever().await.payload(), "unmoved");
-    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 1);
+    assert_eq!(fixture.ready("acemq.schedule.quorum.1h").await, 1);
     scheduler.close().await.unwrap();
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 /// Starts a scheduler once the client has reconnected.
@@ -179,50 +179,50 @@ async fn on_rabbitmq_4_delayed_messages_survive_restart() {
 #[tokio::test(start_paused = true)]
 async fn in_memory_delayed_messages_survive_restart() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let day = Duration::from_secs(86_400);
     let begun = tokio::time::Instant::now();
-    bench.after(day, "tomorrow").await;
-    bench.scheduler.close().await.unwrap();
+    fixture.after(day, "tomorrow").await;
+    fixture.scheduler.close().await.unwrap();
     tokio::time::sleep(day / 3).await;
     broker.memory.as_ref().unwrap().restart();
     tokio::time::sleep(day / 3).await;
-    let _scheduler = again(&bench.mq).await;
-    let mut arrivals = bench.receive().await;
+    let _scheduler = again(&fixture.mq).await;
+    let mut arrivals = fixture.receive().await;
     assert_eq!(arrivals.whenever().await.payload(), "tomorrow");
     let after = begun.elapsed();
     assert!(
         after + Duration::from_secs(1) >= day && after <= day + Duration::from_secs(1),
         "{after:?}"
     );
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn deleted_scheduler_queues_are_redeclared() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
-    let mut states = bench.scheduler.consumer().unwrap().states();
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
+    let mut states = fixture.scheduler.consumer().unwrap().states();
     states.mark_unchanged();
-    bench.mq.delete_queue(DUE).await.unwrap();
+    fixture.mq.delete_queue(DUE).await.unwrap();
     states.changed().await.unwrap();
-    bench.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
-    bench.mq.delete_exchange("acemq.schedule").await.unwrap();
-    bench.after(MOMENT, "o-1").await;
+    fixture.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
+    fixture.mq.delete_exchange("acemq.schedule").await.unwrap();
+    fixture.after(MOMENT, "o-1").await;
     assert_eq!(arrivals.next().await.payload(), "o-1");
 
     // A delay queue that a message has to move to.
-    bench.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
-    let stranger = bench.mq.send_to_queue(DUE, "o-2");
+    fixture.mq.delete_queue("acemq.schedule.quorum.1s").await.unwrap();
+    let stranger = fixture.mq.send_to_queue(DUE, "o-2");
     stranger
         .header("x-schedule-exchange", "")
-        .header("x-schedule-routing-key", &*bench.queue)
+        .header("x-schedule-routing-key", &*fixture.queue)
         .header("x-schedule-due-at", millis(Duration::from_millis(1_900)))
         .await
         .unwrap();
     assert_eq!(arrivals.next().await.payload(), "o-2");
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 /// The time `ahead` from now, in Unix milliseconds.
@@ -235,21 +235,21 @@ fn millis(ahead: Duration) -> i64 {
 #[tokio::test]
 async fn closed_scheduler_rejects_new_and_keeps_waiting() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let clone = bench.scheduler.clone();
-    let to = bench.scheduler.to::<String>("", &*bench.queue);
-    bench.after(MOMENT, "o-1").await;
+    let fixture = Fixture::new(&broker).await;
+    let clone = fixture.scheduler.clone();
+    let to = fixture.scheduler.to::<String>("", &*fixture.queue);
+    fixture.after(MOMENT, "o-1").await;
     clone.close().await.unwrap();
     clone.close().await.unwrap();
-    let error = bench.scheduler.after(MOMENT, "", &*bench.queue, "o-2").await.unwrap_err();
+    let error = fixture.scheduler.after(MOMENT, "", &*fixture.queue, "o-2").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Closed);
     assert!(error.to_string().contains("the scheduler is closed"), "{error}");
     let error = to.after(Duration::ZERO, &"o-2".to_owned()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Closed);
-    eventually("it is due", SOON, async || bench.ready(DUE).await >= 1).await;
-    let _next = bench.mq.scheduler().await.unwrap();
-    let mut arrivals = bench.receive().await;
+    eventually("it is due", SOON, async || fixture.ready(DUE).await >= 1).await;
+    let _next = fixture.mq.scheduler().await.unwrap();
+    let mut arrivals = fixture.receive().await;
     assert_eq!(arrivals.next().await.payload(), "o-1");
-    bench.mq.close().await.unwrap();
-    assert_eq!(bench.mq.scheduler().await.unwrap_err().kind(), ErrorKind::Closed);
+    fixture.mq.close().await.unwrap();
+    assert_eq!(fixture.mq.scheduler().await.unwrap_err().kind(), ErrorKind::Closed);
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-use crate::{scheduler::bench::Bench, support::Broker};
+use crate::{scheduler::fixture::Fixture, support::Broker};
 
 #[tokio::test(start_paused = true)]
 async fn scheduler_metrics_count_messages_and_time_lag() {
@@ -12,12 +12,12 @@ async fn scheduler_metrics_count_messages_and_time_lag() {
     let snapshotter = recorder.snapshotter();
     let _local = metrics::set_default_local_recorder(&recorder);
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let scheduler = &bench.scheduler;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let scheduler = &fixture.scheduler;
+    let mut arrivals = fixture.receive().await;
     let seconds = Duration::from_secs;
-    scheduler.after(seconds(0), "", &*bench.queue, "at once").await.unwrap();
-    scheduler.after(seconds(13), "", &*bench.queue, "three hops more").await.unwrap();
+    scheduler.after(seconds(0), "", &*fixture.queue, "at once").await.unwrap();
+    scheduler.after(seconds(13), "", &*fixture.queue, "three hops more").await.unwrap();
     scheduler.after(seconds(15), "nobody", "key", "never").await.unwrap();
     arrivals.whenever().await;
     arrivals.whenever().await;
@@ -53,5 +53,5 @@ async fn scheduler_metrics_count_messages_and_time_lag() {
     // At 15 s, and at 25 s.
     assert_eq!(counters.undelivered, 2);
     assert!((7..=10).contains(&counters.hops), "{counters:?}");
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

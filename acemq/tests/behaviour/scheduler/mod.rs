@@ -4,8 +4,8 @@
 //! test's message. Tests therefore assert who moved a message, and how often, only on the memory
 //! broker.
 
-mod bench;
 mod delivering;
+mod fixture;
 mod lasting;
 mod metrics;
 mod refusing;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{
     on_every_broker,
-    scheduler::bench::{Bench, MOMENT},
+    scheduler::fixture::{Fixture, MOMENT},
     support::Broker,
 };
 
@@ -20,8 +20,8 @@ fn last_second() -> SystemTime {
 
 on_every_broker! {
     async fn undeliverable_schedule_is_rejected_up_front(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let scheduler = &bench.scheduler;
+        let fixture = Fixture::new(&broker).await;
+        let scheduler = &fixture.scheduler;
         let refuse = |kind: ErrorKind, text: &'static str| {
             move |error: acemq::Error| {
                 assert_eq!(error.kind(), kind, "{error}");
@@ -72,52 +72,52 @@ on_every_broker! {
         let error = scheduler.after(Duration::ZERO, "", &*longest, &1).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");
         assert_eq!(scheduler.counters().scheduled, 0);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn unroutable_message_due_now_fails_like_send(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let error = bench.scheduler.after(Duration::ZERO, "", "nobody", &1).await.unwrap_err();
+        let fixture = Fixture::new(&broker).await;
+        let error = fixture.scheduler.after(Duration::ZERO, "", "nobody", &1).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable);
         let past = SystemTime::now() - HOUR;
-        let error = bench.scheduler.at(past, "nobody", "key", &1).await.unwrap_err();
+        let error = fixture.scheduler.at(past, "nobody", "key", &1).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn due_time_after_year_9999_is_rejected() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let scheduler = &bench.scheduler;
-    scheduler.at(last_second(), "", &*bench.queue, &1).await.unwrap();
+    let fixture = Fixture::new(&broker).await;
+    let scheduler = &fixture.scheduler;
+    scheduler.at(last_second(), "", &*fixture.queue, &1).await.unwrap();
     let until_then = last_second().duration_since(SystemTime::now()).unwrap();
-    scheduler.after(until_then - HOUR, "", &*bench.queue, &1).await.unwrap();
-    scheduler.after(100 * 8_766 * HOUR, "", &*bench.queue, &1).await.unwrap();
-    assert_eq!(bench.ready("acemq.schedule.quorum.1h").await, 3);
+    scheduler.after(until_then - HOUR, "", &*fixture.queue, &1).await.unwrap();
+    scheduler.after(100 * 8_766 * HOUR, "", &*fixture.queue, &1).await.unwrap();
+    assert_eq!(fixture.ready("acemq.schedule.quorum.1h").await, 3);
 
     let second = Duration::from_secs(1);
     for error in [
-        scheduler.at(last_second() + second, "", &*bench.queue, &1).await.unwrap_err(),
-        scheduler.after(until_then + HOUR, "", &*bench.queue, &1).await.unwrap_err(),
-        scheduler.after(Duration::MAX, "", &*bench.queue, &1).await.unwrap_err(),
+        scheduler.at(last_second() + second, "", &*fixture.queue, &1).await.unwrap_err(),
+        scheduler.after(until_then + HOUR, "", &*fixture.queue, &1).await.unwrap_err(),
+        scheduler.after(Duration::MAX, "", &*fixture.queue, &1).await.unwrap_err(),
     ] {
         assert_eq!(error.kind(), ErrorKind::Encode);
         assert!(error.to_string().contains("after the year 9999"), "{error}");
     }
     assert_eq!(scheduler.counters().scheduled, 3);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]
 async fn unpolled_schedule_future_publishes_nothing() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    drop(bench.scheduler.after(MOMENT, "", &*bench.queue, "o-1").into_future());
-    drop(bench.scheduler.after(Duration::ZERO, "", &*bench.queue, "o-1").into_future());
-    bench.after(Duration::ZERO, "o-2").await;
+    let fixture = Fixture::new(&broker).await;
+    drop(fixture.scheduler.after(MOMENT, "", &*fixture.queue, "o-1").into_future());
+    drop(fixture.scheduler.after(Duration::ZERO, "", &*fixture.queue, "o-1").into_future());
+    fixture.after(Duration::ZERO, "o-2").await;
     let published = broker.memory.as_ref().unwrap().published();
     assert_eq!(published.len(), 1);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }

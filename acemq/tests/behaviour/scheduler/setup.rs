@@ -11,37 +11,37 @@ use acemq::{
 
 use crate::{
     on_every_broker,
-    scheduler::bench::{Arrivals, Bench, DUE, MOMENT},
+    scheduler::fixture::{Arrivals, DUE, Fixture, MOMENT},
     support::Broker,
 };
 
 on_every_broker! {
     async fn moves_false_scheduler_only_schedules(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let mut arrivals = bench.receive().await;
+        let fixture = Fixture::new(&broker).await;
+        let mut arrivals = fixture.receive().await;
         let other = broker.client().await;
         let scheduler = other.scheduler().moves(false).await.unwrap();
         assert!(scheduler.consumer().is_none());
-        scheduler.after(MOMENT, "", &*bench.queue, "o-1").await.unwrap();
+        scheduler.after(MOMENT, "", &*fixture.queue, "o-1").await.unwrap();
         assert_eq!(arrivals.next().await.payload(), "o-1");
         let counters = scheduler.counters();
         assert_eq!((counters.scheduled, counters.delivered, counters.hops), (1, 0, 0));
         scheduler.close().await.unwrap();
         other.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 
     async fn declare_false_scheduler_uses_existing_queues(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let mut arrivals = bench.receive().await;
+        let fixture = Fixture::new(&broker).await;
+        let mut arrivals = fixture.receive().await;
         let other = broker.client().await;
         for moves in [true, false] {
             let scheduler = other.scheduler().declare(false).moves(moves).await.unwrap();
-            scheduler.after(MOMENT, "", &*bench.queue, "o-1").await.unwrap();
+            scheduler.after(MOMENT, "", &*fixture.queue, "o-1").await.unwrap();
             assert_eq!(arrivals.next().await.payload(), "o-1");
         }
         other.close().await.unwrap();
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -109,7 +109,7 @@ impl PublishInterceptor for Stamp {
 #[tokio::test]
 async fn publish_interceptor_runs_once_at_scheduling() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
     let mq = acemq::connect(&*broker.url)
         .intercept_publish(Stamp(Arc::clone(&seen)))
@@ -117,18 +117,18 @@ async fn publish_interceptor_runs_once_at_scheduling() {
         .await
         .unwrap();
     // Otherwise this scheduler could move the message too.
-    bench.scheduler.close().await.unwrap();
+    fixture.scheduler.close().await.unwrap();
     let scheduler = mq.scheduler().await.unwrap();
-    let mut arrivals = Arrivals::at(&bench.mq, &bench.queue).await;
+    let mut arrivals = Arrivals::at(&fixture.mq, &fixture.queue).await;
     let receipt =
-        scheduler.after(MOMENT, "", &*bench.queue, "o-1").message_type("t").await.unwrap();
+        scheduler.after(MOMENT, "", &*fixture.queue, "o-1").message_type("t").await.unwrap();
     assert!(receipt.confirmed(), "whatever the client does otherwise");
     let message = arrivals.next().await;
     assert_eq!(message.header("x-stamp"), Some(&"seen".into()));
-    let expected = [format!("/{}/t", bench.queue), "t is safe".to_owned()];
+    let expected = [format!("/{}/t", fixture.queue), "t is safe".to_owned()];
     assert_eq!(*seen.lock().unwrap(), expected);
     mq.close().await.unwrap();
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    scheduler::bench::{Bench, DUE},
+    scheduler::fixture::{DUE, Fixture},
     support::Broker,
 };
 
@@ -28,12 +28,12 @@ fn ways(broker: &Broker) -> BTreeMap<String, usize> {
 async fn four_hour_delay_is_four_hops_with_one_id() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
     let begun = tokio::time::Instant::now();
     // The margin covers the time spent scheduling, so that the delay stays above four hours.
     let delay = 4 * HOUR + Duration::from_millis(900);
-    let message = bench.scheduler.after(delay, "", &*bench.queue, "o-1");
+    let message = fixture.scheduler.after(delay, "", &*fixture.queue, "o-1");
     message.id("o-1").correlation_id("c-1").await.unwrap();
     let message = arrivals.whenever().await;
     assert_eq!((message.id(), message.envelope().correlation_id()), ("o-1", "c-1"));
@@ -41,13 +41,13 @@ async fn four_hour_delay_is_four_hops_with_one_id() {
     let expected = BTreeMap::from([
         ("acemq.schedule.quorum.1h".to_owned(), 4),
         ("acemq.schedule.quorum.1s".to_owned(), 1),
-        (bench.queue.clone(), 1),
+        (fixture.queue.clone(), 1),
     ]);
     assert_eq!(ways(&broker), expected);
-    let counters = bench.scheduler.counters();
+    let counters = fixture.scheduler.counters();
     assert_eq!((counters.scheduled, counters.hops, counters.delivered), (1, 4, 1));
     assert!(real.elapsed() < Duration::from_secs(10), "it took {:?}", real.elapsed());
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: SC-1
@@ -56,15 +56,15 @@ async fn four_hour_delay_is_four_hops_with_one_id() {
 #[tokio::test(start_paused = true)]
 async fn any_delay_is_delivered_within_a_second() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
     let begun = tokio::time::Instant::now();
     let mut delays: Vec<u64> = (0..500)
         .map(|n: u64| n.pow(3) * 7 % 10_000_000)
         .chain([86_400_000, 3_600_000, 7_300, 1_000, 999, 0])
         .collect();
     for delay in &delays {
-        bench.after(Duration::from_millis(*delay), &delay.to_string()).await;
+        fixture.after(Duration::from_millis(*delay), &delay.to_string()).await;
     }
     for _ in &delays {
         let due = Duration::from_millis(arrivals.whenever().await.payload().parse().unwrap());
@@ -72,8 +72,8 @@ async fn any_delay_is_delivered_within_a_second() {
         assert!(after >= due && after <= due + SECOND, "{due:?}: after {after:?}");
     }
     delays.sort_unstable();
-    assert_eq!(bench.scheduler.counters().delivered, delays.len() as u64);
-    bench.mq.close().await.unwrap();
+    assert_eq!(fixture.scheduler.counters().delivered, delays.len() as u64);
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: SC-3
@@ -82,34 +82,34 @@ async fn any_delay_is_delivered_within_a_second() {
 async fn year_long_delay_waits_in_broker_and_is_on_time() {
     let real = Instant::now();
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let year = 365 * 24 * HOUR;
     let begun = tokio::time::Instant::now();
-    bench.after(year, "happy birthday").await;
+    fixture.after(year, "happy birthday").await;
     tokio::time::sleep(year / 2 + HOUR / 2).await;
     let memory = broker.memory.as_ref().unwrap();
     assert_eq!(memory.queue("acemq.schedule.quorum.1h").unwrap().len(), 1);
     assert_eq!(memory.queue(DUE).unwrap().len(), 0);
-    assert_eq!(bench.scheduler.consumer().unwrap().counters().in_flight, 0);
-    let mut arrivals = bench.receive().await;
+    assert_eq!(fixture.scheduler.consumer().unwrap().counters().in_flight, 0);
+    let mut arrivals = fixture.receive().await;
     assert_eq!(arrivals.whenever().await.payload(), "happy birthday");
     let off = begun.elapsed().abs_diff(year);
     assert!(off <= SECOND, "{off:?}");
     assert!(real.elapsed() < Duration::from_secs(60), "it took {:?}", real.elapsed());
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 // promise: SC-6
 #[tokio::test(start_paused = true)]
 async fn quorum_delay_queue_keeps_message_until_forwarded() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
-    bench.scheduler.close().await.unwrap();
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
+    fixture.scheduler.close().await.unwrap();
     let mq = broker.client().await;
     let scheduler = mq.scheduler().moves(false).await.unwrap();
     let delay = 3 * HOUR + Duration::from_millis(900);
-    scheduler.after(delay, "", &*bench.queue, "o-1").await.unwrap();
+    scheduler.after(delay, "", &*fixture.queue, "o-1").await.unwrap();
 
     mq.delete_queue(DUE).await.unwrap();
     tokio::time::sleep(HOUR + SECOND).await;
@@ -118,5 +118,5 @@ async fn quorum_delay_queue_keeps_message_until_forwarded() {
     assert_eq!(arrived.unwrap().payload(), "o-1");
     let ways = ways(&broker);
     assert_eq!(ways["acemq.schedule.quorum.1h"], 2);
-    assert!(ways.keys().all(|way| way.contains(".quorum.") || *way == bench.queue), "{ways:?}");
+    assert!(ways.keys().all(|way| way.contains(".quorum.") || *way == fixture.queue), "{ways:?}");
 }

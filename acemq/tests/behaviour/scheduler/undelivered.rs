@@ -7,29 +7,29 @@ use testkit::eventually;
 use tokio::time::Instant;
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     on_every_broker,
-    scheduler::bench::{Arrivals, Bench, DUE, MOMENT},
+    scheduler::fixture::{Arrivals, DUE, Fixture, MOMENT},
     support::Broker,
 };
 
 on_every_broker! {
     // promise: SC-4
     async fn unroutable_due_message_is_kept_without_blocking(broker: Broker) {
-        let bench = Bench::new(&broker).await;
-        let mut arrivals = bench.receive().await;
+        let fixture = Fixture::new(&broker).await;
+        let mut arrivals = fixture.receive().await;
         let (missing, unbound) = (broker.exchange("missing"), broker.exchange("unbound"));
-        bench.mq.declare(&Exchange::topic(&*unbound).into()).await.unwrap();
+        fixture.mq.declare(&Exchange::topic(&*unbound).into()).await.unwrap();
         let later = broker.name("nobody");
         // More than a scheduler moves at once, with the routable ones behind them.
         for number in 0..80 {
             for (exchange, key) in [(&*missing, "key"), (&*unbound, "key"), ("", &*later)] {
                 let payload = format!("{exchange} {number}");
-                bench.scheduler.after(MOMENT, exchange, key, &*payload).await.unwrap();
+                fixture.scheduler.after(MOMENT, exchange, key, &*payload).await.unwrap();
             }
         }
         for number in 0..40 {
-            bench.after(MOMENT, &number.to_string()).await;
+            fixture.after(MOMENT, &number.to_string()).await;
         }
         let mut seen = Vec::new();
         for _ in 0..40 {
@@ -43,8 +43,8 @@ on_every_broker! {
             .queue(Queue::new(&*later).dead_letters())
             .bind(&*later, &*missing, "key")
             .bind(&*later, &*unbound, "key");
-        bench.mq.declare(&topology).await.unwrap();
-        let mut late = Arrivals::at(&bench.mq, &later).await;
+        fixture.mq.declare(&topology).await.unwrap();
+        let mut late = Arrivals::at(&fixture.mq, &later).await;
         let mut seen = Vec::new();
         for _ in 0..240 {
             seen.push(late.next().await.into_payload());
@@ -52,7 +52,7 @@ on_every_broker! {
         seen.sort();
         seen.dedup();
         assert_eq!(seen.len(), 240);
-        bench.mq.close().await.unwrap();
+        fixture.mq.close().await.unwrap();
     }
 }
 
@@ -62,13 +62,13 @@ async fn undelivered_message_retries_every_10s_forever() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
     let warnings = || {
         let parts = ["WARN", "due scheduled message could not be delivered", "nobody", "id-1"];
         log.lines_with(&parts).len()
     };
-    let message = bench.scheduler.after(Duration::from_secs(5), "nobody", "key", "o-1");
+    let message = fixture.scheduler.after(Duration::from_secs(5), "nobody", "key", "o-1");
     message.id("id-1").await.unwrap();
     tokio::time::sleep(Duration::from_millis(5_500)).await;
     assert_eq!(warnings(), 1);
@@ -78,11 +78,11 @@ async fn undelivered_message_retries_every_10s_forever() {
     }
     // Meanwhile it waits in the broker.
     assert_eq!(memory.queue("acemq.schedule.quorum.10s").unwrap().len(), 1);
-    assert_eq!(bench.scheduler.consumer().unwrap().counters().in_flight, 0);
+    assert_eq!(fixture.scheduler.consumer().unwrap().counters().in_flight, 0);
     // It is retried indefinitely.
     tokio::time::sleep(Duration::from_secs(3 * 3_600)).await;
     assert!(warnings() > 1_000, "{}", warnings());
-    let counters = bench.scheduler.counters();
+    let counters = fixture.scheduler.counters();
     assert_eq!((counters.delivered, counters.rejected), (0, 0));
     assert_eq!(counters.undelivered, warnings() as u64);
     for queue in [".dlq", ".parked"] {
@@ -91,13 +91,13 @@ async fn undelivered_message_retries_every_10s_forever() {
 
     let begun = Instant::now();
     let topology =
-        Topology::new().exchange(Exchange::direct("nobody")).bind(&*bench.queue, "nobody", "key");
-    bench.mq.declare(&topology).await.unwrap();
+        Topology::new().exchange(Exchange::direct("nobody")).bind(&*fixture.queue, "nobody", "key");
+    fixture.mq.declare(&topology).await.unwrap();
     let message = arrivals.whenever().await;
     assert_eq!((message.id(), &**message.payload()), ("id-1", "o-1"));
     assert!(begun.elapsed() <= Duration::from_secs(11), "after {:?}", begun.elapsed());
-    assert_eq!(bench.scheduler.counters().delivered, 1);
-    bench.mq.close().await.unwrap();
+    assert_eq!(fixture.scheduler.counters().delivered, 1);
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,14 +105,14 @@ async fn blocked_broker_does_not_count_as_undelivered() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = Broker::memory();
     let memory = broker.memory.clone().unwrap();
-    let bench = Bench::new(&broker).await;
-    let mut arrivals = bench.receive().await;
+    let fixture = Fixture::new(&broker).await;
+    let mut arrivals = fixture.receive().await;
     for number in 0..200 {
-        bench.after(MOMENT, &number.to_string()).await;
+        fixture.after(MOMENT, &number.to_string()).await;
     }
     memory.block("low on memory");
     tokio::time::sleep(Duration::from_secs(3_600)).await;
-    assert_eq!(bench.scheduler.counters().undelivered, 0);
+    assert_eq!(fixture.scheduler.counters().undelivered, 0);
     assert!(!log.lines_with(&["WARN", "failed to forward", "low on memory"]).is_empty());
 
     let begun = Instant::now();
@@ -123,11 +123,12 @@ async fn blocked_broker_does_not_count_as_undelivered() {
     }
     assert!(begun.elapsed() < Duration::from_secs(10), "after {:?}", begun.elapsed());
     eventually("none is left", SOON, async || {
-        bench.ready(DUE).await == 0 && bench.scheduler.consumer().unwrap().counters().in_flight == 0
+        fixture.ready(DUE).await == 0
+            && fixture.scheduler.consumer().unwrap().counters().in_flight == 0
     })
     .await;
     assert_eq!(memory.queue(&format!("{DUE}.dlq")).unwrap().len(), 0);
-    bench.mq.close().await.unwrap();
+    fixture.mq.close().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::{Log, done, handled_up_to, quiet, same, take};
 use crate::{
-    consumer::bench::{SOON, recorder},
+    consumer::fixture::{SOON, recorder},
     on_every_rabbitmq,
 };
 

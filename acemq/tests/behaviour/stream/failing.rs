@@ -16,7 +16,7 @@ use testkit::eventually;
 
 use super::{Log, handled_up_to, same, take};
 use crate::{
-    consumer::bench::{SOON, recorder},
+    consumer::fixture::{SOON, recorder},
     on_every_rabbitmq,
 };
 

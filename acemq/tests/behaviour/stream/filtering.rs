@@ -5,7 +5,7 @@ use testkit::eventually;
 
 use super::{Far, Log, done, handled_up_to, take};
 use crate::{
-    consumer::bench::{SOON, recorder},
+    consumer::fixture::{SOON, recorder},
     support::Broker,
 };
 

@@ -13,7 +13,7 @@ use super::{Log, handled_up_to, same, take};
 use crate::{
     consumer::{
         ack_timeout::{impatient, mentions_consumer_timeout},
-        bench::{SOON, recorder},
+        fixture::{SOON, recorder},
     },
     on_every_rabbitmq,
     support::Broker,

@@ -19,7 +19,7 @@ use testkit::{Proxy, eventually};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::{
-    consumer::bench::{SOON, next, recorder},
+    consumer::fixture::{SOON, next, recorder},
     support::Broker,
 };
 

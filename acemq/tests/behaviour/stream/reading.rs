@@ -14,7 +14,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::{Log, handled_up_to, quiet, same, take};
 use crate::{
-    consumer::bench::{SOON, next, recorder},
+    consumer::fixture::{SOON, next, recorder},
     on_every_rabbitmq,
 };
 

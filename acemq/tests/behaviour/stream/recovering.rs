@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::{Far, Log, handled_up_to, quiet, same, take};
 use crate::{
-    consumer::bench::{SOON, recorder},
+    consumer::fixture::{SOON, recorder},
     on_every_rabbitmq,
     support::Broker,
 };

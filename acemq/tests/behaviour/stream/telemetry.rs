@@ -17,7 +17,7 @@ use testkit::eventually;
 
 use super::{Log, handled_up_to};
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     support::{Broker, metrics::Metrics},
 };
 

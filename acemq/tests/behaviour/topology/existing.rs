@@ -5,7 +5,7 @@ use std::time::Duration;
 use acemq::{Client, ErrorKind, PeekHazard, Queue, RetryPolicy, Topology};
 use testkit::{BrokerVersion, VirtualHost};
 
-use crate::{consumer::bench::recorder, on_every_broker, support::Broker};
+use crate::{consumer::fixture::recorder, on_every_broker, support::Broker};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

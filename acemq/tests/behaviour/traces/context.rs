@@ -8,7 +8,7 @@ use tracing::{Instrument as _, info_span};
 
 use super::{links, memory, on};
 use crate::{
-    consumer::bench::{Bench, settled},
+    consumer::fixture::{Fixture, settled},
     support::Broker,
 };
 
@@ -26,7 +26,7 @@ fn last_headers(broker: &Broker) -> Headers {
 /// Handles a message with these headers. Returns the spans, and the headers that the handler sent.
 async fn handle(parent: impl Into<HeaderValue>, state: &str) -> (Vec<SpanData>, Headers) {
     let broker = Broker::memory();
-    let Bench { mq, queue } = Bench::new(&broker).await;
+    let Fixture { mq, queue } = Fixture::new(&broker).await;
     let foreign = mq.send_to_queue(&queue, &1).header("traceparent", parent);
     foreign.header("tracestate", state).await.unwrap();
     let traces = Traces::of_this_thread();
@@ -111,7 +111,7 @@ async fn tracestate_is_dropped_if_malformed_and_cut_if_long() {
 
 #[tokio::test]
 async fn traceparent_header_is_parent_unless_span_is_active() {
-    on(memory(), async |broker, Bench { mq, queue }, traces| {
+    on(memory(), async |broker, Fixture { mq, queue }, traces| {
         let send = || mq.send_to_queue(queue, &1).header("traceparent", sampled());
         send().await.unwrap();
         let with_state = send().header("tracestate", "a=1").into_future();
@@ -130,9 +130,9 @@ async fn traceparent_header_is_parent_unless_span_is_active() {
 #[tokio::test]
 async fn context_propagates_when_acemq_spans_are_filtered() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let traces = Traces::filtered("info,acemq=warn");
-    bench.send("o-1").instrument(info_span!("caller")).await;
+    fixture.send("o-1").instrument(info_span!("caller")).await;
     let [caller] = traces.ended().try_into().unwrap();
     assert_eq!(last_headers(&broker)["traceparent"], traceparent(&caller).into());
 }
@@ -141,11 +141,11 @@ async fn context_propagates_when_acemq_spans_are_filtered() {
 #[tokio::test]
 async fn without_otel_layer_no_context_is_written() {
     let broker = Broker::memory();
-    let bench = Bench::new(&broker).await;
+    let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
-    bench.send("o-1").instrument(info_span!("caller")).await;
+    fixture.send("o-1").instrument(info_span!("caller")).await;
     assert_eq!(last_headers(&broker).get("traceparent"), None);
-    bench.mq.send_to_queue(&bench.queue, "o-2").header("traceparent", "mine").await.unwrap();
+    fixture.mq.send_to_queue(&fixture.queue, "o-2").header("traceparent", "mine").await.unwrap();
     assert_eq!(last_headers(&broker)["traceparent"], "mine".into());
     assert_eq!(log.lines_with(&["publish{", r#"outcome="confirmed""#, "close"]).len(), 2);
     assert!(log.lines_with(&["otel."]).is_empty());

@@ -8,7 +8,7 @@ use testkit::traces::{assert_chain, attribute};
 use super::{
     ATTEMPT, assert_failed, assert_has, assert_succeeded, event, every_broker, memory, on,
 };
-use crate::consumer::bench::{Bench, recorder};
+use crate::consumer::fixture::{Fixture, recorder};
 
 const DELAY: Duration = Duration::from_millis(10);
 const REASON: &str = "messaging.acemq.reason";
@@ -24,13 +24,13 @@ async fn fail(message: Message<String>) -> Result<Ack, HandlerError> {
 // promises: TE-3, TE-4
 #[tokio::test]
 async fn attempts_and_replay_are_children_of_publish() {
-    on(every_broker(), async |_, bench @ Bench { mq, queue }, traces| {
+    on(every_broker(), async |_, fixture @ Fixture { mq, queue }, traces| {
         let consumer = mq.consumer(queue).retry(RetryPolicy::fixed(2, DELAY));
         let consumer = consumer.start(fail).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
         traces.named::<2>(&format!("{queue} process")).await;
         consumer.close().await.unwrap();
-        bench.eventually_ready(&bench.dead_letters(), 1).await;
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
         assert_eq!(mq.replay(queue).await.unwrap().moved, 1);
         let _consumer = mq.consumer::<String>(queue).start(recorder().0).await.unwrap();
 
@@ -55,11 +55,11 @@ async fn attempts_and_replay_are_children_of_publish() {
 // promise: TE-4
 #[tokio::test]
 async fn in_place_attempts_are_children_of_publish() {
-    on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
+    on(memory(), async |_, fixture @ Fixture { mq, queue }, traces| {
         let ordered = mq.consumer(queue).ordered_by_routing_key();
         let _consumer =
             ordered.on_failure(OnFailure::retry_in_place(2, DELAY)).start(fail).await.unwrap();
-        bench.send("o-1").await;
+        fixture.send("o-1").await;
 
         let [first, halted] = traces.named(&format!("{queue} process")).await;
         let [publish] = traces.named(&format!("{queue} publish")).await;
@@ -74,10 +74,10 @@ async fn in_place_attempts_are_children_of_publish() {
 // promise: TE-3
 #[tokio::test]
 async fn reject_and_park_spans_fail_with_bounded_reason() {
-    on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
+    on(memory(), async |_, fixture @ Fixture { mq, queue }, traces| {
         let _consumer = mq.consumer(queue).start(fail).await.unwrap();
-        bench.send("reject").await;
-        bench.send("park").await;
+        fixture.send("reject").await;
+        fixture.send("park").await;
 
         let [rejected, parked] = traces.named(&format!("{queue} process")).await;
         assert_failed(&rejected, "rejected", "rejected", "no such customer");
@@ -96,16 +96,16 @@ async fn failed_copy_is_span_event_naming_queue() {
         ("reject", "message.set_aside_failed", "messaging.acemq.target", "dlq"),
         ("fail", "retry.rung_missing", "messaging.acemq.rung", "retry."),
     ] {
-        on(memory(), async |_, bench @ Bench { mq, queue }, traces| {
+        on(memory(), async |_, fixture @ Fixture { mq, queue }, traces| {
             let policy = RetryPolicy::fixed(2, Duration::from_secs(60));
             mq.declare_queue(&acemq::Queue::new(queue).dead_letters().retries(policy.clone()))
                 .await
                 .unwrap();
             let _consumer =
                 mq.consumer(queue).declare(false).retry(policy).start(fail).await.unwrap();
-            mq.delete_queue(&bench.dead_letters()).await.unwrap();
+            mq.delete_queue(&fixture.dead_letters()).await.unwrap();
             mq.delete_queue(&format!("{queue}.retry.quorum.1m")).await.unwrap();
-            bench.send(payload).await;
+            fixture.send(payload).await;
 
             let [returned] = traces.named(&format!("{queue} process")).await;
             assert_failed(&returned, "failed", "failed", "");

@@ -9,7 +9,7 @@ use opentelemetry::{KeyValue, trace::Status};
 use opentelemetry_sdk::trace::SpanData;
 use testkit::traces::{Traces, attribute};
 
-use crate::{consumer::bench::Bench, support::Broker};
+use crate::{consumer::fixture::Fixture, support::Broker};
 
 const OUTCOME: &str = "messaging.acemq.outcome";
 const ATTEMPT: &str = "messaging.acemq.attempt";
@@ -27,13 +27,13 @@ fn memory() -> impl Iterator<Item = Broker> {
 }
 
 /// Runs a test's body on each of these brokers, with its spans exported.
-async fn on(brokers: impl Iterator<Item = Broker>, body: impl AsyncFn(&Broker, &Bench, &Traces)) {
+async fn on(brokers: impl Iterator<Item = Broker>, body: impl AsyncFn(&Broker, &Fixture, &Traces)) {
     for broker in brokers {
         let traces = Traces::of_this_thread();
         let test = async |broker| {
-            let bench = Bench::new(&broker).await;
-            body(&broker, &bench, &traces).await;
-            bench.mq.close().await.unwrap();
+            let fixture = Fixture::new(&broker).await;
+            body(&broker, &fixture, &traces).await;
+            fixture.mq.close().await.unwrap();
         };
         broker.run(test).await;
     }

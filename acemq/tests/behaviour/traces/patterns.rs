@@ -10,7 +10,7 @@ use super::{
     ATTEMPT, assert_failed, assert_has, assert_succeeded, event, every_broker, id, links, memory,
     on, rabbitmqs,
 };
-use crate::consumer::bench::{Bench, recorder};
+use crate::consumer::fixture::{Fixture, recorder};
 
 async fn invert(number: Message<u32>) -> Result<u32, HandlerError> {
     100_u32.checked_div(*number.payload()).ok_or_else(|| HandlerError::transient("it is zero"))
@@ -19,7 +19,7 @@ async fn invert(number: Message<u32>) -> Result<u32, HandlerError> {
 // promise: TE-5
 #[tokio::test]
 async fn request_span_covers_publish_responder_and_reply() {
-    on(every_broker(), async |_, Bench { mq, queue }, traces| {
+    on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let _responder = mq.consumer(queue).respond(invert).await.unwrap();
         let requester = mq.requester().await.unwrap();
         let requests = requester.to::<u32, u32>("", queue);
@@ -45,7 +45,7 @@ async fn request_span_covers_publish_responder_and_reply() {
 // promise: TE-3
 #[tokio::test(start_paused = true)]
 async fn unanswered_request_span_is_timed_out() {
-    on(memory(), async |_, Bench { mq, queue }, traces| {
+    on(memory(), async |_, Fixture { mq, queue }, traces| {
         let requester = mq.requester().await.unwrap();
         requester.to::<u32, u32>("", queue).request(&4).await.unwrap_err();
         let [asked] = traces.named(&format!("{queue} request")).await;
@@ -57,7 +57,7 @@ async fn unanswered_request_span_is_timed_out() {
 // promise: TE-5
 #[tokio::test]
 async fn pipeline_step_spans_form_chain() {
-    on(every_broker(), async |broker, Bench { mq, .. }, traces| {
+    on(every_broker(), async |broker, Fixture { mq, .. }, traces| {
         let name = broker.pipeline(&["a", "b"]);
         let line = mq.pipeline(&*name).filter("a", async |_: Message<u32>| Ok(true));
         let line = line.last("b", recorder().0).start().await.unwrap();
@@ -77,7 +77,7 @@ async fn pipeline_step_spans_form_chain() {
 // promise: TE-5
 #[tokio::test(start_paused = true)]
 async fn scheduled_message_continues_scheduling_trace() {
-    on(memory(), async |_, Bench { mq, queue }, traces| {
+    on(memory(), async |_, Fixture { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
         let scheduler = mq.scheduler().await.unwrap();
         scheduler.after(Duration::from_secs(12), "", queue, &4).await.unwrap();
@@ -96,7 +96,7 @@ async fn scheduled_message_continues_scheduling_trace() {
 // promise: TE-5
 #[tokio::test]
 async fn stream_consumer_continues_each_message_trace() {
-    on(rabbitmqs(), async |broker, Bench { mq, .. }, traces| {
+    on(rabbitmqs(), async |broker, Fixture { mq, .. }, traces| {
         let log = broker.name("log");
         mq.declare_stream(&Stream::new(&*log).max_length_bytes(100_000_000)).await.unwrap();
         mq.publisher::<u32>("", &*log).send_all(&[4, 0]).await.unwrap();

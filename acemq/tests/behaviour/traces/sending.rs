@@ -11,12 +11,12 @@ use super::{
     ATTEMPT, assert_failed, assert_has, assert_succeeded, event, every_broker, id, links, memory,
     on,
 };
-use crate::consumer::bench::{Bench, recorder};
+use crate::consumer::fixture::{Fixture, recorder};
 
 // promises: TE-1, TE-3
 #[tokio::test]
 async fn trace_spans_publish_handler_and_follow_up() {
-    on(every_broker(), async |broker, Bench { mq, queue }, traces| {
+    on(every_broker(), async |broker, Fixture { mq, queue }, traces| {
         let (exchange, onward) = (broker.exchange("shop"), format!("{queue}.parked"));
         let topology = Topology::new().exchange(Exchange::topic(&*exchange));
         let topology = topology.queue(acemq::Queue::new(queue).dead_letters());
@@ -70,7 +70,7 @@ async fn trace_spans_publish_handler_and_follow_up() {
 // promise: TE-1
 #[tokio::test]
 async fn each_batch_message_has_own_publish_span() {
-    on(every_broker(), async |_, Bench { mq, queue }, traces| {
+    on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
         let publisher = mq.publisher::<u32>("", queue);
         publisher
@@ -93,7 +93,7 @@ async fn each_batch_message_has_own_publish_span() {
 // promise: TE-3
 #[tokio::test]
 async fn failed_or_cancelled_publish_span_has_reason() {
-    on(memory(), async |broker, Bench { mq, queue }, traces| {
+    on(memory(), async |broker, Fixture { mq, queue }, traces| {
         mq.send_to_queue("nobody", "o-1").await.unwrap_err();
         let [unroutable] = traces.named("nobody publish").await;
         assert_failed(&unroutable, "unroutable", "Unroutable", "reached no queue");
@@ -117,7 +117,7 @@ async fn failed_or_cancelled_publish_span_has_reason() {
 // promise: TE-2
 #[tokio::test]
 async fn relay_continues_record_trace_not_callers() {
-    on(every_broker(), async |_, Bench { mq, queue }, traces| {
+    on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let outbox = MemoryOutboxStore::new();
         let nowhere = format!("{queue}.nowhere");
         let record = mq.publisher::<u32>("", queue).record(&1).await.unwrap();

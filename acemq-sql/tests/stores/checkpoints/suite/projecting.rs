@@ -27,7 +27,7 @@ type Transaction = HandlerTransaction<Db>;
 type Handled = Result<Transaction, HandlerError>;
 
 /// A database with a table that handlers write to, and a stream of numbers.
-struct Books {
+struct Ledger {
     database: Database,
     store: Checkpoints,
     mq: Client,
@@ -35,7 +35,7 @@ struct Books {
     stream: String,
 }
 
-impl Books {
+impl Ledger {
     async fn open() -> Option<Self> {
         Self::open_at(testkit::amqp_url()?).await
     }
@@ -44,7 +44,7 @@ impl Books {
         let database = Database::create().await?;
         database.execute("CREATE TABLE effects (number BIGINT NOT NULL)").await;
         let store = database.checkpoints().await;
-        let (mq, stream) = (acemq::connect(&*url).await.unwrap(), unique("books"));
+        let (mq, stream) = (acemq::connect(&*url).await.unwrap(), unique("ledger"));
         let declared = Stream::new(&*stream).max_length_bytes(100_000_000);
         mq.declare_stream(&declared).await.unwrap();
         Some(Self { database, store, mq, url, stream })
@@ -102,50 +102,50 @@ async fn handled_up_to(consumer: &StreamConsumer, offset: u64) {
 async fn handler_writes_and_checkpoint_commit_together() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
         let Some(url) = url else { continue };
-        let Some(books) = Books::open_at(url).await else { return };
-        books.write(0..20).await;
-        let consumer = books.reader().start_in_transaction(books.store.clone(), project);
+        let Some(ledger) = Ledger::open_at(url).await else { return };
+        ledger.write(0..20).await;
+        let consumer = ledger.reader().start_in_transaction(ledger.store.clone(), project);
         let consumer = consumer.await.unwrap();
         handled_up_to(&consumer, 19).await;
-        assert_eq!((books.effects().await, books.place().await), ((20, 20), Some(20)));
+        assert_eq!((ledger.effects().await, ledger.place().await), ((20, 20), Some(20)));
         consumer.close().await.unwrap();
 
         // It resumes after its checkpoint, and nothing takes effect twice.
-        let consumer = books.reader().start_in_transaction(books.store.clone(), project);
+        let consumer = ledger.reader().start_in_transaction(ledger.store.clone(), project);
         let consumer = consumer.await.unwrap();
         assert_eq!(consumer.last_handled_offset(), Some(19));
-        books.write(20..25).await;
+        ledger.write(20..25).await;
         handled_up_to(&consumer, 24).await;
         let counters = consumer.counters();
         assert_eq!((counters.handled, counters.duplicates), (5, 0));
-        assert_eq!((books.effects().await, books.place().await), ((25, 25), Some(25)));
-        books.end().await;
+        assert_eq!((ledger.effects().await, ledger.place().await), ((25, 25), Some(25)));
+        ledger.end().await;
     }
 }
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_processes_sharing_reader_apply_once() {
-    let Some(books) = Books::open().await else { return };
-    books.write(0..60).await;
-    let other = Checkpoints::new(books.database.another_pool().await);
-    let first = books.reader().start_in_transaction(books.store.clone(), project).await.unwrap();
-    let second = books.reader().start_in_transaction(other, project).await.unwrap();
+    let Some(ledger) = Ledger::open().await else { return };
+    ledger.write(0..60).await;
+    let other = Checkpoints::new(ledger.database.another_pool().await);
+    let first = ledger.reader().start_in_transaction(ledger.store.clone(), project).await.unwrap();
+    let second = ledger.reader().start_in_transaction(other, project).await.unwrap();
     for consumer in [&first, &second] {
         handled_up_to(consumer, 59).await;
     }
     let (one, two) = (first.counters(), second.counters());
     assert_eq!(one.handled + two.handled, 60, "{one:?} {two:?}");
-    assert_eq!((books.effects().await, books.place().await), ((60, 60), Some(60)));
-    books.end().await;
+    assert_eq!((ledger.effects().await, ledger.place().await), ((60, 60), Some(60)));
+    ledger.end().await;
 }
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_second_reader_skips_no_pending_message() {
-    let Some(books) = Books::open().await else { return };
-    books.write(0..10).await;
-    let next = || books.reader().from(StreamOffset::Next);
+    let Some(ledger) = Ledger::open().await else { return };
+    ledger.write(0..10).await;
+    let next = || ledger.reader().from(StreamOffset::Next);
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
     let (begun, waits) = (Arc::new(tokio::sync::Notify::new()), Arc::clone(&gate));
     let tells = Arc::clone(&begun);
@@ -159,35 +159,35 @@ async fn late_second_reader_skips_no_pending_message() {
             Ok(transaction)
         }
     };
-    let first = next().start_in_transaction(books.store.clone(), slowly).await.unwrap();
-    assert_eq!(books.place().await, Some(10));
-    books.write(10..30).await;
+    let first = next().start_in_transaction(ledger.store.clone(), slowly).await.unwrap();
+    assert_eq!(ledger.place().await, Some(10));
+    ledger.write(10..30).await;
     begun.notified().await;
-    let other = Checkpoints::new(books.database.another_pool().await);
+    let other = Checkpoints::new(ledger.database.another_pool().await);
     let second = next().start_in_transaction(other, project).await.unwrap();
-    assert_eq!(books.place().await, Some(10));
+    assert_eq!(ledger.place().await, Some(10));
     gate.add_permits(1);
     for consumer in [&first, &second] {
         handled_up_to(consumer, 29).await;
     }
-    assert_eq!((books.effects().await, books.place().await), ((20, 20), Some(30)));
-    books.end().await;
+    assert_eq!((ledger.effects().await, ledger.place().await), ((20, 20), Some(30)));
+    ledger.end().await;
 }
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn projection_is_exactly_once_across_kills_and_cuts() {
-    let Some(books) = Books::open().await else { return };
-    books.write(0..300).await;
-    let mut proxy = Proxy::in_front_of(&books.url).await;
+    let Some(ledger) = Ledger::open().await else { return };
+    ledger.write(0..300).await;
+    let mut proxy = Proxy::in_front_of(&ledger.url).await;
     let slowly = async |message: Message<u64>, mut transaction: Transaction| {
         take_effect(&mut transaction, *message.payload()).await?;
         tokio::time::sleep(Duration::from_millis(2)).await;
         Ok::<_, HandlerError>(transaction)
     };
     for round in 1..=4_u64 {
-        let mq = acemq::connect(proxy.url_for(&books.url)).await.unwrap();
-        let consumer = books.reader_at(&mq).start_in_transaction(books.store.clone(), slowly);
+        let mq = acemq::connect(proxy.url_for(&ledger.url)).await.unwrap();
+        let consumer = ledger.reader_at(&mq).start_in_transaction(ledger.store.clone(), slowly);
         let consumer = consumer.await.unwrap();
         let so_far = |at_least| {
             let consumer = &consumer;
@@ -204,16 +204,17 @@ async fn projection_is_exactly_once_across_kills_and_cuts() {
         drop(consumer);
         drop(mq);
     }
-    let consumer = books.reader().start_in_transaction(books.store.clone(), project).await.unwrap();
+    let consumer =
+        ledger.reader().start_in_transaction(ledger.store.clone(), project).await.unwrap();
     handled_up_to(&consumer, 299).await;
-    assert_eq!((books.effects().await, books.place().await), ((300, 300), Some(300)));
-    books.end().await;
+    assert_eq!((ledger.effects().await, ledger.place().await), ((300, 300), Some(300)));
+    ledger.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_projection_rolls_back_and_stops_at_message() {
-    let Some(books) = Books::open().await else { return };
-    books.write(0..5).await;
+    let Some(ledger) = Ledger::open().await else { return };
+    ledger.write(0..5).await;
     let failing = async |message: Message<u64>, mut transaction: Transaction| {
         take_effect(&mut transaction, *message.payload()).await?;
         if *message.payload() == 3 {
@@ -221,49 +222,52 @@ async fn failed_projection_rolls_back_and_stops_at_message() {
         }
         Ok(transaction)
     };
-    let consumer = books.reader().start_in_transaction(books.store.clone(), failing).await.unwrap();
+    let consumer =
+        ledger.reader().start_in_transaction(ledger.store.clone(), failing).await.unwrap();
     eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
     let stop = consumer.stopped_by().unwrap();
     assert!(matches!(stop, StreamStop::Failed { offset: 3, .. }), "{stop:?}");
-    assert_eq!((books.effects().await, books.place().await), ((3, 3), Some(3)));
+    assert_eq!((ledger.effects().await, ledger.place().await), ((3, 3), Some(3)));
     consumer.close().await.unwrap();
 
     // A skipped message has no effect, and the checkpoint advances past it.
-    let reader = books.reader().checkpoint_every(1, MOMENT);
+    let reader = ledger.reader().checkpoint_every(1, MOMENT);
     let reader = reader.on_failure(OnFailure::retry_in_place(2, MOMENT).then_skip());
-    let consumer = reader.start_in_transaction(books.store.clone(), failing).await.unwrap();
+    let consumer = reader.start_in_transaction(ledger.store.clone(), failing).await.unwrap();
     handled_up_to(&consumer, 4).await;
     let counters = consumer.counters();
     assert_eq!((counters.handled, counters.retried, counters.skipped), (1, 1, 1));
-    assert_eq!((books.effects().await, books.place().await), ((4, 4), Some(5)));
+    assert_eq!((ledger.effects().await, ledger.place().await), ((4, 4), Some(5)));
     consumer.close().await.unwrap();
 
-    books.write(3..4).await;
-    let reader = books.reader().on_failure(OnFailure::skip()).checkpoint_every(1, MOMENT);
-    let consumer = reader.start_in_transaction(books.store.clone(), failing).await.unwrap();
+    ledger.write(3..4).await;
+    let reader = ledger.reader().on_failure(OnFailure::skip()).checkpoint_every(1, MOMENT);
+    let consumer = reader.start_in_transaction(ledger.store.clone(), failing).await.unwrap();
     handled_up_to(&consumer, 5).await;
-    eventually("the last is skipped for good", SOON, async || books.place().await == Some(6)).await;
-    books.end().await;
+    eventually("the last is skipped for good", SOON, async || ledger.place().await == Some(6))
+        .await;
+    ledger.end().await;
 }
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stream_waits_while_checkpoint_table_is_missing() {
-    let Some(books) = Books::open().await else { return };
-    let consumer = books.reader().start_in_transaction(books.store.clone(), project).await.unwrap();
-    books.write(0..1).await;
+    let Some(ledger) = Ledger::open().await else { return };
+    let consumer =
+        ledger.reader().start_in_transaction(ledger.store.clone(), project).await.unwrap();
+    ledger.write(0..1).await;
     handled_up_to(&consumer, 0).await;
-    books.database.execute("ALTER TABLE acemq_stream_checkpoint RENAME TO away").await;
-    books.write(1..4).await;
+    ledger.database.execute("ALTER TABLE acemq_stream_checkpoint RENAME TO away").await;
+    ledger.write(1..4).await;
     eventually("it waits", SOON, async || {
         matches!(consumer.state(), ConsumerState::Waiting { .. })
     })
     .await;
-    books.database.execute("ALTER TABLE away RENAME TO acemq_stream_checkpoint").await;
+    ledger.database.execute("ALTER TABLE away RENAME TO acemq_stream_checkpoint").await;
     handled_up_to(&consumer, 3).await;
     assert_eq!(consumer.state(), ConsumerState::Receiving);
-    assert_eq!((books.effects().await, books.place().await), ((4, 4), Some(4)));
-    books.end().await;
+    assert_eq!((ledger.effects().await, ledger.place().await), ((4, 4), Some(4)));
+    ledger.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -320,9 +324,9 @@ async fn locked_checkpoint_wait_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aborted_transaction_reruns_without_using_attempt() {
-    let Some(books) = Books::open().await else { return };
-    let Some(kill) = super::database::KILL else { return books.end().await };
-    books.write(0..2).await;
+    let Some(ledger) = Ledger::open().await else { return };
+    let Some(kill) = super::database::KILL else { return ledger.end().await };
+    ledger.write(0..2).await;
     let runs = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&runs);
     let handler = move |message: Message<u64>, mut transaction: Transaction| {
@@ -335,19 +339,20 @@ async fn aborted_transaction_reruns_without_using_attempt() {
             Ok(transaction)
         }
     };
-    let consumer = books.reader().start_in_transaction(books.store.clone(), handler).await.unwrap();
+    let consumer =
+        ledger.reader().start_in_transaction(ledger.store.clone(), handler).await.unwrap();
     handled_up_to(&consumer, 1).await;
     assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().retried), (3, 0));
-    assert_eq!((books.effects().await, books.place().await), ((2, 2), Some(2)));
-    books.end().await;
+    assert_eq!((ledger.effects().await, ledger.place().await), ((2, 2), Some(2)));
+    ledger.end().await;
 }
 
 #[tokio::test]
 async fn invalid_transactional_reader_settings_are_rejected() {
     let Some(database) = Database::create().await else { return };
     let store = database.checkpoints().await;
-    let mq = acemq::connect(format!("memory://{}", unique("books"))).await.unwrap();
-    let reader = || mq.stream_consumer::<u64>("books");
+    let mq = acemq::connect(format!("memory://{}", unique("ledger"))).await.unwrap();
+    let reader = || mq.stream_consumer::<u64>("ledger");
     for (reader, fault) in [
         (reader(), "requires a reader name"),
         (reader().reader(""), "requires a reader name"),

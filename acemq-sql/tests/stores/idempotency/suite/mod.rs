@@ -2,11 +2,11 @@
 
 mod claiming;
 mod clocks;
+mod faults;
 mod keys;
 mod other_languages;
 mod purging;
 mod tables;
-mod trouble;
 
 use acemq::{Claim, IdempotencyStore, Lease};
 

@@ -4,6 +4,7 @@ mod adding;
 mod bodies;
 mod claiming;
 mod clocks;
+mod faults;
 mod leading;
 mod looking_after;
 mod marking;
@@ -15,7 +16,6 @@ mod repeats;
 mod rows;
 mod tables;
 mod traces;
-mod trouble;
 mod write_order;
 
 use std::time::Duration;

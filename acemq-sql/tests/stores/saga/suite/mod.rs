@@ -2,11 +2,11 @@
 
 mod beginning;
 mod claiming;
+mod faults;
 mod killing;
 mod messages;
 mod tables;
 mod transactions;
-mod trouble;
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Schema registry tests that apply to every database.
 
+mod faults;
 mod reading;
 mod registering;
 mod tables;
-mod trouble;
 
 use acemq::{Result, SchemaFormat, SchemaId, SchemaRegistry};
 

@@ -4,9 +4,9 @@ mod batches;
 mod claiming;
 mod contention;
 mod failing;
+mod faults;
 mod handling;
 mod killing;
-mod trouble;
 
 use std::time::Duration;
 

@@ -16,12 +16,12 @@ use crate::{
 
 mod backward;
 mod crashing;
+mod faults;
 mod looking;
 mod replies;
 mod settings;
 mod store;
 mod time;
-mod trouble;
 mod worker;
 
 pub(super) use self::store::Spy;

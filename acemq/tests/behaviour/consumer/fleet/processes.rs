@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::replica::{CONFIG, CRASHED, Config, Event, Kind, Step};
-use crate::{consumer::bench::SOON, support::Broker};
+use crate::{consumer::fixture::SOON, support::Broker};
 
 /// How long the log may stand still while a test waits.
 const STALL: Duration = SOON;

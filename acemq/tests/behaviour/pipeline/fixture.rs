@@ -6,18 +6,18 @@ use acemq::{Client, HandlerError, Message};
 use testkit::eventually;
 
 use crate::{
-    consumer::bench::SOON,
+    consumer::fixture::SOON,
     support::{Broker, wire},
 };
 
 /// A client and a unique pipeline name.
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) mq: Client,
     pub(crate) name: String,
     broker: Broker,
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) async fn new(broker: &Broker, steps: &[&str]) -> Self {
         let mq = broker.client().await;
         Self { mq, name: broker.pipeline(steps), broker: broker.clone() }

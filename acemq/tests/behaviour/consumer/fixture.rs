@@ -19,12 +19,12 @@ use crate::support::Broker;
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 /// A client and a unique quorum queue with its dead-letter queues.
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) mq: Client,
     pub(crate) queue: String,
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) async fn new(broker: &Broker) -> Self {
         let mq = acemq::connect(&*broker.url).await.unwrap();
         let queue = broker.name("orders");

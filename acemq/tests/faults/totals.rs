@@ -9,7 +9,7 @@ const NAMED: usize = 10;
 
 /// The totals of a consistent ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Books {
+pub(crate) struct Totals {
     pub(crate) confirmed: u64,
     pub(crate) ambiguous: u64,
     /// Ambiguous messages that were in fact published.
@@ -26,22 +26,22 @@ impl Ledger {
     ///
     /// # Errors
     /// Lists the messages that violate an invariant.
-    pub(crate) fn close(&self) -> Result<Books, String> {
+    pub(crate) fn close(&self) -> Result<Totals, String> {
         let accounts = self.accounts();
-        let mut books = Books::default();
+        let mut totals = Totals::default();
         let mut broken = Vec::new();
         for (key, account) in &*accounts {
-            books.add(account);
+            totals.add(account);
             if let Some(why) = account.fault() {
                 broken.push(format!("{key}: {why} ({account:?})"));
             }
         }
         // A cross-check: if every account is consistent, the totals must be too.
-        if books.confirmed + books.arrived != books.effects {
-            broken.push(format!("what came in is not what went out: {books:?}"));
+        if totals.confirmed + totals.arrived != totals.effects {
+            broken.push(format!("what came in is not what went out: {totals:?}"));
         }
         if broken.is_empty() {
-            return Ok(books);
+            return Ok(totals);
         }
         let count = broken.len();
         broken.truncate(NAMED);
@@ -65,7 +65,7 @@ impl Account {
     }
 }
 
-impl Books {
+impl Totals {
     fn add(&mut self, account: &Account) {
         match account.told {
             Told::Confirmed => self.confirmed += 1,
@@ -82,7 +82,7 @@ impl Books {
     }
 }
 
-impl fmt::Display for Books {
+impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { confirmed, ambiguous, arrived, refused, .. } = self;
         let Self { handled, redelivered, failed, effects, .. } = self;
@@ -122,7 +122,7 @@ mod tests {
     }
 
     /// Sends nine orders to such a handler and checks the ledger.
-    async fn books_of(broken: Broken) -> Result<Books, String> {
+    async fn books_of(broken: Broken) -> Result<Totals, String> {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
         mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
@@ -165,9 +165,9 @@ mod tests {
 
     #[tokio::test]
     async fn ledger_balances_for_correct_handler() {
-        let books = books_of(Broken::Nothing).await.unwrap();
-        let expected = Books { confirmed: 9, handled: 9, effects: 9, ..Books::default() };
-        assert_eq!(books, expected);
+        let totals = books_of(Broken::Nothing).await.unwrap();
+        let expected = Totals { confirmed: 9, handled: 9, effects: 9, ..Totals::default() };
+        assert_eq!(totals, expected);
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use acemq::{Client, Consumer, Message, Queue, Scheduler};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::{
-    consumer::bench::{next, recorder},
+    consumer::fixture::{next, recorder},
     support::Broker,
 };
 
@@ -17,13 +17,13 @@ pub(super) const MOMENT: Duration = Duration::from_millis(1_100);
 pub(super) const DUE: &str = "acemq.schedule.due";
 
 /// A scheduler and a unique destination queue.
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) mq: Client,
     pub(super) scheduler: Scheduler,
     pub(super) queue: String,
 }
 
-impl Bench {
+impl Fixture {
     pub(super) async fn new(broker: &Broker) -> Self {
         let mq = broker.client().await;
         let queue = broker.name("later");

@@ -11,12 +11,12 @@ use crate::support::Broker;
 pub(super) const VERY_LONG: Duration = Duration::from_secs(1_000);
 
 /// A client and a unique request queue.
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) mq: Client,
     pub(super) queue: String,
 }
 
-impl Bench {
+impl Fixture {
     pub(super) async fn new(broker: &Broker) -> Self {
         let mq = broker.client().await;
         let queue = broker.name("requests");

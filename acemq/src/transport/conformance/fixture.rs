@@ -26,7 +26,7 @@ pub(super) type Verdict = Result<(), PublishFailure>;
 pub(super) type Channel = Box<dyn ConsumeChannel>;
 
 #[derive(Debug)]
-pub(super) struct Bench {
+pub(super) struct Fixture {
     transport: Arc<dyn Transport>,
     /// The major version of RabbitMQ that the broker is or emulates.
     pub(super) version: u8,
@@ -36,7 +36,7 @@ pub(super) struct Bench {
     exchanges: Mutex<Vec<String>>,
 }
 
-impl Bench {
+impl Fixture {
     pub(super) async fn new(transport: Arc<dyn Transport>, version: u8) -> Self {
         let link = dial(&*transport, true, None).await;
         Self { transport, version, link, queues: Mutex::default(), exchanges: Mutex::default() }
