@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// How long a queue's depth may lag behind its confirms.
-const SETTLED: Duration = Duration::from_secs(10);
+const DEPTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a filling queue may go without growing.
-const STALLED: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between queue depth checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -88,7 +88,7 @@ impl Bench {
     {
         let queue = declare(mq, kind).await?;
         let took = timed(publish(queue.clone())).await?;
-        holds(mq, &queue, self.messages).await?;
+        wait_for_depth(mq, &queue, self.messages).await?;
         mq.delete_queue(&queue).await?;
         Ok(took)
     }
@@ -106,7 +106,7 @@ impl Bench {
         let queue = declare(mq, kind).await?;
         send_all(mq.clone(), queue.clone(), self.messages).await?;
         let took = timed(consume(queue.clone())).await?;
-        holds(mq, &queue, 0).await?;
+        wait_for_depth(mq, &queue, 0).await?;
         mq.delete_queue(&queue).await?;
         Ok(took)
     }
@@ -144,8 +144,8 @@ pub(crate) fn publisher(mq: &Client, queue: String) -> Publisher<Bytes, RawBytes
 }
 
 /// Waits until a queue's depth is exactly `messages`. A quorum queue's count lags its confirms.
-pub(crate) async fn holds(mq: &Client, queue: &str, messages: usize) -> Result<()> {
-    let deadline = Instant::now() + SETTLED;
+pub(crate) async fn wait_for_depth(mq: &Client, queue: &str, messages: usize) -> Result<()> {
+    let deadline = Instant::now() + DEPTH_TIMEOUT;
     loop {
         let found = mq.inspect_queue(queue).await?.context("the queue is gone")?.messages;
         if found == messages as u64 {
@@ -157,18 +157,21 @@ pub(crate) async fn holds(mq: &Client, queue: &str, messages: usize) -> Result<(
 }
 
 /// Waits until a queue's depth is at least `messages`. Fails if it stops growing.
-pub(crate) async fn fills(mq: &Client, queue: &str, messages: usize) -> Result<()> {
-    let (mut most, mut grown) = (0, Instant::now());
-    while most < messages as u64 {
-        ensure!(grown.elapsed() < STALLED, "queue {queue} stays at {most} of {messages} messages");
+pub(crate) async fn wait_for_min_depth(mq: &Client, queue: &str, messages: usize) -> Result<()> {
+    let (mut depth, mut last_growth) = (0, Instant::now());
+    while depth < messages as u64 {
+        ensure!(
+            last_growth.elapsed() < STALL_TIMEOUT,
+            "queue {queue} stays at {depth} of {messages} messages"
+        );
         sleep(POLL_INTERVAL).await;
         let found = match mq.inspect_queue(queue).await {
-            // A queue that writes a large backlog to disk answers late.
+            // A queue that writes a large backlog to disk responds late.
             Err(error) if error.kind() == ErrorKind::Timeout => continue,
             found => found?.context("the queue is gone")?.messages,
         };
-        if found > most {
-            (most, grown) = (found, Instant::now());
+        if found > depth {
+            (depth, last_growth) = (found, Instant::now());
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     pairs::{Pair, Reading},
-    peers::Standing,
+    peers::PeerResult,
     stats::{CONFIDENCE, Estimate},
 };
 
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) enum Finding {
     Comparison(Comparison),
     Growth(Growth),
-    Peers(Vec<Standing>),
+    Peers(Vec<PeerResult>),
     Figure(Absolute),
     Failure(String),
 }
@@ -110,8 +110,8 @@ impl Comparison {
         };
         let too_few = ratio.confidence < CONFIDENCE && verdict != Verdict::None;
         let verdict = if too_few { Verdict::Unclear } else { verdict };
-        let medians = |way: fn(&Pair) -> Reading| {
-            let readings: Vec<_> = pairs.iter().map(way).collect();
+        let medians = |side: fn(&Pair) -> Reading| {
+            let readings: Vec<_> = pairs.iter().map(side).collect();
             Medians::of(&readings, messages).context("a reading took no time")
         };
         let (acemq, reference) = (medians(|pair| pair.acemq)?, medians(|pair| pair.reference)?);

@@ -64,7 +64,7 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
         Some(file) if options.update => Report::read(file)?,
         _ => Report::default(),
     };
-    let origin = Runtime::new()?.block_on(Origin::of_this_run(options))?;
+    let origin = Runtime::new()?.block_on(Origin::current(options))?;
     let order: Vec<_> = all.iter().map(|row| row.name.as_str()).collect();
     let mut failed = Vec::new();
     for row in selected {
@@ -84,7 +84,7 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
         };
         print!("{entry}");
         report.put(entry, &order);
-        // After every row, so that a run that is cut short keeps what it has.
+        // After every row, so that an interrupted run keeps its results.
         if let Some(file) = file {
             report.write(file)?;
         }

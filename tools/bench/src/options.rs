@@ -7,7 +7,7 @@ use clap::Parser;
 
 use crate::{peers::BuiltIn, row::Row};
 
-const KEPT_REPORT: &str = "docs/benchmarks/report.md";
+const DEFAULT_REPORT: &str = "docs/benchmarks/report.md";
 
 /// Measures acemq against the raw clients and against peers, alternating within one run.
 ///
@@ -70,11 +70,11 @@ pub(crate) struct Options {
 impl Options {
     /// Returns the rows that `--only` selects.
     pub(crate) fn select<'a>(&self, rows: &'a [Row]) -> Result<Vec<&'a Row>> {
-        for asked in &self.only {
-            let known = rows.iter().any(|row| row.name.starts_with(asked));
-            ensure!(known, "no row begins with {asked:?}; --list names them");
+        for prefix in &self.only {
+            let known = rows.iter().any(|row| row.name.starts_with(prefix));
+            ensure!(known, "no row starts with {prefix:?}; see --list");
         }
-        let is_named = |row: &Row| self.only.iter().any(|asked| row.name.starts_with(asked));
+        let is_named = |row: &Row| self.only.iter().any(|prefix| row.name.starts_with(prefix));
         Ok(rows.iter().filter(|row| self.only.is_empty() || is_named(row)).collect())
     }
 
@@ -83,13 +83,15 @@ impl Options {
         (self.rounds.unwrap_or(row.rounds), self.messages_of(row.messages))
     }
 
-    pub(crate) fn messages_of(&self, usual: usize) -> usize {
-        self.messages.map_or(usual, |messages| messages as usize)
+    pub(crate) fn messages_of(&self, default: usize) -> usize {
+        self.messages.map_or(default, |messages| messages as usize)
     }
 
     pub(crate) fn report_file(&self) -> Option<&Path> {
         let is_whole = self.only.is_empty() && self.rounds.is_none() && self.messages.is_none();
-        self.report.as_deref().or_else(|| (is_whole || self.update).then(|| Path::new(KEPT_REPORT)))
+        self.report
+            .as_deref()
+            .or_else(|| (is_whole || self.update).then(|| Path::new(DEFAULT_REPORT)))
     }
 }
 
@@ -104,7 +106,7 @@ mod tests {
     #[test]
     fn only_full_run_or_update_writes_kept_report() {
         for command in ["bench", "bench --only add --update"] {
-            assert_eq!(options(command).report_file(), Some(Path::new(KEPT_REPORT)));
+            assert_eq!(options(command).report_file(), Some(Path::new(DEFAULT_REPORT)));
         }
         for command in ["bench --only add", "bench --rounds 1", "bench --messages 1"] {
             assert_eq!(options(command).report_file(), None);

@@ -12,7 +12,7 @@ use testkit::OwnMySql;
 use crate::bench::{Bench, body, publisher, table_name};
 
 /// The number of records per `add_all` call, which bounds memory use.
-const ADDED_TOGETHER: usize = 5_000;
+const ADD_CHUNK: usize = 5_000;
 
 /// An outbox in a private table.
 pub(crate) struct Outbox<DB: SqlDatabase> {
@@ -101,13 +101,13 @@ impl<DB: SqlDatabase> Outbox<DB> {
         let mut transaction = self.pool.begin().await?;
         let mut left = records;
         while left > 0 {
-            let together = left.min(ADDED_TOGETHER);
-            let mut records = Vec::with_capacity(together);
-            for _ in 0..together {
+            let chunk = left.min(ADD_CHUNK);
+            let mut records = Vec::with_capacity(chunk);
+            for _ in 0..chunk {
                 records.push(publisher.record(&body).await?);
             }
             self.store.add_all(&mut transaction, &records).await?;
-            left -= together;
+            left -= chunk;
         }
         Ok(transaction.commit().await?)
     }
@@ -115,7 +115,7 @@ impl<DB: SqlDatabase> Outbox<DB> {
 
 impl Outbox<Postgres> {
     /// Opens the same table without sharing the wake signal, as another process would.
-    pub(crate) fn apart(&self) -> Result<SqlOutbox<Postgres>> {
+    pub(crate) fn reopen(&self) -> Result<SqlOutbox<Postgres>> {
         Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
     }
 
@@ -125,7 +125,7 @@ impl Outbox<Postgres> {
     }
 
     /// Adds pending records that route to no queue.
-    pub(crate) async fn fill_waiting(&self, records: usize) -> Result<()> {
+    pub(crate) async fn fill_pending(&self, records: usize) -> Result<()> {
         self.generate(records, body().len(), "NULL", "0").await
     }
 
@@ -169,7 +169,7 @@ impl Outbox<Postgres> {
     }
 
     /// Releases every claim, so that the next reading starts from the same state.
-    pub(crate) async fn give_all_back(&self) -> Result<()> {
+    pub(crate) async fn release_claims(&self) -> Result<()> {
         let sql = format!(
             "UPDATE {} SET locked_by = NULL, locked_until = NULL WHERE locked_by IS NOT NULL",
             self.table

@@ -13,7 +13,7 @@ const READING_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One side of a pair.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Way {
+pub(crate) enum Side {
     Reference,
     Acemq,
 }
@@ -65,11 +65,11 @@ pub(crate) async fn alternate(
 }
 
 /// Like [`alternate`], for sides that share their setup and checks.
-pub(crate) async fn in_turns(
+pub(crate) async fn alternate_sides(
     rounds: usize,
-    reading: impl AsyncFn(Way) -> Result<Reading>,
+    reading: impl AsyncFn(Side) -> Result<Reading>,
 ) -> Result<Vec<Pair>> {
-    alternate(rounds, async || reading(Way::Reference).await, async || reading(Way::Acemq).await)
+    alternate(rounds, async || reading(Side::Reference).await, async || reading(Side::Acemq).await)
         .await
 }
 
@@ -104,11 +104,11 @@ mod tests {
     #[tokio::test]
     async fn pairs_alternate_order_and_skip_warm_up() {
         let order = RefCell::new(String::new());
-        let way = async |name: char, seconds| {
+        let side = async |name: char, seconds| {
             order.borrow_mut().push(name);
             Ok(Reading { seconds, cpu_seconds: 0.0 })
         };
-        let pairs = alternate(2, async || way('r', 0.5).await, async || way('a', 0.25).await)
+        let pairs = alternate(2, async || side('r', 0.5).await, async || side('a', 0.25).await)
             .await
             .unwrap();
         assert_eq!(order.into_inner(), "raarra");

@@ -4,10 +4,10 @@
 
 mod contestants;
 mod fixture;
-mod lane;
 mod process;
+mod results;
+mod runner;
 mod section;
-mod standing;
 mod tables;
 mod with_acemq;
 mod with_lapin;
@@ -17,24 +17,22 @@ use contest::Kind;
 
 pub(crate) use self::{
     contestants::BuiltIn,
+    results::PeerResult,
     section::{COLUMNS, cells, section},
-    standing::Standing,
 };
-use self::{contestants::CONTESTANTS, lane::Lane};
+use self::{contestants::CONTESTANTS, runner::Runner};
 use crate::{bench::Bench, finding::Finding, row::Row};
 
-const SERIAL: &str = "publishing one message after the other, each persistent, mandatory and \
-    confirmed";
+const SERIAL: &str = "serial publishing; each message is persistent, mandatory and confirmed";
 const PIPELINED: &str = "publishing with 1,000 confirms in flight, persistent and mandatory";
 const CONSUME: &str = "consuming with prefetch 200, as many handlers at once, and \
     each message acknowledged after its handler; all get identical messages, without headers";
-const REQUEST: &str = "one request after the other by direct reply-to, persistent, mandatory and \
-    confirmed, to a responder on another connection that has its reply confirmed before it \
-    acknowledges; a request ends with its reply, also before its confirm";
-const RETRY: &str = "consuming with prefetch 200 where each message fails once and waits 10 ms in a \
-    queue of the broker; its copy is mandatory, and confirmed before the original is acknowledged";
-const ADD: &str = "one transaction of PostgreSQL after the other, each with an order and a record in \
-    the outbox";
+const REQUEST: &str = "serial requests by direct reply-to (persistent, mandatory, confirmed) to a \
+    responder on another connection, which acknowledges after its reply is confirmed; a request \
+    ends with its reply, even before its confirm";
+const RETRY: &str = "consuming with prefetch 200; each message fails once and waits 10 ms in a \
+    delay queue; its copy is mandatory, and confirmed before the original is acknowledged";
+const ADD: &str = "serial PostgreSQL transactions, each with an order and an outbox record";
 const RELAY: &str = "draining an outbox in PostgreSQL in batches of 1,000; a record is settled when \
     its message, persistent and mandatory, is confirmed";
 
@@ -55,21 +53,21 @@ pub(crate) fn all() -> Vec<Row> {
 
 /// Runs every contestant once per round, in rotating order. The first round is a warm-up.
 async fn compete(bench: &Bench, kind: Kind, window: u16) -> Result<Vec<Finding>> {
-    let mut lanes = Vec::new();
+    let mut runners = Vec::new();
     for contestant in CONTESTANTS {
-        lanes.extend(Lane::open(contestant, kind).await);
+        runners.extend(Runner::open(contestant, kind).await);
     }
     for round in 0..=bench.rounds {
-        let mut turns: Vec<_> = lanes.iter_mut().collect();
-        let first = round % turns.len();
-        turns.rotate_left(first);
+        let mut order: Vec<_> = runners.iter_mut().collect();
+        let first = round % order.len();
+        order.rotate_left(first);
         // Otherwise each would always inherit the broker's backlog from the same predecessor.
         if round % 2 == 1 {
-            turns.reverse();
+            order.reverse();
         }
-        for lane in turns {
-            lane.take_turn(bench, window).await?;
+        for runner in order {
+            runner.run_round(bench, window).await?;
         }
     }
-    Ok(vec![Finding::Peers(Standing::of_all(&lanes, bench.messages)?)])
+    Ok(vec![Finding::Peers(PeerResult::of_all(&runners, bench.messages)?)])
 }

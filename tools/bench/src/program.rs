@@ -38,7 +38,7 @@ pub(crate) fn relay(bench: &Bench, table: &str) -> Result<Command> {
 }
 
 /// Reads a relay's log until it has made its first claim.
-pub(crate) async fn until_active(relay: &mut Child) -> Result<()> {
+pub(crate) async fn wait_until_active(relay: &mut Child) -> Result<()> {
     let mut log = BufReader::new(relay.stdout.as_mut().context("the relay has no log")?).lines();
     while let Some(line) = timeout(TIMEOUT, log.next_line()).await?? {
         if serde_json::from_str::<Value>(&line)?["event"] == "active" {

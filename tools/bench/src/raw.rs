@@ -1,4 +1,4 @@
-//! The reference implementation: lapin, tuned by hand.
+//! The baseline: handwritten, tuned lapin code.
 
 use std::sync::Arc;
 
@@ -160,7 +160,7 @@ pub(crate) async fn consume_bodies(
 /// Moves every message through these queues with pipelined confirms. Each is acknowledged once the
 /// next queue has confirmed it, or immediately at the last queue. The broker has all acks when this
 /// returns.
-pub(crate) async fn move_on(
+pub(crate) async fn forward_through(
     channels: Vec<Channel>,
     publishing: Arc<Channel>,
     queues: Vec<String>,
@@ -171,14 +171,14 @@ pub(crate) async fn move_on(
     let loops = channels.into_iter().zip(queues.iter().cloned()).zip(nexts);
     let loops = loops.map(|((channel, queue), next)| {
         // A task each, as an application would have.
-        let moving = move_to(channel, Arc::clone(&publishing), queue, next, messages, prefetch);
+        let moving = forward(channel, Arc::clone(&publishing), queue, next, messages, prefetch);
         async { tokio::spawn(moving).await? }
     });
     futures_util::future::try_join_all(loops).await?;
     Ok(())
 }
 
-async fn move_to(
+async fn forward(
     channel: Channel,
     publishing: Arc<Channel>,
     queue: String,
@@ -188,21 +188,21 @@ async fn move_to(
 ) -> Result<()> {
     handle(channel, &queue, messages, prefetch, prefetch.into(), |delivery| async {
         match &next {
-            Some(next) => publish_on(&publishing, next, delivery, "x-acemq-route-position").await,
+            Some(next) => republish(&publishing, next, delivery, "x-acemq-route-position").await,
             None => Ok(()),
         }
     })
     .await
 }
 
-/// Handles `messages` deliveries, `at_once` at a time, and acknowledges each after its handler. The
+/// Handles `messages` deliveries, `concurrent` at a time, and acknowledges each after its handler. The
 /// broker has all acks when this returns.
 pub(crate) async fn handle<F: Future<Output = Result<()>>>(
     channel: Channel,
     queue: &str,
     messages: usize,
     prefetch: u16,
-    at_once: usize,
+    concurrent: usize,
     handler: impl Fn(Delivery) -> F,
 ) -> Result<()> {
     channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
@@ -222,7 +222,7 @@ pub(crate) async fn handle<F: Future<Output = Result<()>>>(
             }
             anyhow::Ok(())
         })
-        .buffer_unordered(at_once)
+        .buffer_unordered(concurrent)
         .try_fold(0, async |count, ()| Ok(count + 1))
         .await?;
     ensure!(handled == messages, "{handled} of {messages} messages were handled");
@@ -232,7 +232,7 @@ pub(crate) async fn handle<F: Future<Output = Result<()>>>(
 }
 
 /// Republishes a delivery with the header `counter` incremented.
-pub(crate) async fn publish_on(
+pub(crate) async fn republish(
     channel: &Channel,
     queue: &str,
     delivery: Delivery,

@@ -36,8 +36,8 @@ impl Report {
     /// Reads the data of the report at `file`. Empty if there is no such report.
     pub(crate) fn read(file: &Path) -> Result<Self> {
         let file = file.with_extension("json");
-        let doing = || format!("read {}", file.display());
-        if !file.try_exists().with_context(doing)? {
+        let context = || format!("read {}", file.display());
+        if !file.try_exists().with_context(context)? {
             // The data is not in git. Without it, an update would drop the page's other rows.
             ensure!(
                 !file.with_extension("md").exists(),
@@ -46,7 +46,7 @@ impl Report {
             );
             return Ok(Self::default());
         }
-        serde_json::from_slice(&fs::read(&file).with_context(doing)?).with_context(doing)
+        serde_json::from_slice(&fs::read(&file).with_context(context)?).with_context(context)
     }
 
     /// Adds or replaces a row, and drops rows that are no longer in `order`.
@@ -97,9 +97,9 @@ impl fmt::Display for Entry {
             Finding::Growth(growth) => {
                 growth.points.iter().try_for_each(|it| line(&cells::point(it)))
             }
-            Finding::Peers(standings) => {
+            Finding::Peers(results) => {
                 line(&[peers::COLUMNS.replace(" |", ";")])?;
-                standings.iter().try_for_each(|it| line(&peers::cells(it)))
+                results.iter().try_for_each(|it| line(&peers::cells(it)))
             }
             Finding::Figure(figure) => line(&cells::figure(figure)),
             Finding::Failure(reason) => line(&[format!("FAILED: {reason}")]),

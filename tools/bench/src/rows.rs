@@ -25,7 +25,7 @@ mod transactional;
 
 pub(crate) use self::{
     consume::{close, consumer},
-    relay::by_hand::in_batches as relay_by_hand,
+    relay::baseline::in_batches as baseline_relay,
 };
 use crate::row::Row;
 

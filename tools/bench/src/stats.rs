@@ -42,12 +42,12 @@ fn interval(count: usize) -> Option<(usize, f64)> {
     if count == 0 {
         return None;
     }
-    let mut ways = 1.0;
+    let mut combinations = 1.0;
     let mut tail = 0.0;
     let mut found = None;
     for outside in 0..count.div_ceil(2) {
-        tail += ways * 0.5_f64.powf(count as f64);
-        ways *= (count - outside) as f64 / (outside + 1) as f64;
+        tail += combinations * 0.5_f64.powf(count as f64);
+        combinations *= (count - outside) as f64 / (outside + 1) as f64;
         let confidence = 1.0 - 2.0 * tail;
         if found.is_some() && confidence < CONFIDENCE {
             break;
@@ -90,17 +90,17 @@ mod tests {
         for (count, outside, confidence) in
             [(6, 0, 0.9688), (9, 1, 0.9609), (15, 3, 0.9648), (20, 5, 0.9586), (25, 7, 0.9567)]
         {
-            let (found, sure) = interval(count).unwrap();
+            let (found, level) = interval(count).unwrap();
             assert_eq!(found, outside, "{count} readings");
-            assert!((sure - confidence).abs() < 1e-4, "{count} readings: {sure}");
+            assert!((level - confidence).abs() < 1e-4, "{count} readings: {level}");
         }
     }
 
     #[test]
     fn outlier_does_not_move_median_or_interval() {
         let mut readings: Vec<f64> = (1..=15).map(f64::from).collect();
-        let calm = of(&readings);
+        let without_outlier = of(&readings);
         readings[14] = 1e9;
-        assert_eq!(of(&readings), calm);
+        assert_eq!(of(&readings), without_outlier);
     }
 }

@@ -143,10 +143,10 @@ pub async fn measured<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     Ok(outcome)
 }
 
-async fn exchange(said: &str, expected: &str) -> Result<()> {
-    println!("{said}");
-    let heard = read_line().await?;
-    ensure!(heard.as_deref() == Some(expected), "expected {expected:?}, read {heard:?}");
+async fn exchange(status: &str, expected: &str) -> Result<()> {
+    println!("{status}");
+    let command = read_line().await?;
+    ensure!(command.as_deref() == Some(expected), "expected {expected:?}, read {command:?}");
     Ok(())
 }
 

@@ -6,13 +6,13 @@ use sqlx::PgPool;
 use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
-    bench::{Bench, QueueKind::Classic, declare, holds, send_all},
+    bench::{Bench, QueueKind::Classic, declare, send_all, wait_for_depth},
     orders::Orders,
     rows::consumer,
 };
 
-pub(super) const ABOUT: &str = "the peak memory of a process that consumes a backlog exactly once, \
-    with 2 handlers, batches of 100 and prefetch 200; and that over its peak at a tenth of the backlog";
+pub(super) const ABOUT: &str = "peak memory of an exactly-once consumer with 2 handlers, batches \
+    of 100 and prefetch 200, and its ratio to the peak at a tenth of the backlog";
 
 pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", None), figure("peak / peak at a tenth", "", Some(1.1))];
@@ -33,7 +33,7 @@ async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
     let queue = declare(&bench.mq, Classic).await?;
     send_all(bench.mq.clone(), queue.clone(), messages).await?;
     let peak = in_child(bench, &["--batches", &queue, "--messages", &messages.to_string()]).await?;
-    holds(&bench.mq, &queue, 0).await?;
+    wait_for_depth(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
     Ok(peak)
 }

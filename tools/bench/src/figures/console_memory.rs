@@ -43,8 +43,8 @@ async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
     command.args(["console", &dlq, "--read-only", "--listen", "0", "--no-management"]);
     let mut console = command.env_remove("ACEMQ_DATABASE_URL").spawn()?;
     // The console holds the messages while it reads them, and then requeues them all.
-    until_ready(mq, &dlq, |ready| ready < messages).await?;
-    until_ready(mq, &dlq, |ready| ready == messages).await?;
+    wait_until_ready(mq, &dlq, |ready| ready < messages).await?;
+    wait_until_ready(mq, &dlq, |ready| ready == messages).await?;
     ensure!(console.try_wait()?.is_none(), "the console has ended");
     let peak = memory_of(console.id().context("the console has ended")?, PEAK)?;
     program::stop(console).await?;
@@ -52,9 +52,13 @@ async fn peak(bench: &Bench, messages: usize) -> Result<f64> {
     Ok(peak)
 }
 
-async fn until_ready(mq: &Client, queue: &str, holds: impl Fn(usize) -> bool) -> Result<()> {
+async fn wait_until_ready(
+    mq: &Client,
+    queue: &str,
+    condition: impl Fn(usize) -> bool,
+) -> Result<()> {
     let polling = async {
-        while !holds(mq.inspect_queue(queue).await?.context("no queue")?.messages.try_into()?) {
+        while !condition(mq.inspect_queue(queue).await?.context("no queue")?.messages.try_into()?) {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

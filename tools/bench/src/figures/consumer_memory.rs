@@ -16,13 +16,12 @@ use tokio::{sync::Semaphore, time::sleep};
 use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
-    bench::{Bench, QueueKind::Classic, declare, holds, publisher},
+    bench::{Bench, QueueKind::Classic, declare, publisher, wait_for_depth},
 };
 
-pub(super) const ABOUT: &str = "how much more memory a process has at its peak that consumes \
-    bodies of 1 MiB with prefetch 20, one handler at a time, which is held for a second and then \
-    takes 5 ms over each, than once it is connected; and how much that is against 20 MiB, of which \
-    it may be twice, since an allocator keeps room that was freed";
+pub(super) const ABOUT: &str = "peak memory growth after connecting, while one handler consumes 1 \
+    MiB bodies with prefetch 20; the handler blocks for a second and then takes 5 ms per message; \
+    the limit is twice the 20 MiB prefetched, because the allocator retains freed memory";
 
 pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(42.0)), figure("peak / (prefetch x body)", "", None)];
@@ -45,10 +44,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
         for _ in 0..bench.messages {
             to.send(&body).await?;
         }
-        holds(&bench.mq, &queue, bench.messages).await?;
+        wait_for_depth(&bench.mq, &queue, bench.messages).await?;
         let messages = bench.messages.to_string();
         let figures = in_child(bench, &["--hold", &queue, "--messages", &messages]).await?;
-        holds(&bench.mq, &queue, 0).await?;
+        wait_for_depth(&bench.mq, &queue, 0).await?;
         bench.mq.delete_queue(&queue).await?;
         rounds.push(figures);
     }

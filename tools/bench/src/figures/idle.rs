@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{Options, bench::Bench};
 
-pub(super) const ABOUT: &str = "how much more memory a process has for each of ten clients, of two \
-    connections each, than after a first one, and how often any of its threads wakes up in 30 s \
-    for each connection, with heartbeats of 60 s, of which one comes and one goes in that time";
+pub(super) const ABOUT: &str = "memory per additional idle client (ten clients, two connections \
+    each), and thread wake-ups per connection in 30 s; with a 60 s heartbeat timeout, one \
+    heartbeat is sent and one received in that time";
 
 pub(super) const FIGURES: &[Figure] = &[
     figure("memory of a client", "MB", Some(5.0)),
@@ -41,7 +41,7 @@ pub(super) async fn idle(options: &Options) -> Result<()> {
         clients.push(acemq::connect(&broker).client_name("bench").await?);
     }
     sleep(SETTLE).await;
-    let of_a_client = (memory("VmRSS")? - before) / CLIENTS as f64;
+    let per_client = (memory("VmRSS")? - before) / CLIENTS as f64;
     let woken = wake_ups()?;
     sleep(IDLE).await;
     let woken = wake_ups()? - woken;
@@ -49,8 +49,8 @@ pub(super) async fn idle(options: &Options) -> Result<()> {
         ensure!(client.is_ready(), "a connection was lost");
         client.close().await?;
     }
-    let of_a_connection = woken / (2 * clients.len()) as f64;
-    println!("{}", serde_json::to_string(&[of_a_client, of_a_connection])?);
+    let per_connection = woken / (2 * clients.len()) as f64;
+    println!("{}", serde_json::to_string(&[per_client, per_connection])?);
     Ok(())
 }
 

@@ -10,17 +10,15 @@ use super::{
     relay_memory::{PEAK, delete},
 };
 use crate::{
-    bench::{Bench, QueueKind::Classic, declare, fills, holds, send_all},
+    bench::{Bench, QueueKind::Classic, declare, send_all, wait_for_depth, wait_for_min_depth},
     outbox, program,
 };
 
 pub(super) const START: &str = "the time from starting `acemq relay --listen` on an empty outbox \
     until it is connected, serves its metrics and has made its first claim";
-pub(super) const MEMORY: &str = "the most memory that `acemq relay --listen` has taken to drain a \
-    backlog with its default settings, while nobody scraped its metrics, and how much of that came \
-    after the first fifth of the records";
-pub(super) const LIST: &str =
-    "the time that `acemq dlq list QUEUE.dlq --json` takes from its start to its end";
+pub(super) const MEMORY: &str = "peak memory of `acemq relay --listen` draining a backlog with \
+    default settings and no metrics scrapes, and its growth after the first fifth of the records";
+pub(super) const LIST: &str = "wall time of `acemq dlq list QUEUE.dlq --json`";
 
 pub(super) const START_FIGURES: &[Figure] = &[figure("active", "ms", Some(100.0))];
 pub(super) const MEMORY_FIGURES: &[Figure] =
@@ -34,7 +32,7 @@ pub(super) async fn start(bench: &Bench) -> Result<Rounds> {
         for _ in 0..bench.rounds {
             let started = Instant::now();
             let mut relay = command.spawn()?;
-            program::until_active(&mut relay).await?;
+            program::wait_until_active(&mut relay).await?;
             rounds.push(vec![started.elapsed().as_secs_f64() * 1e3]);
             program::stop(relay).await?;
         }
@@ -51,12 +49,12 @@ pub(super) async fn memory(bench: &Bench) -> Result<Rounds> {
         outbox.fill(&bench.mq, &queue, bench.messages).await?;
         let relay = command.spawn()?;
         let process = relay.id().context("the relay has ended")?;
-        fills(&bench.mq, &queue, bench.messages.div_ceil(5)).await?;
+        wait_for_min_depth(&bench.mq, &queue, bench.messages.div_ceil(5)).await?;
         let early = memory_of(process, PEAK)?;
-        fills(&bench.mq, &queue, bench.messages).await?;
+        wait_for_min_depth(&bench.mq, &queue, bench.messages).await?;
         let peak = memory_of(process, PEAK)?;
         program::stop(relay).await?;
-        holds(&bench.mq, &queue, bench.messages).await?;
+        wait_for_depth(&bench.mq, &queue, bench.messages).await?;
         ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
         delete(&bench.mq, &queue).await?;
         Ok(vec![vec![peak, peak - early]])
@@ -77,7 +75,7 @@ pub(super) async fn list(bench: &Bench) -> Result<Rounds> {
             ensure!(output.status.success(), "listing failed: {}", output.status);
             let listed = str::from_utf8(&output.stdout)?.lines().count();
             ensure!(listed == bench.messages, "{listed} of {} were listed", bench.messages);
-            holds(&bench.mq, &dlq, bench.messages).await?;
+            wait_for_depth(&bench.mq, &dlq, bench.messages).await?;
         }
         Ok(rounds)
     };
@@ -91,11 +89,11 @@ async fn dead_letters(bench: &Bench) -> Result<String> {
     let mq = &bench.mq;
     let queue = declare(mq, Classic).await?;
     send_all(mq.clone(), queue.clone(), bench.messages).await?;
-    let refuse = |_: Message<Bytes>| async { Err::<(), _>(HandlerError::fatal("out of stock")) };
+    let reject = |_: Message<Bytes>| async { Err::<(), _>(HandlerError::fatal("out of stock")) };
     let consumer = mq.consumer::<Bytes>(&*queue).codec(RawBytes::default());
-    let consumer = consumer.prefetch(200).concurrency(200).start(refuse).await?;
+    let consumer = consumer.prefetch(200).concurrency(200).start(reject).await?;
     let dlq = format!("{queue}.dlq");
-    fills(mq, &dlq, bench.messages).await?;
+    wait_for_min_depth(mq, &dlq, bench.messages).await?;
     consumer.close().await?;
     mq.delete_queue(&format!("{queue}.parked")).await?;
     mq.delete_queue(&queue).await?;

@@ -14,9 +14,9 @@ use tokio::{
 use super::{Figure, Rounds, figure};
 use crate::bench::{Bench, QueueKind, declare};
 
-pub(super) const ABOUT: &str = "the time from when a broker of its own, which was shut down in \
-    order and started again, listens until each of so many consumers on one connection has handled \
-    a message, with the pauses as they are by default";
+pub(super) const ABOUT: &str = "time from a gracefully restarted private broker accepting \
+    connections until every consumer on one connection has handled a message, with the default \
+    backoff";
 
 pub(super) const FIGURES: &[Figure] = &[figure("all receive", "ms", Some(2_000.0))];
 
@@ -70,8 +70,8 @@ async fn consumers(
     for queue in queues {
         let handled = handled.clone();
         let handler = move |_: Message<String>| {
-            let told = handled.send(());
-            async move { told.map_err(HandlerError::fatal) }
+            let sent = handled.send(());
+            async move { sent.map_err(HandlerError::fatal) }
         };
         consumers.push(mq.consumer::<String>(queue).start(handler).await?);
     }

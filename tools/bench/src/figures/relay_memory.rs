@@ -10,12 +10,12 @@ use tokio::time::sleep;
 use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
-    bench::{Bench, QueueKind::Classic, declare, holds},
+    bench::{Bench, QueueKind::Classic, declare, wait_for_depth},
     outbox,
 };
 
-pub(super) const ABOUT: &str = "the most memory that a process has taken which does nothing but \
-    relay records with batches of 500, and how much of that came after the first fifth of them";
+pub(super) const ABOUT: &str = "peak memory of a process that only relays, with batches of 500, \
+    and its growth after the first fifth of the records";
 
 pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(100.0)), figure("growth", "MB", Some(10.0))];
@@ -33,7 +33,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
             let queue = declare(&bench.mq, Classic).await?;
             outbox.fill(&bench.mq, &queue, bench.messages).await?;
             let figures = in_child(bench, &["--drain", &outbox.table]).await?;
-            holds(&bench.mq, &queue, bench.messages).await?;
+            wait_for_depth(&bench.mq, &queue, bench.messages).await?;
             ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
             delete(&bench.mq, &queue).await?;
             rounds.push(figures);
@@ -45,11 +45,11 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
 
 /// Deletes a queue, retrying timeouts. A large queue can take longer than the operation timeout.
 pub(super) async fn delete(mq: &Client, queue: &str) -> Result<()> {
-    let mut asked = 0;
+    let mut attempts = 0;
     loop {
-        asked += 1;
+        attempts += 1;
         match mq.delete_queue(queue).await {
-            Err(error) if error.kind() == ErrorKind::Timeout && asked < 12 => {}
+            Err(error) if error.kind() == ErrorKind::Timeout && attempts < 12 => {}
             deleted => return deleted.map_err(Into::into),
         }
     }

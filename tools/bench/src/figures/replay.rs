@@ -1,4 +1,4 @@
-//! How the time and memory of a filtered replay grow with the dead-letter queue.
+//! The time and memory of a filtered replay as the dead-letter queue grows.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{
     relay_memory::{PEAK, delete},
 };
 use crate::{
-    bench::{Bench, QueueKind::Classic, body, declare, holds, publisher},
+    bench::{Bench, QueueKind::Classic, body, declare, publisher, wait_for_depth},
     program,
 };
 
@@ -58,7 +58,7 @@ async fn replay(bench: &Bench, messages: usize) -> Result<(f64, f64)> {
     let seconds = started.elapsed().as_secs_f64();
     ensure!(status.success(), "the replay failed: {status}");
     for (queue, count) in [(from, messages - wanted), (to, wanted)] {
-        holds(mq, &queue, count).await?;
+        wait_for_depth(mq, &queue, count).await?;
         delete(mq, &queue).await?;
     }
     Ok((seconds, peak))

@@ -9,11 +9,11 @@ use tokio::time::sleep;
 use super::{Figure, Rounds, figure, in_child, memory};
 use crate::{
     Options,
-    bench::{Bench, QueueKind::Classic, body, declare, holds},
+    bench::{Bench, QueueKind::Classic, body, declare, wait_for_depth},
 };
 
-pub(super) const ABOUT: &str = "how much more memory a process has that runs a scheduler once it \
-    has scheduled so many messages, and all of them wait, than after a first thousand";
+pub(super) const ABOUT: &str = "memory growth of a scheduler's process between its first thousand \
+    delayed messages and all of them, while they are all pending";
 
 pub(super) const FIGURES: &[Figure] = &[figure("growth", "MB", Some(5.0))];
 
@@ -31,7 +31,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
         let queue = declare(&bench.mq, Classic).await?;
         let messages = bench.messages.to_string();
         let figures = in_child(bench, &["--schedule", &queue, "--messages", &messages]).await?;
-        holds(&bench.mq, &queue, WARM_UP + bench.messages).await?;
+        wait_for_depth(&bench.mq, &queue, WARM_UP + bench.messages).await?;
         bench.mq.delete_queue(&queue).await?;
         rounds.push(figures);
     }

@@ -1,4 +1,4 @@
-//! How the CPU time of checking and planning a topology grows with its queues.
+//! The CPU time of checking and planning a topology as its queue count grows.
 
 use acemq::{Exchange, Queue, Topology};
 use anyhow::Result;

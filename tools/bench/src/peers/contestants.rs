@@ -23,7 +23,7 @@ pub(super) struct Contestant {
     program: Program,
     /// The packages whose versions are reported.
     packages: &'static [&'static str],
-    pub(super) offers: &'static [Offer],
+    pub(super) capabilities: &'static [Capability],
 }
 
 enum Program {
@@ -42,18 +42,18 @@ pub(crate) enum BuiltIn {
 }
 
 /// A job that a contestant does.
-pub(super) struct Offer {
+pub(super) struct Capability {
     pub(super) kind: Kind,
     /// The job's guarantees that the contestant cannot provide.
     pub(super) lacks: &'static str,
     pub(super) remark: &'static str,
 }
 
-const fn does(kind: Kind) -> Offer {
-    Offer { kind, lacks: "", remark: "" }
+const fn supports(kind: Kind) -> Capability {
+    Capability { kind, lacks: "", remark: "" }
 }
 
-impl Offer {
+impl Capability {
     const fn lacks(self, lacks: &'static str) -> Self {
         Self { lacks, ..self }
     }
@@ -63,8 +63,14 @@ impl Offer {
     }
 }
 
-const EVERY_JOB: &[Offer] =
-    &[does(Publish), does(Consume), does(Request), does(Retry), does(Add), does(Relay)];
+const EVERY_JOB: &[Capability] = &[
+    supports(Publish),
+    supports(Consume),
+    supports(Request),
+    supports(Retry),
+    supports(Add),
+    supports(Relay),
+];
 const CHANNEL_EACH: &str = "opens a channel and declares the queue for each message; encodes JSON";
 
 pub(super) const CONTESTANTS: &[Contestant] = &[
@@ -72,39 +78,42 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
         name: RAW,
         program: Program::BuiltIn(BuiltIn::Raw),
         packages: &["lapin", "sqlx"],
-        offers: EVERY_JOB,
+        capabilities: EVERY_JOB,
     },
     Contestant {
         name: ACEMQ,
         program: Program::BuiltIn(BuiltIn::Acemq),
         packages: &["acemq", "acemq-sql"],
-        offers: EVERY_JOB,
+        capabilities: EVERY_JOB,
     },
     Contestant {
         name: "raw without headers",
         program: Program::BuiltIn(BuiltIn::Bare),
         packages: &["lapin"],
-        offers: &[does(Publish), does(Request), does(Retry)],
+        capabilities: &[supports(Publish), supports(Request), supports(Retry)],
     },
     Contestant {
         name: "deadpool-lapin",
         program: Program::Rust,
         packages: &["deadpool-lapin"],
-        offers: &[does(Publish).remark("by hand"), does(Consume).remark("by hand")],
+        capabilities: &[
+            supports(Publish).remark("handwritten"),
+            supports(Consume).remark("handwritten"),
+        ],
     },
     Contestant {
         name: "ruststream",
         program: Program::Rust,
         packages: &["ruststream", "ruststream-lapin", "ruststream-sqlx"],
-        offers: &[
-            does(Publish).lacks("mandatory"),
-            does(Consume),
-            does(Request)
+        capabilities: &[
+            supports(Publish).lacks("mandatory"),
+            supports(Consume),
+            supports(Request)
                 .lacks("confirm and mandatory for the request")
                 .remark("the responder decodes and encodes JSON"),
-            does(Retry).lacks("confirm and mandatory for the copy"),
-            does(Add).remark("a record is a number and a body, in a table with one index"),
-            does(Relay)
+            supports(Retry).lacks("confirm and mandatory for the copy"),
+            supports(Add).remark("a record is a number and a body, in a table with one index"),
+            supports(Relay)
                 .lacks("mandatory")
                 .remark("holds row locks while it publishes, and deletes row by row"),
         ],
@@ -113,37 +122,43 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
         name: "rust-rabbit",
         program: Program::Rust,
         packages: &["rust-rabbit"],
-        offers: &[
-            does(Publish).lacks("confirms; a returned message goes unnoticed").remark(CHANNEL_EACH),
-            does(Consume).remark("decodes JSON"),
-            does(Retry)
+        capabilities: &[
+            supports(Publish)
+                .lacks("confirms; a returned message goes unnoticed")
+                .remark(CHANNEL_EACH),
+            supports(Consume).remark("decodes JSON"),
+            supports(Retry)
                 .lacks("confirm and mandatory for the copy")
-                .remark("declares the waiting queue for each message"),
+                .remark("declares the delay queue for each message"),
         ],
     },
     Contestant {
         name: "apalis-amqp",
         program: Program::Rust,
         packages: &["apalis", "apalis-amqp"],
-        offers: &[
-            does(Publish).lacks("confirms, mandatory").remark(CHANNEL_EACH),
-            does(Consume).remark("decodes JSON"),
+        capabilities: &[
+            supports(Publish).lacks("confirms, mandatory").remark(CHANNEL_EACH),
+            supports(Consume).remark("decodes JSON"),
         ],
     },
     Contestant {
         name: "aio-pika",
         program: Program::Python("with_aio_pika.py"),
         packages: &["aio-pika", "uvloop"],
-        offers: &[does(Publish), does(Consume), does(Request).remark("by hand")],
+        capabilities: &[
+            supports(Publish),
+            supports(Consume),
+            supports(Request).remark("handwritten"),
+        ],
     },
     Contestant {
         name: "FastStream",
         program: Program::Python("with_faststream.py"),
         packages: &["faststream", "aio-pika", "uvloop"],
-        offers: &[
-            does(Publish),
-            does(Consume),
-            does(Request)
+        capabilities: &[
+            supports(Publish),
+            supports(Consume),
+            supports(Request)
                 .remark("subscribes and cancels for each reply; waits for the confirm too"),
         ],
     },
@@ -151,7 +166,11 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
         name: "amqplib",
         program: Program::Node("amqplib.js"),
         packages: &["amqplib"],
-        offers: &[does(Publish), does(Consume), does(Request).remark("by hand")],
+        capabilities: &[
+            supports(Publish),
+            supports(Consume),
+            supports(Request).remark("handwritten"),
+        ],
     },
 ];
 
@@ -209,8 +228,8 @@ impl Contestant {
             Program::Node(_) => "Node ",
         };
         let mut interpreter = Command::new(self.command()?.as_std().get_program());
-        let said = String::from_utf8(interpreter.arg("--version").output().await?.stdout)?;
-        versions.push(format!("{prefix}{}", said.trim()));
+        let output = String::from_utf8(interpreter.arg("--version").output().await?.stdout)?;
+        versions.push(format!("{prefix}{}", output.trim()));
         Ok(versions.join(", "))
     }
 

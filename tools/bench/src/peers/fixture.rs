@@ -1,4 +1,4 @@
-//! The queue and tables of one turn: setup, verification and cleanup.
+//! The queue and tables of one sample: setup, verification and cleanup.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{tables::Tables, with_lapin};
 use crate::{
-    bench::{Bench, body, holds},
+    bench::{Bench, body, wait_for_depth},
     raw::{Content, PERSISTENT},
 };
 
@@ -18,10 +18,10 @@ const RETRY_MILLIS: u64 = 10;
 /// The suffixes of the libraries' delay and dead-letter queues.
 const SIDE_QUEUES: [&str; 6] = ["retry", "retry.1", "retry.2", "retry.10ms", "dlq", "parked"];
 /// The number of confirms in flight while a queue is filled.
-const FILLING: u16 = 1_000;
+const FILL_WINDOW: u16 = 1_000;
 /// The polling interval, and how long a count may go without progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const STALLED: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Fixture<'a> {
     bench: &'a Bench,
@@ -59,7 +59,7 @@ impl<'a> Fixture<'a> {
     pub(super) async fn fill(&self) -> Result<()> {
         match (self.job.kind, &self.tables) {
             (Kind::Consume | Kind::Retry, _) => {
-                let job = Job { window: FILLING, ..self.job.clone() };
+                let job = Job { window: FILL_WINDOW, ..self.job.clone() };
                 with_lapin::publish_all(&self.bench.raw.publishing, &job, self.content).await
             }
             (Kind::Relay, Some(tables)) => tables.fill(&self.bench.mq, &self.job).await,
@@ -69,18 +69,18 @@ impl<'a> Fixture<'a> {
 
     /// This wait is timed too: a relay has only been started, and a publisher without confirms
     /// finishes before the broker does.
-    pub(super) async fn until_delivered(&self) -> Result<()> {
+    pub(super) async fn wait_until_delivered(&self) -> Result<()> {
         if !self.publishes() {
             return Ok(());
         }
-        until_none("messages never reached the queue", async || {
+        wait_for_zero("messages never reached the queue", async || {
             let queue = self.bench.mq.inspect_queue(&self.job.queue).await?;
             let arrived = queue.context("the queue is gone")?.messages;
             Ok((self.job.messages as u64).saturating_sub(arrived))
         })
         .await?;
         let Some(tables) = &self.tables else { return Ok(()) };
-        until_none("records stay in the outbox", async || tables.pending().await).await
+        wait_for_zero("records stay in the outbox", async || tables.pending().await).await
     }
 
     /// Verifies a closed contestant's work. If it published, returns the names of a message's
@@ -92,11 +92,11 @@ impl<'a> Fixture<'a> {
             ensure!(found == [job.messages as u64; 2], "orders and records are {found:?}");
         }
         if self.publishes() {
-            holds(mq, &job.queue, job.messages).await?;
+            wait_for_depth(mq, &job.queue, job.messages).await?;
             return self.sample().await.map(Some);
         }
         // Unacknowledged messages become visible only after their consumer closes.
-        until_none("consumers stay", async || {
+        wait_for_zero("consumers stay", async || {
             Ok(mq.inspect_queue(&job.queue).await?.context("the queue is gone")?.consumers.into())
         })
         .await?;
@@ -136,13 +136,13 @@ impl<'a> Fixture<'a> {
 }
 
 /// Waits for a count to reach zero. Fails if it stops falling.
-async fn until_none(otherwise: &str, count: impl AsyncFn() -> Result<u64>) -> Result<()> {
-    let (mut least, mut fallen) = (u64::MAX, Instant::now());
+async fn wait_for_zero(otherwise: &str, count: impl AsyncFn() -> Result<u64>) -> Result<()> {
+    let (mut lowest, mut last_progress) = (u64::MAX, Instant::now());
     loop {
         match count().await? {
             0 => return Ok(()),
-            left if left < least => (least, fallen) = (left, Instant::now()),
-            left => ensure!(fallen.elapsed() < STALLED, "{left} {otherwise}"),
+            left if left < lowest => (lowest, last_progress) = (left, Instant::now()),
+            left => ensure!(last_progress.elapsed() < STALL_TIMEOUT, "{left} {otherwise}"),
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! The tables of one turn. They have a private schema, because ruststream-sqlx fixes a table's name
+//! The tables of one sample. They have a private schema, because ruststream-sqlx fixes a table's name
 //! at compile time.
 
 use acemq::Client;

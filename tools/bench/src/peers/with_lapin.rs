@@ -1,4 +1,4 @@
-//! lapin and sqlx by hand as a contestant.
+//! The handwritten lapin and sqlx baseline as a contestant.
 
 use std::{future::pending, sync::Arc};
 
@@ -17,7 +17,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 use super::tables::EVENTS;
 use crate::{
     raw::{self, Content, Raw},
-    rows::relay_by_hand,
+    rows::baseline_relay,
 };
 
 const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
@@ -28,7 +28,7 @@ pub(super) async fn work(job: Job, content: Content) -> Result<()> {
         Kind::Publish => measured(publish_all(&raw.publishing, &job, content)).await?,
         Kind::Consume => consume(&raw, &job, job.messages).await?,
         Kind::Retry => {
-            declare_waiting_queue(&raw.publishing, &job).await?;
+            declare_delay_queue(&raw.publishing, &job).await?;
             consume(&raw, &job, 2 * job.messages).await?;
         }
         Kind::Request => {
@@ -48,23 +48,23 @@ pub(super) async fn publish_all(channel: &Channel, job: &Job, content: Content) 
     job.for_each_message(|| raw::send(channel, queue, body, content.properties(queue))).await
 }
 
-fn waiting_queue(job: &Job) -> String {
+fn delay_queue(job: &Job) -> String {
     format!("{}.retry", job.queue)
 }
 
-async fn declare_waiting_queue(channel: &Channel, job: &Job) -> Result<()> {
+async fn declare_delay_queue(channel: &Channel, job: &Job) -> Result<()> {
     let text = |text: &str| AMQPValue::LongString(text.into());
     let mut arguments = FieldTable::default();
     arguments.insert("x-message-ttl".into(), AMQPValue::LongInt(job.retry_millis.try_into()?));
     arguments.insert("x-dead-letter-exchange".into(), text(""));
     arguments.insert("x-dead-letter-routing-key".into(), text(&job.queue));
     let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
-    channel.queue_declare(waiting_queue(job).into(), options, arguments).await?;
+    channel.queue_declare(delay_queue(job).into(), options, arguments).await?;
     Ok(())
 }
 
 async fn consume(raw: &Raw, job: &Job, deliveries: usize) -> Result<()> {
-    let (tally, waiting) = (&job.tally(), &waiting_queue(job));
+    let (tally, waiting) = (&job.tally(), &delay_queue(job));
     let handler = |delivery: Delivery| async move {
         if tally.handle().await {
             return Ok(());
@@ -82,12 +82,12 @@ async fn consume(raw: &Raw, job: &Job, deliveries: usize) -> Result<()> {
 /// counted.
 async fn respond(raw: Raw, job: Job, content: Content) -> Result<Raw> {
     let (channel, window) = (raw.consuming().await?, job.window);
-    let handler = |request| answer(&raw.publishing, request, content);
+    let handler = |request| reply(&raw.publishing, request, content);
     raw::handle(channel, &job.queue, job.messages, window, window.into(), handler).await?;
     Ok(raw)
 }
 
-async fn answer(channel: &Channel, request: Delivery, content: Content) -> Result<()> {
+async fn reply(channel: &Channel, request: Delivery, content: Content) -> Result<()> {
     let to = request.properties.reply_to().clone().context("nowhere to reply")?;
     let id = request.properties.correlation_id().clone().context("no correlation id")?;
     let properties = content.properties("reply").with_correlation_id(id);
@@ -155,7 +155,7 @@ async fn add(job: &Job) -> Result<()> {
 
 async fn relay(raw: &Raw, job: &Job) -> Result<()> {
     let (channel, pool) = (Arc::clone(&raw.publishing), PgPool::connect(&job.postgres).await?);
-    let relay = relay_by_hand(channel, pool.clone(), EVENTS.to_owned(), job.messages);
+    let relay = baseline_relay(channel, pool.clone(), EVENTS.to_owned(), job.messages);
     // Spawned like the other relays, so that all are timed the same way.
     measured(async { Ok(tokio::spawn(relay)) }).await?.await??;
     pool.close().await;

@@ -11,7 +11,7 @@ pub(super) fn comparison(comparison: &Comparison) -> Vec<String> {
         Measure::Time { at_most } => at_most.map(|limit| format!("≤ {limit:.2}")),
         Measure::Throughput { at_least } => at_least.map(|limit| format!("≥ {limit:.2}")),
     };
-    let first = [ratio(comparison), judged(limit, comparison.verdict)];
+    let first = [ratio(comparison), limit_and_verdict(limit, comparison.verdict)];
     first.into_iter().chain(medians(comparison)).collect()
 }
 
@@ -28,7 +28,7 @@ pub(super) fn figure(figure: &Absolute) -> Vec<String> {
     };
     let limit = figure.at_most.map(|limit| format!("≤ {}", with_unit(limit)));
     let value = format!("**{}** ({spread})", with_unit(median));
-    vec![figure.name.clone(), value, judged(limit, figure.verdict)]
+    vec![figure.name.clone(), value, limit_and_verdict(limit, figure.verdict)]
 }
 
 fn ratio(comparison: &Comparison) -> String {
@@ -45,21 +45,21 @@ fn confidence(estimate: &Estimate) -> String {
     format!("{} %", (estimate.confidence * 100.0).floor())
 }
 
-fn judged(limit: Option<String>, verdict: Verdict) -> String {
+fn limit_and_verdict(limit: Option<String>, verdict: Verdict) -> String {
     limit.map_or_else(|| verdict.to_string(), |limit| format!("{limit}: {verdict}"))
 }
 
 /// Formats the speed and the CPU time, each as acemq's / the reference's.
 fn medians(comparison: &Comparison) -> [String; 2] {
     let both = |unit: &str, of: fn(Medians) -> f64| {
-        let [ours, theirs] = [comparison.acemq, comparison.reference].map(|way| number(of(way)));
+        let [ours, theirs] = [comparison.acemq, comparison.reference].map(|side| number(of(side)));
         format!("{ours} / {theirs} {unit}")
     };
     [
         match comparison.measure {
-            Measure::Time { .. } => both("µs each", |way| 1e6 / way.messages_per_second),
-            Measure::Throughput { .. } => both("a second", |way| way.messages_per_second),
+            Measure::Time { .. } => both("µs each", |side| 1e6 / side.messages_per_second),
+            Measure::Throughput { .. } => both("a second", |side| side.messages_per_second),
         },
-        both("ms", |way| way.cpu_ms_per_thousand),
+        both("ms", |side| side.cpu_ms_per_thousand),
     ]
 }

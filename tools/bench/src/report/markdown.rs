@@ -59,7 +59,7 @@ impl Page {
 fn summary(page: &mut Page, report: &Report) {
     page.block(
         "Written by `./bench`. [README.md](README.md) has the method. [The last section](#rows-and-runs) \
-         says what each row compares, and which command, commit and machine it comes from.",
+         describes each row, with its command, commit and machine.",
     );
     let verdicts = report.findings(|finding| match finding {
         Finding::Comparison(comparison) => Some(&comparison.verdict),
@@ -86,7 +86,7 @@ fn failures(page: &mut Page, report: &Report) {
     });
     if !found.is_empty() {
         page.block("## Rows that failed");
-        page.table("row | why", found.iter().map(|&(row, why)| named(row, vec![why.clone()])));
+        page.table("row | reason", found.iter().map(|&(row, why)| named(row, vec![why.clone()])));
     }
 }
 
@@ -149,7 +149,7 @@ fn origins(page: &mut Page, report: &Report) {
         let Origin { command, commit, at, machine, servers } = run.clone();
         vec![place(run), format!("`{command}`"), commit, at, machine, servers]
     });
-    page.table("run | command | commit | began | machine | servers", rows);
+    page.table("run | command | commit | started | machine | servers", rows);
     let rows = report.rows.iter().map(|entry| {
         vec![
             entry.row.clone(),
@@ -160,7 +160,7 @@ fn origins(page: &mut Page, report: &Report) {
             entry.about.clone(),
         ]
     });
-    page.table("row | run | rounds | messages | seconds | what it measures", rows);
+    page.table("row | run | rounds | messages | seconds | description", rows);
 }
 
 fn named(row: &str, mut cells: Vec<String>) -> Vec<String> {

@@ -24,7 +24,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Fails without a broker, before a report is overwritten with nothing but failures.
-    pub(crate) async fn of_this_run(options: &Options) -> Result<Self> {
+    pub(crate) async fn current(options: &Options) -> Result<Self> {
         let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
         let broker = broker(&options.broker).await?;
         let postgres = postgres(&options.postgres).await.unwrap_or_else(|_| UNKNOWN.to_owned());

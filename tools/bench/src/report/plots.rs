@@ -30,7 +30,7 @@ pub(super) fn usage(rows: &[(&str, &Comparison)]) -> Result<String> {
         let (ours, theirs) = (acemq.cpu_ms_per_thousand, reference.cpu_ms_per_thousand);
         Group { label, bars: vec![(theirs > 0.0).then(|| Value::from(ours / theirs))] }
     });
-    let title = "What acemq uses over what the reference uses (shorter is better)";
+    let title = "CPU time of acemq over the reference's (shorter is better)";
     plot::grouped_bars(title, &["CPU time"], &groups.collect::<Vec<_>>())
 }
 

@@ -11,12 +11,12 @@ use crate::{
     bench::{Bench, body, publisher},
     finding::Measure,
     outbox::{self, Outbox},
-    pairs::{Pair, Reading, Way, in_turns, timed},
+    pairs::{Pair, Reading, Side, alternate_sides, timed},
     row::Row,
 };
 
-const ABOUT: &str = "a transaction of an order and `add`, against the same transaction \
-    with the same insert by hand; one connection, records made beforehand";
+const ABOUT: &str = "a transaction with an order and `add`, against the same transaction with a \
+    handwritten insert; one connection, records built in advance";
 
 pub(super) fn rows() -> Vec<Row> {
     vec![Row::compare("add", ABOUT, Measure::time_at_most(1.05), run).rounds(41).messages(150)]
@@ -28,7 +28,8 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
         let create = format!("CREATE TABLE {orders} (id TEXT PRIMARY KEY, item TEXT NOT NULL)");
         sqlx::query(AssertSqlSafe(create)).execute(&outbox.pool).await?;
         let pairs =
-            in_turns(bench.rounds, async |way| reading(bench, outbox, &orders, way).await).await;
+            alternate_sides(bench.rounds, async |side| reading(bench, outbox, &orders, side).await)
+                .await;
         let drop = format!("DROP TABLE {orders}");
         sqlx::query(AssertSqlSafe(drop)).execute(&outbox.pool).await?;
         pairs
@@ -50,7 +51,7 @@ async fn add(bench: &Bench, outbox: &Outbox<Postgres>, orders: &str) -> Result<R
     .await
 }
 
-async fn by_hand(bench: &Bench, outbox: &Outbox<Postgres>, orders: &str) -> Result<Reading> {
+async fn baseline(bench: &Bench, outbox: &Outbox<Postgres>, orders: &str) -> Result<Reading> {
     let (pool, orders) = (outbox.pool.clone(), orders.to_owned());
     let mut statements = VecDeque::new();
     for record in records(bench).await? {
@@ -91,11 +92,11 @@ async fn reading(
     bench: &Bench,
     outbox: &Outbox<Postgres>,
     orders: &str,
-    way: Way,
+    side: Side,
 ) -> Result<Reading> {
-    let took = match way {
-        Way::Acemq => add(bench, outbox, orders).await?,
-        Way::Reference => by_hand(bench, outbox, orders).await?,
+    let took = match side {
+        Side::Acemq => add(bench, outbox, orders).await?,
+        Side::Reference => baseline(bench, outbox, orders).await?,
     };
     let added = outbox.store.pending_count().await?;
     ensure!(added == bench.messages as u64, "{added} of {} records were added", bench.messages);

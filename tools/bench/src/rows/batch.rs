@@ -15,18 +15,18 @@ use sqlx::{Executor as _, SqlStr};
 
 use super::consume::consumer;
 use crate::{
-    bench::{Bench, QueueKind::Classic, declare, holds},
+    bench::{Bench, QueueKind::Classic, declare, wait_for_depth},
     finding::Measure,
     orders::{BATCH, Orders, shared},
     outbox::in_postgres,
-    pairs::{Pair, Reading, Way, in_turns, timed},
+    pairs::{Pair, Reading, Side, alternate_sides, timed},
     row::Row,
 };
 
 const OVER_SINGLE: &str = "2 handlers that insert batches of 100 orders, a transaction for each \
     batch, against acemq's 8 handlers with a transaction for each message; PostgreSQL, a classic \
     queue, prefetch 300";
-const BY_HAND: &str = "the batches of `exactly-once/batch`, against the same statements on lapin \
+const BASELINE: &str = "the batches of `exactly-once/batch`, against the same statements on lapin \
     and sqlx: begin, the sorted keys with a bounded wait for their locks, the orders, a savepoint \
     that shows the transaction to be alive, commit, then an ack for each message";
 const END_TO_END: &str = "from a backlog in the outbox, through a relay with batches of 500, to \
@@ -42,7 +42,7 @@ const RELAY_BATCH: usize = 500;
 #[derive(Clone, Copy)]
 enum Reference {
     Single,
-    ByHand,
+    Baseline,
 }
 
 pub(super) fn rows() -> Vec<Row> {
@@ -52,7 +52,7 @@ pub(super) fn rows() -> Vec<Row> {
     };
     vec![
         row("exactly-once/batch", OVER_SINGLE, 5.0, Reference::Single).rounds(9).messages(4_000),
-        row("exactly-once/batch/by-hand", BY_HAND, 0.95, Reference::ByHand)
+        row("exactly-once/batch/by-hand", BASELINE, 0.95, Reference::Baseline)
             .rounds(17)
             .messages(6_000),
         Row::compare("exactly-once/end-to-end", END_TO_END, at_least(3.0), end_to_end)
@@ -63,15 +63,15 @@ pub(super) fn rows() -> Vec<Row> {
 
 async fn run(bench: &Bench, reference: Reference) -> Result<Vec<Pair>> {
     let (orders, messages) = (Arc::new(Orders::create(bench).await?), bench.messages);
-    let reading = async |way| {
+    let reading = async |side| {
         let work = |queue: String| {
             let (orders, mq, raw) = (Arc::clone(&orders), bench.mq.clone(), bench.raw.clone());
             async move {
-                match (way, reference) {
-                    (Way::Reference, Reference::ByHand) => {
-                        by_hand(&orders, raw.consuming().await?, &queue, messages).await
+                match (side, reference) {
+                    (Side::Reference, Reference::Baseline) => {
+                        baseline(&orders, raw.consuming().await?, &queue, messages).await
                     }
-                    _ => with_acemq(&orders, &mq, &queue, way, messages).await,
+                    _ => with_acemq(&orders, &mq, &queue, side, messages).await,
                 }
             }
         };
@@ -79,19 +79,20 @@ async fn run(bench: &Bench, reference: Reference) -> Result<Vec<Pair>> {
         orders.check_and_clear(messages).await?;
         Ok(took)
     };
-    let pairs = in_turns(bench.rounds, reading).await;
+    let pairs = alternate_sides(bench.rounds, reading).await;
     orders.remove().await?;
     pairs
 }
 
 async fn end_to_end(bench: &Bench) -> Result<Vec<Pair>> {
     let orders = Arc::new(Orders::create(bench).await?);
-    let pairs = in_turns(bench.rounds, async |way| from_outbox(bench, &orders, way).await).await;
+    let pairs =
+        alternate_sides(bench.rounds, async |side| from_outbox(bench, &orders, side).await).await;
     orders.remove().await?;
     pairs
 }
 
-async fn from_outbox(bench: &Bench, orders: &Arc<Orders>, way: Way) -> Result<Reading> {
+async fn from_outbox(bench: &Bench, orders: &Arc<Orders>, side: Side) -> Result<Reading> {
     let (queue, messages) = (declare(&bench.mq, Classic).await?, bench.messages);
     let took = in_postgres(bench, async |outbox| {
         outbox.fill(&bench.mq, &queue, messages).await?;
@@ -99,13 +100,13 @@ async fn from_outbox(bench: &Bench, orders: &Arc<Orders>, way: Way) -> Result<Re
         let store = outbox.store.clone();
         timed(async move {
             let relay = OutboxRelay::builder(&mq, store).batch(RELAY_BATCH).start();
-            with_acemq(&orders, &mq, &queue, way, messages).await?;
+            with_acemq(&orders, &mq, &queue, side, messages).await?;
             Ok(relay.close().await?)
         })
         .await
     })
     .await?;
-    holds(&bench.mq, &queue, 0).await?;
+    wait_for_depth(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
     orders.check_and_clear(messages).await?;
     Ok(took)
@@ -115,17 +116,17 @@ async fn with_acemq(
     orders: &Orders,
     mq: &Client,
     queue: &str,
-    way: Way,
+    side: Side,
     messages: usize,
 ) -> Result<()> {
     let builder = |handlers| consumer(mq, queue, handlers).prefetch(PREFETCH);
-    match way {
-        Way::Acemq => orders.in_batches(builder(BATCH_HANDLERS), messages).await,
-        Way::Reference => orders.one_by_one(builder(SINGLE_HANDLERS), messages).await,
+    match side {
+        Side::Acemq => orders.in_batches(builder(BATCH_HANDLERS), messages).await,
+        Side::Reference => orders.one_by_one(builder(SINGLE_HANDLERS), messages).await,
     }
 }
 
-async fn by_hand(orders: &Orders, channel: Channel, queue: &str, messages: usize) -> Result<()> {
+async fn baseline(orders: &Orders, channel: Channel, queue: &str, messages: usize) -> Result<()> {
     channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
     let options = BasicConsumeOptions::default();
     let consumer =
@@ -156,7 +157,7 @@ async fn commit(
     keys.sort_unstable();
     let mut transaction = orders.pool.begin().await?;
     let claimed = sqlx::query(claim.clone()).bind(keys).fetch_all(&mut *transaction).await?;
-    ensure!(claimed.len() == batch.len(), "a message came twice");
+    ensure!(claimed.len() == batch.len(), "a message was delivered twice");
     sqlx::query(insert.clone()).bind(ids).execute(&mut *transaction).await?;
     transaction.execute("SAVEPOINT alive; RELEASE SAVEPOINT alive").await?;
     transaction.commit().await?;
@@ -170,14 +171,14 @@ async fn commit(
 
 fn claim(orders: &Orders) -> SqlStr {
     shared(format!(
-        "WITH usual AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
-         patience AS MATERIALIZED (SELECT set_config('lock_timeout', '1000', true) FROM usual), \
+        "WITH previous AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
+         bounded AS MATERIALIZED (SELECT set_config('lock_timeout', '1000', true) FROM previous), \
          done AS (INSERT INTO {} (message_id, state, claimed_by, recorded_at, expires_at) \
          SELECT key, 'CONFIRMED', NULL, clock_timestamp(), \
-         clock_timestamp() + INTERVAL '24 hours' FROM patience, unnest($1) AS key \
+         clock_timestamp() + INTERVAL '24 hours' FROM bounded, unnest($1) AS key \
          ON CONFLICT (message_id) DO NOTHING RETURNING message_id) \
          SELECT unnest(array_agg(message_id)), \
-         set_config('lock_timeout', (SELECT setting FROM usual), true) FROM done",
+         set_config('lock_timeout', (SELECT setting FROM previous), true) FROM done",
         orders.keys
     ))
 }

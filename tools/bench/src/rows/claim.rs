@@ -16,9 +16,9 @@ use crate::{
 };
 
 const BACKLOG: &str =
-    "claims of 500 records in a table where 1,000,000 wait, against a table where 20,000 do";
-const EXHAUSTED: &str = "claims of 500 records in a table where 20,000 wait behind \
-    200,000 exhausted ones, against a table where only the 20,000 are";
+    "claims of 500 records from a backlog of 1,000,000, against a backlog of 20,000";
+const EXHAUSTED: &str = "claims of 500 records from a backlog of 20,000 behind 200,000 exhausted \
+    records, against the backlog alone";
 
 const BATCH: usize = 500;
 const FEW: usize = 20_000;
@@ -35,13 +35,13 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn backlog(bench: &Bench) -> Result<Vec<Pair>> {
-    against_few(bench, async |outbox| outbox.fill_waiting(MANY).await).await
+    against_few(bench, async |outbox| outbox.fill_pending(MANY).await).await
 }
 
 async fn exhausted(bench: &Bench) -> Result<Vec<Pair>> {
     against_few(bench, async |outbox| {
         outbox.fill_exhausted(EXHAUSTED_RECORDS).await?;
-        outbox.fill_waiting(FEW).await
+        outbox.fill_pending(FEW).await
     })
     .await
 }
@@ -51,7 +51,7 @@ async fn against_few(
     fill: impl AsyncFnOnce(&Outbox<Postgres>) -> Result<()>,
 ) -> Result<Vec<Pair>> {
     outbox::in_postgres(bench, async |few| {
-        few.fill_waiting(FEW).await?;
+        few.fill_pending(FEW).await?;
         outbox::in_postgres(bench, async |many| {
             fill(many).await?;
             alternate(
@@ -69,7 +69,7 @@ async fn against_few(
 /// Times claiming records, then releases them.
 async fn reading(outbox: &Outbox<Postgres>, records: usize) -> Result<Reading> {
     let took = timed(claim(outbox.store.clone(), records)).await?;
-    outbox.give_all_back().await?;
+    outbox.release_claims().await?;
     Ok(took)
 }
 

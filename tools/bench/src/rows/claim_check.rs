@@ -13,24 +13,25 @@ use tokio::task::spawn_blocking;
 
 use super::consume::{PREFETCH, consumer, handle_all};
 use crate::{
-    bench::{Bench, QueueKind::Classic, declare, holds},
+    bench::{Bench, QueueKind::Classic, declare, wait_for_depth},
     finding::Measure,
-    pairs::{Reading, Way, in_turns, timed},
+    pairs::{Reading, Side, alternate_sides, timed},
     raw::{self, Content, Raw},
     row::Row,
 };
 
-const ABOUT: &str = "payloads of 256 KiB sent one after the other with `ClaimCheck` on a directory \
-    and then consumed, against the same on lapin: the file written, synced and renamed, its \
-    directory synced, its key published and confirmed; the file read before the ack";
+const ABOUT: &str = "256 KiB payloads sent serially with `ClaimCheck` on a directory and then \
+    consumed, against the same on lapin: write, sync and rename the file, sync its directory, \
+    publish the key with a confirm, and read the file before the ack";
 
 const PAYLOAD: usize = 256 * 1024;
 /// The prefix of a claim-check frame that holds a key.
 const STORED: &[u8] = &[0xAC, 0x01, 0x01];
 
 pub(super) fn rows() -> Vec<Row> {
-    let pairs =
-        async |bench: &Bench| in_turns(bench.rounds, async |way| reading(bench, way).await).await;
+    let pairs = async |bench: &Bench| {
+        alternate_sides(bench.rounds, async |side| reading(bench, side).await).await
+    };
     vec![
         Row::compare("claim-check/files", ABOUT, Measure::FOR_INFORMATION, pairs)
             .rounds(9)
@@ -38,7 +39,7 @@ pub(super) fn rows() -> Vec<Row> {
     ]
 }
 
-async fn reading(bench: &Bench, way: Way) -> Result<Reading> {
+async fn reading(bench: &Bench, side: Side) -> Result<Reading> {
     let (folder, queue) = (tempfile::tempdir()?, declare(&bench.mq, Classic).await?);
     let trip = Trip {
         queue: queue.clone(),
@@ -46,13 +47,13 @@ async fn reading(bench: &Bench, way: Way) -> Result<Reading> {
         payload: vec![b'.'; PAYLOAD].into(),
         messages: bench.messages,
     };
-    let took = match way {
-        Way::Acemq => timed(trip.with_acemq(bench.mq.clone())).await?,
-        Way::Reference => timed(trip.by_hand(bench.raw.clone())).await?,
+    let took = match side {
+        Side::Acemq => timed(trip.with_acemq(bench.mq.clone())).await?,
+        Side::Reference => timed(trip.baseline(bench.raw.clone())).await?,
     };
     let files = fs::read_dir(&folder)?.count();
     ensure!(files == bench.messages, "{files} files for {} messages", bench.messages);
-    holds(&bench.mq, &queue, 0).await?;
+    wait_for_depth(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
     Ok(took)
 }
@@ -77,7 +78,7 @@ impl Trip {
         handle_all(consumer(&mq, &self.queue, 1).codec(codec), self.messages, PAYLOAD).await
     }
 
-    async fn by_hand(self, raw: Raw) -> Result<()> {
+    async fn baseline(self, raw: Raw) -> Result<()> {
         let Self { queue, folder, payload, messages } = &self;
         for _ in 0..*messages {
             let (folder, payload) = (folder.clone(), payload.clone());

@@ -14,7 +14,7 @@ use crate::{
     countdown::Countdown,
     finding::Measure,
     orders::Orders,
-    pairs::{Pair, Way, in_turns},
+    pairs::{Pair, Side, alternate_sides},
     row::Row,
 };
 
@@ -34,15 +34,15 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
     let pool = PgPoolOptions::new().max_connections(CONNECTIONS).connect(&bench.postgres).await;
     let pool = pool.context("connect to PostgreSQL; name a database with --postgres")?;
     let (tables, messages) = (Orders::create_in(pool).await?, bench.messages);
-    let reading = async |way| {
+    let reading = async |side| {
         let work = |queue: String| {
             let (builder, store) = (consumer(&bench.mq, &queue, HANDLERS), tables.store.clone());
             async move {
-                match way {
-                    Way::Acemq => {
+                match side {
+                    Side::Acemq => {
                         handle_all(builder.idempotent(store), messages, body().len()).await
                     }
-                    Way::Reference => one_by_one(builder, store, messages).await,
+                    Side::Reference => one_by_one(builder, store, messages).await,
                 }
             }
         };
@@ -50,7 +50,7 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
         tables.check_and_clear_keys(messages).await?;
         Ok(took)
     };
-    let pairs = in_turns(bench.rounds, reading).await;
+    let pairs = alternate_sides(bench.rounds, reading).await;
     tables.remove().await?;
     pairs
 }

@@ -20,10 +20,8 @@ use crate::{
     row::Row,
 };
 
-const ENCODE: &str = "a codec writes a payload of about a KiB, against the crate it is \
-    made of";
-const DECODE: &str = "a codec reads a body of about a KiB, against the crate it is made \
-    of";
+const ENCODE: &str = "encoding a payload of about 1 KiB, against the codec's underlying crate";
+const DECODE: &str = "decoding a body of about 1 KiB, against the codec's underlying crate";
 
 #[derive(Clone, PartialEq, Serialize, Deserialize, prost::Message)]
 struct Order {
@@ -138,91 +136,98 @@ impl Crate for Aead {
 }
 
 #[derive(Clone, Copy)]
-enum Way {
+enum Direction {
     Encode,
     Decode,
 }
 
 pub(super) fn rows() -> Vec<Row> {
     let formats = [
-        both_ways("json", 5_000, json),
-        both_ways("xml", 1_000, xml),
-        both_ways("yaml", 300, yaml),
-        both_ways("toml", 1_000, toml),
-        both_ways("avro", 5_000, avro),
-        both_ways("protobuf", 15_000, protobuf),
-        both_ways("encrypted", 4_000, encrypted),
+        encode_and_decode("json", 5_000, json),
+        encode_and_decode("xml", 1_000, xml),
+        encode_and_decode("yaml", 300, yaml),
+        encode_and_decode("toml", 1_000, toml),
+        encode_and_decode("avro", 5_000, avro),
+        encode_and_decode("protobuf", 15_000, protobuf),
+        encode_and_decode("encrypted", 4_000, encrypted),
     ];
     formats.into_iter().flatten().collect()
 }
 
-fn both_ways(
+fn encode_and_decode(
     format: &str,
     messages: usize,
-    run: impl AsyncFn(&Bench, Way) -> Result<Vec<Pair>> + Copy + 'static,
+    run: impl AsyncFn(&Bench, Direction) -> Result<Vec<Pair>> + Copy + 'static,
 ) -> [Row; 2] {
-    [("encode", ENCODE, Way::Encode), ("decode", DECODE, Way::Decode)].map(|(name, about, way)| {
-        let pairs = async move |bench: &Bench| run(bench, way).await;
-        Row::compare(
-            format!("codec/{format}/{name}"),
-            about,
-            Measure::Time { at_most: None },
-            pairs,
-        )
-        .rounds(51)
-        .messages(messages)
-    })
+    [("encode", ENCODE, Direction::Encode), ("decode", DECODE, Direction::Decode)].map(
+        |(name, about, direction)| {
+            let pairs = async move |bench: &Bench| run(bench, direction).await;
+            Row::compare(
+                format!("codec/{format}/{name}"),
+                about,
+                Measure::Time { at_most: None },
+                pairs,
+            )
+            .rounds(51)
+            .messages(messages)
+        },
+    )
 }
 
-async fn json(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn json(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let theirs = Plain {
         write: |order| Ok(serde_json::to_vec(order)?),
         read: |body| Ok(serde_json::from_slice(body)?),
     };
-    compare(bench, way, Json, theirs).await
+    compare(bench, direction, Json, theirs).await
 }
 
-async fn xml(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn xml(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let theirs = Plain {
         write: |order| Ok(quick_xml::se::to_string(order)?.into()),
         read: |body| Ok(quick_xml::de::from_reader(body)?),
     };
-    compare(bench, way, Xml::new(), theirs).await
+    compare(bench, direction, Xml::new(), theirs).await
 }
 
-async fn yaml(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn yaml(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let theirs = Plain {
         write: |order| Ok(serde_saphyr::to_string(order)?.into()),
         read: |body| Ok(serde_saphyr::from_slice(body)?),
     };
-    compare(bench, way, Yaml, theirs).await
+    compare(bench, direction, Yaml, theirs).await
 }
 
-async fn toml(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn toml(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let theirs = Plain {
         write: |order| Ok(::toml::to_string(order)?.into()),
         read: |body| Ok(::toml::from_slice(body)?),
     };
-    compare(bench, way, Toml, theirs).await
+    compare(bench, direction, Toml, theirs).await
 }
 
-async fn avro(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
-    compare(bench, way, Avro::fixed(SCHEMA)?, AvroCrate(Schema::parse_str(SCHEMA)?)).await
+async fn avro(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
+    compare(bench, direction, Avro::fixed(SCHEMA)?, AvroCrate(Schema::parse_str(SCHEMA)?)).await
 }
 
-async fn protobuf(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn protobuf(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let theirs =
         Plain { write: |order| Ok(order.encode_to_vec()), read: |body| Ok(Order::decode(body)?) };
-    compare(bench, way, Protobuf, theirs).await
+    compare(bench, direction, Protobuf, theirs).await
 }
 
-async fn encrypted(bench: &Bench, way: Way) -> Result<Vec<Pair>> {
+async fn encrypted(bench: &Bench, direction: Direction) -> Result<Vec<Pair>> {
     let key = [7; 32];
     let codec = Encrypted::new(Json, Keyring::new("2026-01", key)?);
-    compare(bench, way, codec, Aead::new(key)?).await
+    compare(bench, direction, codec, Aead::new(key)?).await
 }
 
-async fn compare<C>(bench: &Bench, way: Way, codec: C, theirs: impl Crate) -> Result<Vec<Pair>>
+async fn compare<C>(
+    bench: &Bench,
+    direction: Direction,
+    codec: C,
+    theirs: impl Crate,
+) -> Result<Vec<Pair>>
 where
     C: Encode<Order> + Decode<Order>,
 {
@@ -243,9 +248,9 @@ where
                 (Arc::clone(&theirs), Arc::clone(&order), their_body.clone());
             timed(async move {
                 for _ in 0..messages {
-                    match way {
-                        Way::Encode => drop(black_box(theirs.write(black_box(&order))?)),
-                        Way::Decode => drop(black_box(theirs.read(black_box(&body))?)),
+                    match direction {
+                        Direction::Encode => drop(black_box(theirs.write(black_box(&order))?)),
+                        Direction::Decode => drop(black_box(theirs.read(black_box(&body))?)),
                     }
                 }
                 Ok(())
@@ -257,9 +262,11 @@ where
             let content_type = content_type.clone();
             timed(async move {
                 for _ in 0..messages {
-                    match way {
-                        Way::Encode => drop(black_box(codec.encode(black_box(&order)).await?)),
-                        Way::Decode => {
+                    match direction {
+                        Direction::Encode => {
+                            drop(black_box(codec.encode(black_box(&order)).await?))
+                        }
+                        Direction::Decode => {
                             let body = black_box(body.clone());
                             let read = codec.decode(body, Some(&content_type)).await?;
                             drop::<Order>(black_box(read));

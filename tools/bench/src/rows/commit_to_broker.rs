@@ -21,29 +21,29 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::relay::by_hand;
+use super::relay::baseline;
 use crate::{
-    bench::{Bench, QueueKind::Classic, body, declare, holds, publisher},
+    bench::{Bench, QueueKind::Classic, body, declare, publisher, wait_for_depth},
     figures::{Figure, figure},
     finding::{Comparison, Finding, Measure},
     outbox::{self, Outbox},
-    pairs::{Reading, Way, in_turns, timed_with_output},
+    pairs::{Reading, Side, alternate_sides, timed_with_output},
     row::Row,
 };
 
-const NOTIFY: &str = "the median time from the commit of a record until a consumer has its message, \
-    at 200 records a second, with a relay that hears of them by `NOTIFY`, against the relay by hand \
-    of `relay/by-hand` that listens likewise; CPU and memory include the writer and the consumer";
+const NOTIFY: &str = "median latency from a record's commit to its delivery, at 200 records a \
+    second, with a relay woken by `NOTIFY`, against the baseline of `relay/by-hand` woken the same \
+    way; CPU time includes the writer and the consumer";
 const WAKE: &str =
     "as `relay/notify`, with relays that the writer wakes inside the process after its commit";
 
 const QUANTILES: [(f64, Figure); 2] =
     [(0.50, figure("p50", "ms", Some(5.0))), (0.99, figure("p99", "ms", Some(20.0)))];
 
-const EVERY: Duration = Duration::from_millis(5);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(5);
 const WARM_UP: usize = 20;
 
-/// How a relay is notified of a new record.
+/// The signal that notifies a relay of a new record.
 #[derive(Clone, Copy, PartialEq)]
 enum Signal {
     Notify,
@@ -69,14 +69,14 @@ pub(super) fn rows() -> Vec<Row> {
 
 async fn run(bench: &Bench, signal: Signal) -> Result<Vec<Finding>> {
     let ours = RefCell::new(Vec::new());
-    let pairs = in_turns(bench.rounds, async |way| {
-        let (took, latencies) = outbox::in_postgres(bench, async |outbox| match way {
-            Way::Acemq => with_acemq(bench, outbox, signal).await,
-            Way::Reference => with_reference(bench, outbox, signal).await,
+    let pairs = alternate_sides(bench.rounds, async |side| {
+        let (took, latencies) = outbox::in_postgres(bench, async |outbox| match side {
+            Side::Acemq => with_acemq(bench, outbox, signal).await,
+            Side::Reference => with_reference(bench, outbox, signal).await,
         })
         .await?;
         let seconds = latencies.quantile(0.5) * bench.messages as f64;
-        if way == Way::Acemq {
+        if side == Side::Acemq {
             ours.borrow_mut().push(latencies);
         }
         Ok(Reading { seconds, ..took })
@@ -96,7 +96,7 @@ async fn with_acemq(
     signal: Signal,
 ) -> Result<(Reading, Latencies)> {
     let (relayed, added) = match signal {
-        Signal::Notify => (outbox.apart()?.notify(true), outbox.apart()?.notify(true)),
+        Signal::Notify => (outbox.reopen()?.notify(true), outbox.reopen()?.notify(true)),
         Signal::Wake => (outbox.store.clone(), outbox.store.clone()),
     };
     let relay = OutboxRelay::builder(&bench.mq, relayed).start();
@@ -118,9 +118,9 @@ async fn with_reference(
             .listen(&format!("{table}@"))
             .await?;
     }
-    let added = outbox.apart()?.notify(listener.is_some());
+    let added = outbox.reopen()?.notify(listener.is_some());
     let channel = Arc::clone(&bench.raw.publishing);
-    let mut relay = JoinSet::from_iter([relay_by_hand(
+    let mut relay = JoinSet::from_iter([baseline_relay(
         channel,
         pool.clone(),
         table,
@@ -133,7 +133,7 @@ async fn with_reference(
     }
 }
 
-async fn relay_by_hand(
+async fn baseline_relay(
     channel: Arc<Channel>,
     pool: PgPool,
     table: String,
@@ -145,7 +145,7 @@ async fn relay_by_hand(
             Some(listener) => drop(listener.recv().await?),
             None => woken.notified().await,
         }
-        by_hand::drain(&channel, &pool, &table).await?;
+        baseline::drain(&channel, &pool, &table).await?;
     }
 }
 
@@ -173,12 +173,15 @@ async fn reading(
         for _ in 0..messages {
             let delivery = consumer.next().await.context("the consumer ended")??;
             let id = delivery.properties.message_id().as_ref().context("no id")?;
-            ensure!(arrived.insert(id.to_string(), Instant::now()).is_none(), "{id} came twice");
+            ensure!(
+                arrived.insert(id.to_string(), Instant::now()).is_none(),
+                "{id} was delivered twice"
+            );
         }
         Ok(arrived)
     });
     let (took, (committed, arrived)) = timed_with_output(async move {
-        let (mut ticks, mut committed) = (interval(EVERY), Vec::with_capacity(messages));
+        let (mut ticks, mut committed) = (interval(COMMIT_INTERVAL), Vec::with_capacity(messages));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for _ in 0..messages {
             ticks.tick().await;
@@ -188,7 +191,7 @@ async fn reading(
     })
     .await?;
     channel.close(200, "OK".into()).await?;
-    holds(&bench.mq, &queue, 0).await?;
+    wait_for_depth(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
     let latency = |(id, at)| Some(arrived.get(&id)?.saturating_duration_since(at).as_secs_f64());
     let latencies: Option<Vec<_>> = committed.into_iter().map(latency).collect();

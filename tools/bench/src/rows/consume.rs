@@ -15,10 +15,9 @@ use crate::{
     row::Row,
 };
 
-const ABOUT: &str = "a consumer of bytes with prefetch 200, 200 handlers at once and a \
-    handler that counts, against lapin with prefetch 200 acknowledging each message by channel and \
-    tag, no ack awaited on its own; from subscribing until the broker has every ack; both consume \
-    what acemq published";
+const ABOUT: &str = "a consumer of bytes with prefetch 200 and 200 counting handlers, against \
+    lapin with prefetch 200 and one unawaited ack per message; from subscribing until the broker \
+    has every ack; both consume messages that acemq published";
 const IN_ORDER: &str = "as `consume`, with one handler at a time, which keeps the order";
 
 pub(super) const PREFETCH: u16 = 200;
@@ -27,7 +26,7 @@ const ONE_HANDLER: usize = 1;
 
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.95);
-    let at_once = QueueKind::BOTH.map(|kind| {
+    let concurrent = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| run(bench, kind, MANY_HANDLERS).await;
         Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(17).messages(8_000)
     });
@@ -36,7 +35,7 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare(format!("consume/in-order/{kind}"), IN_ORDER, Measure::FOR_INFORMATION, pairs)
             .messages(4_000)
     });
-    [at_once, in_order].into_iter().flatten().collect()
+    [concurrent, in_order].into_iter().flatten().collect()
 }
 
 async fn run(bench: &Bench, kind: QueueKind, handlers: usize) -> Result<Vec<Pair>> {

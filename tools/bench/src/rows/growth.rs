@@ -1,4 +1,4 @@
-//! How the ratio to the raw clients changes with size.
+//! The ratio to the raw clients at increasing sizes.
 
 use std::sync::Arc;
 
@@ -14,23 +14,23 @@ use super::{
     relay,
 };
 use crate::{
-    bench::{Bench, QueueKind::Classic, body, declare, holds, publisher},
+    bench::{Bench, QueueKind::Classic, body, declare, publisher, wait_for_depth},
     finding::{Comparison, Finding, Growth, Measure},
     outbox,
-    pairs::{Reading, Way, in_turns, timed},
+    pairs::{Reading, Side, alternate_sides, timed},
     raw::{self, Content, Raw},
     row::Row,
 };
 
-const QUEUES: &str = "the messages shared among so many classic queues, each with a task that \
-    publishes its share and then consumes it, against the same on lapin; 1,000 confirms in flight \
-    in all, prefetch 200; opening and closing each consumer is part of the time";
-const PUBLISHERS: &str = "the messages shared among so many tasks that each wait for one confirm \
-    after the other, on one client, against as many on one channel of lapin; a classic queue";
-const BODIES: &str = "bodies of that size published to a classic queue and then consumed, against \
-    the same on lapin; up to 1,000 confirms in flight, prefetch 200; no more messages than make 40 MB";
-const TABLE: &str = "as `relay/by-hand/classic`, with so many published records in the table, \
-    whose bodies are empty";
+const QUEUES: &str = "messages split across classic queues, each with a task that publishes and \
+    then consumes its share, against the same on lapin; 1,000 confirms in flight in total, \
+    prefetch 200; includes opening and closing each consumer";
+const PUBLISHERS: &str = "messages split across tasks that each await every confirm, on one \
+    client, against as many tasks on one lapin channel; a classic queue";
+const BODIES: &str = "bodies of each size published to a classic queue and then consumed, against \
+    the same on lapin; up to 1,000 confirms in flight, prefetch 200; at most 40 MB per sample";
+const TABLE: &str = "as `relay/by-hand/classic`, with a growing number of published records (with \
+    empty bodies) in the table";
 
 const IN_FLIGHT: usize = 1_000;
 const MAX_BYTES: usize = 40_000_000;
@@ -61,14 +61,14 @@ async fn bodies(bench: &Bench) -> Result<Vec<Finding>> {
 async fn publishers(bench: &Bench) -> Result<Vec<Finding>> {
     let (mq, messages) = (&bench.mq, bench.messages);
     over("publishers", [1, 8, 64], async |publishers| {
-        compare(bench, messages, async |way| {
+        compare(bench, messages, async |side| {
             let publish = |queue: String, task| {
                 let (mq, channel) = (mq.clone(), Arc::clone(&bench.raw.publishing));
                 let share = (task..messages).step_by(publishers).len();
                 async move {
-                    match way {
-                        Way::Acemq => send_each(mq, queue, share).await,
-                        Way::Reference => publish_each(channel, queue, share).await,
+                    match side {
+                        Side::Acemq => send_each(mq, queue, share).await,
+                        Side::Reference => publish_each(channel, queue, share).await,
                     }
                 }
             };
@@ -88,8 +88,8 @@ async fn table(bench: &Bench) -> Result<Vec<Finding>> {
         over("rows in the table", powers_of_ten(3, 7), async |rows| {
             outbox.fill_published(rows - filled, 0).await?;
             filled = rows;
-            compare(bench, bench.messages, async |way| {
-                let took = relay::in_batches(bench, Classic, outbox, way).await?;
+            compare(bench, bench.messages, async |side| {
+                let took = relay::in_batches(bench, Classic, outbox, side).await?;
                 outbox.remove_relayed().await?;
                 Ok(took)
             })
@@ -119,9 +119,13 @@ async fn over(
 async fn compare(
     bench: &Bench,
     messages: usize,
-    reading: impl AsyncFn(Way) -> Result<Reading>,
+    reading: impl AsyncFn(Side) -> Result<Reading>,
 ) -> Result<Comparison> {
-    Comparison::of(Measure::FOR_INFORMATION, messages, in_turns(bench.rounds, reading).await?)
+    Comparison::of(
+        Measure::FOR_INFORMATION,
+        messages,
+        alternate_sides(bench.rounds, reading).await?,
+    )
 }
 
 async fn in_tasks(work: Vec<impl Future<Output = Result<()>> + Send + 'static>) -> Result<()> {
@@ -138,23 +142,23 @@ async fn round_trips(
     let (mq, in_flight) = (&bench.mq, IN_FLIGHT / queues);
     // Shared by all readings, because declaring a hundred takes longer than a reading.
     let queues = try_join_all((0..queues).map(|_| declare(mq, Classic))).await?;
-    let comparison = compare(bench, queues.len() * messages, async |way| {
+    let comparison = compare(bench, queues.len() * messages, async |side| {
         let trips = queues.iter().cloned().map(|queue| Trip {
             queue,
             body: body.clone(),
             messages,
             in_flight,
         });
-        let took = match way {
-            Way::Acemq => {
+        let took = match side {
+            Side::Acemq => {
                 timed(in_tasks(trips.map(|it| it.with_acemq(mq.clone())).collect())).await?
             }
-            Way::Reference => {
-                timed(in_tasks(trips.map(|it| it.by_hand(bench.raw.clone())).collect())).await?
+            Side::Reference => {
+                timed(in_tasks(trips.map(|it| it.baseline(bench.raw.clone())).collect())).await?
             }
         };
         for queue in &queues {
-            holds(mq, queue, 0).await?;
+            wait_for_depth(mq, queue, 0).await?;
         }
         Ok(took)
     })
@@ -183,7 +187,7 @@ impl Trip {
         handle_all(consumer(&mq, &self.queue, MANY_HANDLERS), self.messages, self.body.len()).await
     }
 
-    async fn by_hand(self, raw: Raw) -> Result<()> {
+    async fn baseline(self, raw: Raw) -> Result<()> {
         let properties = || Content::SameAsAcemq.properties(&self.queue);
         self.publish(|| raw::send(&raw.publishing, &self.queue, &self.body, properties())).await?;
         let channel = raw.consuming().await?;

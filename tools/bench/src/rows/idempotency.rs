@@ -15,10 +15,10 @@ use crate::{
     row::Row,
 };
 
-const ABOUT: &str = "8 tasks that claim a key and confirm it, against 8 tasks that run \
-    the same two statements by hand; PostgreSQL, a pool of 8 connections";
-const ALONE: &str = "one task that claims a key and confirms it, against one that runs \
-    the same two statements by hand; PostgreSQL";
+const ABOUT: &str = "8 tasks that claim a key and confirm it, against 8 tasks that run the same \
+    two statements on sqlx; PostgreSQL, a pool of 8 connections";
+const SINGLE_TASK: &str = "one task that claims a key and confirms it, against one that runs the \
+    same two statements on sqlx; PostgreSQL";
 
 const MANY_TASKS: usize = 8;
 const ONE_TASK: usize = 1;
@@ -31,9 +31,11 @@ pub(super) fn rows() -> Vec<Row> {
         })
         .rounds(15)
         .messages(800),
-        Row::compare("idempotency/1-task", ALONE, limit, async |bench| run(bench, ONE_TASK).await)
-            .rounds(15)
-            .messages(200),
+        Row::compare("idempotency/1-task", SINGLE_TASK, limit, async |bench| {
+            run(bench, ONE_TASK).await
+        })
+        .rounds(15)
+        .messages(200),
     ]
 }
 
@@ -46,12 +48,12 @@ async fn run(bench: &Bench, tasks: usize) -> Result<Vec<Pair>> {
     let table = table_name();
     let store = PostgresIdempotency::new(pool.clone()).table(&table)?;
     store.create_table_if_absent().await?;
-    let by_hand = Arc::new(ByHand::new(pool.clone(), &table));
+    let baseline = Arc::new(Baseline::new(pool.clone(), &table));
     let pairs = alternate(
         bench.rounds,
         async || {
-            let by_hand = Arc::clone(&by_hand);
-            let handle = move |key| Arc::clone(&by_hand).run(key);
+            let baseline = Arc::clone(&baseline);
+            let handle = move |key| Arc::clone(&baseline).run(key);
             reading(bench, &pool, &table, tasks, handle).await
         },
         async || {
@@ -110,13 +112,13 @@ async fn ours(store: PostgresIdempotency, key: String) -> Result<()> {
 }
 
 /// The same two statements, written with sqlx.
-struct ByHand {
+struct Baseline {
     pool: PgPool,
     claim: String,
     confirm: String,
 }
 
-impl ByHand {
+impl Baseline {
     fn new(pool: PgPool, table: &str) -> Self {
         Self {
             pool,

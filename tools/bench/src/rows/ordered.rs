@@ -5,20 +5,20 @@ use anyhow::Result;
 
 use super::consume::{MANY_HANDLERS, consumer, handle_all};
 use crate::{
-    bench::{Bench, QueueKind, body, declare, holds, publisher},
+    bench::{Bench, QueueKind, body, declare, publisher, wait_for_depth},
     finding::Measure,
     pairs::{Pair, Reading, alternate, timed},
     row::Row,
 };
 
-const ABOUT: &str = "a consumer that is ordered by a header with 1,000 values which take \
-    turns, against the same one without an order; both of bytes, with prefetch 200, 200 handlers at \
-    once and a handler that counts; from subscribing until the broker has every ack";
+const ABOUT: &str = "a consumer ordered by a header with 1,000 round-robin values, against an \
+    unordered one; both with prefetch 200 and 200 counting handlers; from subscribing until the \
+    broker has every ack";
 
 const KEYS: usize = 1_000;
 const KEY: &str = "x-key";
 /// The number of concurrent sends.
-const AT_ONCE: usize = 500;
+const CONCURRENT_SENDS: usize = 500;
 
 pub(super) fn rows() -> Vec<Row> {
     QueueKind::BOTH
@@ -46,15 +46,15 @@ async fn reading(bench: &Bench, kind: QueueKind, ordered: bool) -> Result<Readin
     let consumer = consumer(mq, &queue, MANY_HANDLERS);
     let consumer = if ordered { consumer.ordered_by_header(KEY) } else { consumer };
     let took = timed(handle_all(consumer, messages, body().len())).await?;
-    holds(mq, &queue, 0).await?;
+    wait_for_depth(mq, &queue, 0).await?;
     mq.delete_queue(&queue).await?;
     Ok(took)
 }
 
 async fn send_keyed(mq: &Client, queue: &str, messages: usize) -> Result<()> {
     let (publisher, body) = (publisher(mq, queue.to_owned()), body());
-    for first in (0..messages).step_by(AT_ONCE) {
-        let numbers = first..messages.min(first + AT_ONCE);
+    for first in (0..messages).step_by(CONCURRENT_SENDS) {
+        let numbers = first..messages.min(first + CONCURRENT_SENDS);
         let sends = numbers.map(|number| {
             publisher.send(&body).header(KEY, (number % KEYS).to_string()).into_future()
         });

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::{
-    bench::{Bench, body, holds},
+    bench::{Bench, body, wait_for_depth},
     countdown::Countdown,
     finding::Measure,
     pairs::{Pair, Reading, alternate, timed},
@@ -16,11 +16,10 @@ use crate::{
     row::Row,
 };
 
-const ABOUT: &str = "three steps that hand bytes on, one handler each and prefetch 200, \
-    against three loops on lapin that consume with prefetch 200, publish what they consumed to the \
-    next queue with the position in its route raised, and acknowledge it when that is confirmed, \
-    the confirms of one loop side by side; quorum queues; from subscribing until the broker has \
-    every ack; both move what acemq sent into the pipeline";
+const ABOUT: &str = "three steps that forward bytes, each with one handler and prefetch 200, \
+    against three lapin loops with prefetch 200 that republish to the next queue with the route \
+    position incremented and acknowledge after the pipelined confirm; quorum queues; from \
+    subscribing until the broker has every ack; both forward messages that acemq published";
 
 const STEPS: [&str; 3] = ["validate", "reserve", "dispatch"];
 const PREFETCH: u16 = 200;
@@ -42,16 +41,17 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
         }
         let publishing = Arc::clone(&bench.raw.publishing);
         let queues = STEPS.map(|step| format!("{pipeline}.{step}"));
-        timed(raw::move_on(channels, publishing, queues.to_vec(), bench.messages, PREFETCH)).await
+        timed(raw::forward_through(channels, publishing, queues.to_vec(), bench.messages, PREFETCH))
+            .await
     };
     alternate(
         bench.rounds,
-        async || on_a_pipeline(bench, &raw).await,
+        async || time_pipeline(bench, &raw).await,
         async || {
             let ours = async |pipeline| {
                 timed(move_through(bench.mq.clone(), pipeline, bench.messages)).await
             };
-            on_a_pipeline(bench, ours).await
+            time_pipeline(bench, ours).await
         },
     )
     .await
@@ -59,7 +59,7 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
 
 /// Creates a pipeline with all messages at its first step, times `measure` and checks that none is
 /// left.
-async fn on_a_pipeline(
+async fn time_pipeline(
     bench: &Bench,
     measure: impl AsyncFn(String) -> Result<Reading>,
 ) -> Result<Reading> {
@@ -75,11 +75,11 @@ async fn on_a_pipeline(
         .try_fold(0, async |count, _| Ok(count + 1))
         .await?;
     ensure!(sent == bench.messages, "{sent} of {} messages were sent in", bench.messages);
-    holds(mq, &format!("{name}.{}", STEPS[0]), bench.messages).await?;
+    wait_for_depth(mq, &format!("{name}.{}", STEPS[0]), bench.messages).await?;
     let reading = measure(name.clone()).await?;
     for step in STEPS {
         let queue = format!("{name}.{step}");
-        holds(mq, &queue, 0).await?;
+        wait_for_depth(mq, &queue, 0).await?;
         for suffix in ["", ".dlq", ".parked"] {
             mq.delete_queue(&format!("{queue}{suffix}")).await?;
         }

@@ -9,18 +9,18 @@ use sqlx::Postgres;
 
 use super::relay::BATCH;
 use crate::{
-    bench::{Bench, QueueKind::Classic, declare, fills, holds},
+    bench::{Bench, QueueKind::Classic, declare, wait_for_depth, wait_for_min_depth},
     finding::Measure,
     outbox::{self, Outbox},
-    pairs::{Pair, Reading, Way, in_turns, timed},
+    pairs::{Pair, Reading, Side, alternate_sides, timed},
     program,
     row::Row,
     usage::CpuTime,
 };
 
-const ABOUT: &str = "`acemq relay --listen`, which records its metrics, against the library's relay, \
-    which records none; both with batches of 1,000, on connections of their own and already at \
-    work; from the commit of all records until a third client sees them in the queue";
+const ABOUT: &str = "`acemq relay --listen`, which records metrics, against the library's relay, \
+    which records none; both already running, with batches of 1,000 and separate connections; from \
+    the commit of all records until a third client sees them in the queue";
 
 const POLL: Duration = Duration::from_millis(10);
 /// Enough for a relay to claim and mark at once, and so to open all of its connections.
@@ -32,26 +32,26 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {
-    in_turns(bench.rounds, async |way| {
-        outbox::in_postgres(bench, async |outbox| reading(bench, outbox, way).await).await
+    alternate_sides(bench.rounds, async |side| {
+        outbox::in_postgres(bench, async |outbox| reading(bench, outbox, side).await).await
     })
     .await
 }
 
-async fn reading(bench: &Bench, outbox: &Outbox<Postgres>, way: Way) -> Result<Reading> {
+async fn reading(bench: &Bench, outbox: &Outbox<Postgres>, side: Side) -> Result<Reading> {
     let queue = declare(&bench.mq, Classic).await?;
     outbox.fill(&bench.mq, &queue, WARM_UP).await?;
-    let took = match way {
-        Way::Acemq => of_program(bench, outbox, &queue).await?,
-        Way::Reference => of_library(bench, outbox, &queue).await?,
+    let took = match side {
+        Side::Acemq => time_cli(bench, outbox, &queue).await?,
+        Side::Reference => time_library(bench, outbox, &queue).await?,
     };
-    holds(&bench.mq, &queue, WARM_UP + bench.messages).await?;
+    wait_for_depth(&bench.mq, &queue, WARM_UP + bench.messages).await?;
     ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
     bench.mq.delete_queue(&queue).await?;
     Ok(took)
 }
 
-async fn of_program(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<Reading> {
+async fn time_cli(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<Reading> {
     let relay = program::relay(bench, &outbox.table)?
         .args([format!("--batch={BATCH}"), format!("--poll={}ms", POLL.as_millis())])
         .spawn()?;
@@ -65,7 +65,7 @@ async fn of_program(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Re
     Ok(Reading { cpu_seconds, ..took })
 }
 
-async fn of_library(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<Reading> {
+async fn time_library(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<Reading> {
     let mq = acemq::connect(&bench.broker).client_name("relay").await?;
     let pool = bench.postgres_pool().await?;
     let store = PostgresOutbox::new(pool.clone()).table(&outbox.table)?;
@@ -79,11 +79,11 @@ async fn of_library(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Re
 }
 
 async fn commit_all(bench: &Bench, outbox: &Outbox<Postgres>, queue: &str) -> Result<()> {
-    fills(&bench.mq, queue, WARM_UP).await?;
+    wait_for_min_depth(&bench.mq, queue, WARM_UP).await?;
     outbox.fill(&bench.mq, queue, bench.messages).await
 }
 
 async fn watch(bench: &Bench, queue: &str) -> Result<Reading> {
     let (mq, queue, all) = (bench.mq.clone(), queue.to_owned(), WARM_UP + bench.messages);
-    timed(async move { fills(&mq, &queue, all).await }).await
+    timed(async move { wait_for_min_depth(&mq, &queue, all).await }).await
 }

@@ -14,14 +14,12 @@ use crate::{
     row::Row,
 };
 
-const SEND_ALL: &str = "`send_all` with its 1,000 confirms in flight, against lapin \
-    with as many of the same messages and no write awaited on its own; persistent and mandatory";
-const TASKS: &str = "1,000 tasks that `send().await` one message after the other, \
-    against lapin with 1,000 confirms of the same messages in flight from one task and no write \
-    awaited on its own; persistent and mandatory";
-const ENVELOPE: &str = "lapin publishing messages with the headers, id and content type \
-    that acemq's wire format requires, against lapin publishing bare bodies, both with 1,000 \
-    confirms in flight: what the format costs, whoever writes it";
+const SEND_ALL: &str = "`send_all` with 1,000 confirms in flight, against lapin with the same \
+    messages and window, without awaiting each write; persistent and mandatory";
+const TASKS: &str = "1,000 tasks that each call `send().await` serially, against one lapin task \
+    with 1,000 confirms in flight that does not await each write; persistent and mandatory";
+const ENVELOPE: &str = "the cost of the wire format: lapin publishing with acemq's headers, id and \
+    content type, against lapin publishing bare bodies; both with 1,000 confirms in flight";
 
 /// The default number of confirms that `send_all` has in flight.
 const IN_FLIGHT: usize = 1_000;

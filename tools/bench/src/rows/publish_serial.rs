@@ -14,8 +14,8 @@ use crate::{
     row::Row,
 };
 
-const ABOUT: &str = "`send().await` one after the other, against lapin's publish and \
-    its confirm, both awaited, of the same message; persistent and mandatory";
+const ABOUT: &str = "serial `send().await`, against lapin awaiting each publish and its confirm; \
+    persistent and mandatory";
 
 pub(super) fn rows() -> Vec<Row> {
     QueueKind::BOTH

@@ -1,6 +1,6 @@
 //! Draining an outbox.
 
-pub(super) mod by_hand;
+pub(super) mod baseline;
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,26 +10,26 @@ use anyhow::{Result, ensure};
 use lapin::Channel;
 use sqlx::{MySql, Pool, Postgres, Sqlite};
 
-use self::by_hand::OneByOne;
+use self::baseline::OneByOne;
 use crate::{
     bench::{
         Bench,
         QueueKind::{self, Classic, Quorum},
-        body, declare, holds,
+        body, declare, wait_for_depth,
     },
     finding::Measure,
     outbox::{self, Outbox},
-    pairs::{Pair, Reading, Way, alternate, in_turns, timed},
+    pairs::{Pair, Reading, Side, alternate, alternate_sides, timed},
     raw::{self, Content},
     row::Row,
 };
 
-const ONE_BY_ONE: &str = "a running relay with batches of 1,000, against a relay written \
-    by hand on lapin and sqlx that claims a record, publishes it, waits for its confirm and marks \
-    it; with a fortieth of the records, since each takes its time alone";
-const BY_HAND: &str = "a running relay with batches of 1,000, against the best relay that \
-    we could write by hand on lapin and sqlx: as large batches, all their confirms in flight, the \
-    next claim and the last mark meanwhile";
+const ONE_BY_ONE: &str = "a running relay with batches of 1,000, against a handwritten lapin and \
+    sqlx relay that claims, publishes, confirms and marks one record at a time; its time is \
+    extrapolated from a fortieth of the records";
+const BASELINE: &str = "a running relay with batches of 1,000, against our fastest handwritten \
+    lapin and sqlx relay: the same batch size, pipelined confirms, and the next claim and previous \
+    mark overlapped with publishing";
 const RAW: &str = "a running relay with batches of 1,000, against lapin publishing as \
     many of the same messages with 1,000 confirms in flight and no database at all";
 const PUBLISHED: &str = "a running relay with batches of 1,000 and 1,000,000 published \
@@ -46,9 +46,9 @@ const MANY_PUBLISHED: usize = 1_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
-    let by_hand = QueueKind::BOTH.map(|kind| {
-        let pairs = async move |bench: &Bench| by_hand(bench, kind).await;
-        Row::compare(format!("relay/by-hand/{kind}"), BY_HAND, at_least(0.95), pairs)
+    let baseline = QueueKind::BOTH.map(|kind| {
+        let pairs = async move |bench: &Bench| baseline(bench, kind).await;
+        Row::compare(format!("relay/by-hand/{kind}"), BASELINE, at_least(0.95), pairs)
             .rounds(17)
             .messages(12_000)
     });
@@ -69,17 +69,17 @@ pub(super) fn rows() -> Vec<Row> {
         .messages(6_000)
     });
     let others = [
-        Row::compare("relay/by-hand/mysql", BY_HAND, at_least(0.90), mysql_by_hand)
+        Row::compare("relay/by-hand/mysql", BASELINE, at_least(0.90), mysql_baseline)
             .rounds(17)
             .messages(12_000),
         Row::compare("relay/one-by-one/mariadb", ONE_BY_ONE, at_least(10.0), mariadb_one_by_one)
             .messages(6_000),
         Row::compare("relay/one-by-one/sqlite", ONE_BY_ONE, at_least(13.0), sqlite_one_by_one)
             .messages(10_000),
-        Row::compare("relay/beside-published", PUBLISHED, at_least(0.80), beside_published)
+        Row::compare("relay/beside-published", PUBLISHED, at_least(0.80), with_published_rows)
             .messages(6_000),
     ];
-    [by_hand, raw, postgres].into_iter().flatten().chain(others).collect()
+    [baseline, raw, postgres].into_iter().flatten().chain(others).collect()
 }
 
 async fn postgres_one_by_one(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
@@ -92,13 +92,13 @@ async fn mariadb_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {
         .await
 }
 
-async fn mysql_by_hand(bench: &Bench) -> Result<Vec<Pair>> {
+async fn mysql_baseline(bench: &Bench) -> Result<Vec<Pair>> {
     outbox::in_mysql(async |outbox| {
-        in_turns(bench.rounds, async |way| match way {
-            Way::Acemq => drained(bench, Classic, outbox).await,
-            Way::Reference => {
-                let relay = by_hand::in_batches_on_mysql;
-                drained_by_hand(bench, Classic, outbox, bench.messages, relay).await
+        alternate_sides(bench.rounds, async |side| match side {
+            Side::Acemq => time_relay(bench, Classic, outbox).await,
+            Side::Reference => {
+                let relay = baseline::in_batches_on_mysql;
+                time_baseline(bench, Classic, outbox, bench.messages, relay).await
             }
         })
         .await
@@ -119,32 +119,33 @@ async fn one_by_one<DB: SqlDatabase + OneByOne>(
     alternate(
         bench.rounds,
         async || {
-            let reading = drained_by_hand(bench, kind, outbox, messages, DB::one_by_one).await?;
+            let reading = time_baseline(bench, kind, outbox, messages, DB::one_by_one).await?;
             Ok(reading.times(bench.messages as f64 / messages as f64))
         },
-        async || drained(bench, kind, outbox).await,
+        async || time_relay(bench, kind, outbox).await,
     )
     .await
 }
 
-async fn by_hand(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
+async fn baseline(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
     outbox::in_postgres(bench, async |outbox| {
-        in_turns(bench.rounds, async |way| in_batches(bench, kind, outbox, way).await).await
+        alternate_sides(bench.rounds, async |side| in_batches(bench, kind, outbox, side).await)
+            .await
     })
     .await
 }
 
-/// Times our relay, or the best one by hand.
+/// Times acemq's relay or the handwritten baseline.
 pub(super) async fn in_batches(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<Postgres>,
-    way: Way,
+    side: Side,
 ) -> Result<Reading> {
-    match way {
-        Way::Acemq => drained(bench, kind, outbox).await,
-        Way::Reference => {
-            drained_by_hand(bench, kind, outbox, bench.messages, by_hand::in_batches).await
+    match side {
+        Side::Acemq => time_relay(bench, kind, outbox).await,
+        Side::Reference => {
+            time_baseline(bench, kind, outbox, bench.messages, baseline::in_batches).await
         }
     }
 }
@@ -161,21 +162,21 @@ async fn against_raw(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
                 };
                 bench.time_publishing(&bench.mq, kind, work).await
             },
-            async || drained(bench, kind, outbox).await,
+            async || time_relay(bench, kind, outbox).await,
         )
         .await
     })
     .await
 }
 
-async fn beside_published(bench: &Bench) -> Result<Vec<Pair>> {
+async fn with_published_rows(bench: &Bench) -> Result<Vec<Pair>> {
     outbox::in_postgres(bench, async |empty| {
         outbox::in_postgres(bench, async |full| {
             full.fill_published(MANY_PUBLISHED, body().len()).await?;
             alternate(
                 bench.rounds,
-                async || drained(bench, Classic, empty).await,
-                async || drained(bench, Classic, full).await,
+                async || time_relay(bench, Classic, empty).await,
+                async || time_relay(bench, Classic, full).await,
             )
             .await
         })
@@ -184,8 +185,8 @@ async fn beside_published(bench: &Bench) -> Result<Vec<Pair>> {
     .await
 }
 
-/// Times our relay.
-async fn drained<DB: SqlDatabase>(
+/// Times acemq's relay.
+async fn time_relay<DB: SqlDatabase>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -196,8 +197,8 @@ async fn drained<DB: SqlDatabase>(
     .await
 }
 
-/// Times a relay that was written by hand.
-async fn drained_by_hand<DB: SqlDatabase, W>(
+/// Times a handwritten relay.
+async fn time_baseline<DB: SqlDatabase, W>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -228,7 +229,7 @@ where
     let queue = declare(&bench.mq, kind).await?;
     outbox.fill(&bench.mq, &queue, messages).await?;
     let took = timed(drain()).await?;
-    holds(&bench.mq, &queue, messages).await?;
+    wait_for_depth(&bench.mq, &queue, messages).await?;
     ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
     bench.mq.delete_queue(&queue).await?;
     Ok(took)

@@ -24,11 +24,10 @@ use crate::{
     row::Row,
 };
 
-const ABOUT: &str = "the median time of a request, one after the other, to a responder \
-    on connections of its own that sends the body back, against the same by hand on lapin: a reply \
-    queue, a correlation id, the request mandatory and confirmed while its reply is waited for, the \
-    reply mandatory and confirmed before the request is acknowledged; the time of a reading is its \
-    median times the number of requests";
+const ABOUT: &str = "median time of serial requests to an echo responder on separate connections, \
+    against the same on lapin: a reply queue, a correlation id, a mandatory request whose confirm \
+    overlaps the wait for its reply, and a mandatory reply confirmed before the request is \
+    acknowledged";
 
 const PREFETCH: u16 = 20;
 
@@ -53,7 +52,7 @@ async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
         bench.rounds,
         async || {
             let queue = declare(&bench.mq, kind).await?;
-            let reading = by_hand(bench, &queue).await?;
+            let reading = baseline(bench, &queue).await?;
             bench.mq.delete_queue(&queue).await?;
             Ok(reading)
         },
@@ -104,9 +103,9 @@ async fn send_requests(mq: Client, queue: String, requests: usize) -> Result<Vec
     Ok(times)
 }
 
-async fn by_hand(bench: &Bench, queue: &str) -> Result<Reading> {
+async fn baseline(bench: &Bench, queue: &str) -> Result<Reading> {
     let connections =
-        [ByHand::connect(&bench.broker).await?, ByHand::connect(&bench.broker).await?];
+        [Baseline::connect(&bench.broker).await?, Baseline::connect(&bench.broker).await?];
     let [asking, answering] = &connections;
     let mut requests = answering.consume(queue).await?;
     let publishing = Arc::clone(&answering.publishing);
@@ -131,26 +130,26 @@ async fn by_hand(bench: &Bench, queue: &str) -> Result<Reading> {
         let mut times = Vec::with_capacity(requests);
         for _ in 0..requests {
             let started = Instant::now();
-            request_by_hand(&channel, &queue, &reply_queue, &mut replies).await?;
+            baseline_request(&channel, &queue, &reply_queue, &mut replies).await?;
             times.push(started.elapsed().as_secs_f64());
         }
         Ok(times)
     })
     .await?;
     responder.abort();
-    for ByHand { connection, .. } in connections {
+    for Baseline { connection, .. } in connections {
         connection.close(200, "OK".into()).await?;
     }
     Ok(reading)
 }
 
 /// A lapin connection and its confirm-mode channel.
-struct ByHand {
+struct Baseline {
     connection: Connection,
     publishing: Arc<Channel>,
 }
 
-impl ByHand {
+impl Baseline {
     async fn connect(broker: &str) -> Result<Self> {
         let connection = Connection::connect(broker, ConnectionProperties::default()).await?;
         let publishing = connection.create_channel().await?;
@@ -166,7 +165,7 @@ impl ByHand {
     }
 }
 
-async fn request_by_hand(
+async fn baseline_request(
     channel: &Channel,
     queue: &str,
     reply_queue: &str,

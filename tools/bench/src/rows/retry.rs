@@ -19,18 +19,18 @@ use crate::{
     bench::{
         Bench,
         QueueKind::{Classic, Quorum},
-        declare, holds, send_all,
+        declare, send_all, wait_for_depth,
     },
     countdown::Countdown,
     finding::Measure,
-    pairs::{Pair, Reading, Way, in_turns, timed},
+    pairs::{Pair, Reading, Side, alternate_sides, timed},
     raw::{self, Raw},
     row::Row,
 };
 
-const IN_BROKER: &str = "every message fails once, waits 1 ms in a queue with that time to live, \
-    comes back and is handled, against the same on lapin: a copy with its attempt raised, \
-    persistent, mandatory and confirmed before the ack; classic queues, prefetch 200, 200 at once";
+const IN_BROKER: &str = "every message fails once, waits 1 ms in a delay queue and then succeeds, \
+    against the same on lapin: a persistent, mandatory copy with its attempt incremented, \
+    confirmed before the ack; classic queues, prefetch 200, 200 handlers";
 const IN_CONSUMER: &str =
     "as `retry/in-broker`, with the wait in the consumer and the copy sent to the queue itself";
 const OVERFLOW: &str = "every second message fails once and waits 1 s, with default settings, \
@@ -48,7 +48,7 @@ enum Waits {
 pub(super) fn rows() -> Vec<Row> {
     let row = |name, about, waits| {
         let pairs = async move |bench: &Bench| {
-            in_turns(bench.rounds, async |way| reading(bench, waits, way).await).await
+            alternate_sides(bench.rounds, async |side| reading(bench, waits, side).await).await
         };
         Row::compare(name, about, Measure::FOR_INFORMATION, pairs).messages(2_000)
     };
@@ -61,15 +61,15 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn overflow(bench: &Bench) -> Result<Vec<Pair>> {
-    in_turns(bench.rounds, async |way| half_fail_once(bench, way).await).await
+    alternate_sides(bench.rounds, async |side| half_fail_once(bench, side).await).await
 }
 
-async fn half_fail_once(bench: &Bench, way: Way) -> Result<Reading> {
+async fn half_fail_once(bench: &Bench, side: Side) -> Result<Reading> {
     let (mq, messages, delay) = (&bench.mq, bench.messages, Duration::from_secs(1));
     let queue = declare(mq, Quorum).await?;
-    let policy = match way {
-        Way::Acemq => RetryPolicy::fixed(2, delay),
-        Way::Reference => RetryPolicy::fixed(2, delay).wait_in_broker_from(delay),
+    let policy = match side {
+        Side::Acemq => RetryPolicy::fixed(2, delay),
+        Side::Reference => RetryPolicy::fixed(2, delay).wait_in_broker_from(delay),
     };
     send_all(mq.clone(), queue.clone(), messages).await?;
     let left = Countdown::new(messages);
@@ -98,31 +98,33 @@ async fn half_fail_once(bench: &Bench, way: Way) -> Result<Reading> {
         Ok(())
     })
     .await?;
-    holds(mq, &queue, 0).await?;
+    wait_for_depth(mq, &queue, 0).await?;
     for suffix in ["", ".dlq", ".parked", ".retry.quorum.1s"] {
         mq.delete_queue(&format!("{queue}{suffix}")).await?;
     }
     Ok(took)
 }
 
-async fn reading(bench: &Bench, waits: Waits, way: Way) -> Result<Reading> {
+async fn reading(bench: &Bench, waits: Waits, side: Side) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
     let queue = declare(mq, Classic).await?;
-    let rung = (waits == Waits::InBroker).then(|| format!("{queue}.retry.quorum.1ms"));
+    let delay_queue = (waits == Waits::InBroker).then(|| format!("{queue}.retry.quorum.1ms"));
     let policy = RetryPolicy::fixed(2, WAIT).jitter(0.0);
-    let policy = if rung.is_some() { policy.wait_in_broker_from(WAIT) } else { policy };
+    let policy = if delay_queue.is_some() { policy.wait_in_broker_from(WAIT) } else { policy };
     let builder = || consumer(mq, &queue, MANY_HANDLERS).retry(policy.clone());
     // Started once, so that both sides find the same queues.
     start(builder().declare(true), Countdown::new(messages)).await?.close().await?;
     send_all(mq.clone(), queue.clone(), messages).await?;
-    let took = match way {
-        Way::Acemq => timed(with_acemq(builder(), messages)).await?,
-        Way::Reference => {
-            timed(by_hand(bench.raw.clone(), queue.clone(), rung.clone(), messages)).await?
+    let took = match side {
+        Side::Acemq => timed(with_acemq(builder(), messages)).await?,
+        Side::Reference => {
+            timed(baseline(bench.raw.clone(), queue.clone(), delay_queue.clone(), messages)).await?
         }
     };
-    for queue in [format!("{queue}.dlq"), format!("{queue}.parked"), queue].iter().chain(&rung) {
-        holds(mq, queue, 0).await?;
+    for queue in
+        [format!("{queue}.dlq"), format!("{queue}.parked"), queue].iter().chain(&delay_queue)
+    {
+        wait_for_depth(mq, queue, 0).await?;
         mq.delete_queue(queue).await?;
     }
     Ok(took)
@@ -152,7 +154,12 @@ async fn start(
     Ok(builder.start(handler).await?)
 }
 
-async fn by_hand(raw: Raw, queue: String, rung: Option<String>, messages: usize) -> Result<()> {
+async fn baseline(
+    raw: Raw,
+    queue: String,
+    delay_queue: Option<String>,
+    messages: usize,
+) -> Result<()> {
     let handled = AtomicUsize::new(0);
     raw::handle(
         raw.consuming().await?,
@@ -166,11 +173,11 @@ async fn by_hand(raw: Raw, queue: String, rung: Option<String>, messages: usize)
                 handled.fetch_add(1, Ordering::Relaxed);
                 return Ok(());
             }
-            if rung.is_none() {
+            if delay_queue.is_none() {
                 sleep(WAIT).await;
             }
-            let next = rung.as_ref().unwrap_or(&queue);
-            raw::publish_on(&raw.publishing, next, delivery, ATTEMPT).await
+            let next = delay_queue.as_ref().unwrap_or(&queue);
+            raw::republish(&raw.publishing, next, delivery, ATTEMPT).await
         },
     )
     .await?;

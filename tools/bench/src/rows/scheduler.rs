@@ -10,17 +10,17 @@ use tokio::time::sleep;
 
 use super::consume::PREFETCH;
 use crate::{
-    bench::{Bench, QueueKind, body, declare, holds, publisher},
+    bench::{Bench, QueueKind, body, declare, publisher, wait_for_depth},
     figures::{Figure, figure},
     finding::{Comparison, Finding, Measure},
-    pairs::{Reading, Way, in_turns, timed},
+    pairs::{Reading, Side, alternate_sides, timed},
     raw::{self, Raw},
     row::Row,
 };
 
-const ABOUT: &str = "a scheduler moves messages that are all due to their queue, against a loop on \
-    lapin that takes the schedule's headers off, publishes each where they say and acknowledges it \
-    when that is confirmed; prefetch 200; from subscribing until the broker has every ack";
+const ABOUT: &str = "a scheduler forwarding messages that are all due, against a lapin loop that \
+    strips the scheduling headers, publishes to the destination and acknowledges after the \
+    confirm; prefetch 200; from subscribing until the broker has every ack";
 
 /// 200 µs is 5,000 messages per second.
 const SHARE: Figure = figure("time for each message", "µs", Some(200.0));
@@ -40,23 +40,24 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Finding>> {
-    let pairs = in_turns(bench.rounds, async |way| reading(bench, kind, way).await).await?;
+    let pairs =
+        alternate_sides(bench.rounds, async |side| reading(bench, kind, side).await).await?;
     let shares = pairs.iter().map(|pair| pair.acemq.seconds * 1e6 / bench.messages as f64);
     let share = SHARE.of(shares.collect())?;
     let comparison = Comparison::of(Measure::FOR_INFORMATION, bench.messages, pairs)?;
     Ok(vec![Finding::Comparison(comparison), share])
 }
 
-async fn reading(bench: &Bench, kind: QueueKind, way: Way) -> Result<Reading> {
+async fn reading(bench: &Bench, kind: QueueKind, side: Side) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
     let queue = declare(mq, kind).await?;
     fill(mq, &queue, messages).await?;
-    let took = match way {
-        Way::Acemq => timed(with_acemq(mq.clone(), messages)).await?,
-        Way::Reference => timed(by_hand(bench.raw.clone(), messages)).await?,
+    let took = match side {
+        Side::Acemq => timed(with_acemq(mq.clone(), messages)).await?,
+        Side::Reference => timed(baseline(bench.raw.clone(), messages)).await?,
     };
-    holds(mq, DUE, 0).await?;
-    holds(mq, &queue, messages).await?;
+    wait_for_depth(mq, DUE, 0).await?;
+    wait_for_depth(mq, &queue, messages).await?;
     mq.delete_queue(&queue).await?;
     Ok(took)
 }
@@ -71,7 +72,7 @@ async fn with_acemq(mq: Client, messages: usize) -> Result<()> {
     Ok(scheduler.close().await?)
 }
 
-async fn by_hand(raw: Raw, messages: usize) -> Result<()> {
+async fn baseline(raw: Raw, messages: usize) -> Result<()> {
     let (channel, publishing) = (raw.consuming().await?, &raw.publishing);
     raw::handle(channel, DUE, messages, PREFETCH, PREFETCH.into(), |due| deliver(publishing, due))
         .await
@@ -106,5 +107,5 @@ async fn fill(mq: &Client, queue: &str, messages: usize) -> Result<()> {
             .await
     });
     sends.buffer_unordered(IN_FLIGHT).try_for_each(async |_| Ok(())).await?;
-    holds(mq, DUE, messages).await
+    wait_for_depth(mq, DUE, messages).await
 }

@@ -33,13 +33,14 @@ const TRACES: &str = "`send_all` and then consuming it all, on one thread, with 
     without a listener";
 
 /// Takes a reading at a broker's URL with that many messages.
-type Way = fn(&str, usize) -> Result<Reading>;
+type Measurement = fn(&str, usize) -> Result<Reading>;
 
 pub(super) fn rows() -> Vec<Row> {
-    let listeners: [(_, _, Way); 2] = [("metrics", METRICS, metrics), ("traces", TRACES, traces)];
-    let rows = listeners.into_iter().flat_map(|(name, about, way)| {
-        let classic = async move |bench: &Bench| on_rabbitmq(bench, way).await;
-        let memory = async move |bench: &Bench| in_memory(bench, way).await;
+    let listeners: [(_, _, Measurement); 2] =
+        [("metrics", METRICS, metrics), ("traces", TRACES, traces)];
+    let rows = listeners.into_iter().flat_map(|(name, about, with_listener)| {
+        let classic = async move |bench: &Bench| on_rabbitmq(bench, with_listener).await;
+        let memory = async move |bench: &Bench| in_memory(bench, with_listener).await;
         let measure = Measure::FOR_INFORMATION;
         [
             Row::compare(format!("telemetry/{name}/classic"), about, measure, classic),
@@ -49,23 +50,24 @@ pub(super) fn rows() -> Vec<Row> {
     rows.map(|row| row.messages(3_000)).collect()
 }
 
-async fn on_rabbitmq(bench: &Bench, listened: Way) -> Result<Vec<Pair>> {
-    compare(bench, &bench.broker, listened).await
+async fn on_rabbitmq(bench: &Bench, with_listener: Measurement) -> Result<Vec<Pair>> {
+    compare(bench, &bench.broker, with_listener).await
 }
 
-async fn in_memory(bench: &Bench, listened: Way) -> Result<Vec<Pair>> {
-    compare(bench, &MemoryBroker::new().url(), listened).await
+async fn in_memory(bench: &Bench, with_listener: Measurement) -> Result<Vec<Pair>> {
+    compare(bench, &MemoryBroker::new().url(), with_listener).await
 }
 
-async fn compare(bench: &Bench, url: &str, listened: Way) -> Result<Vec<Pair>> {
+async fn compare(bench: &Bench, url: &str, with_listener: Measurement) -> Result<Vec<Pair>> {
     let messages = bench.messages;
-    let reading = |way: Way| {
-        let reading = std::thread::scope(|scope| scope.spawn(|| way(url, messages)).join());
+    let reading = |measure: Measurement| {
+        let reading = std::thread::scope(|scope| scope.spawn(|| measure(url, messages)).join());
         // Otherwise `tracing` keeps the dropped subscriber's callsites enabled.
         tracing::callsite::rebuild_interest_cache();
         reading.map_err(|_| anyhow!("a reading panicked"))?
     };
-    alternate(bench.rounds, async || reading(send_and_consume), async || reading(listened)).await
+    alternate(bench.rounds, async || reading(send_and_consume), async || reading(with_listener))
+        .await
 }
 
 fn metrics(url: &str, messages: usize) -> Result<Reading> {

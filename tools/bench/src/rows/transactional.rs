@@ -10,7 +10,7 @@ use crate::{
     bench::{Bench, QueueKind::Classic},
     finding::Measure,
     orders::{Orders, shared},
-    pairs::{Pair, Reading, Way, in_turns},
+    pairs::{Pair, Reading, Side, alternate_sides},
     raw::{self, Raw},
     row::Row,
 };
@@ -52,21 +52,21 @@ pub(super) fn rows() -> Vec<Row> {
 
 async fn run(bench: &Bench, handlers: usize, statements: Statements) -> Result<Vec<Pair>> {
     let shop = Arc::new(Shop { tables: Orders::create(bench).await?, handlers, statements });
-    let pairs = in_turns(bench.rounds, async |way| reading(bench, &shop, way).await).await;
+    let pairs = alternate_sides(bench.rounds, async |side| reading(bench, &shop, side).await).await;
     shop.tables.remove().await?;
     pairs
 }
 
-async fn reading(bench: &Bench, shop: &Arc<Shop>, way: Way) -> Result<Reading> {
+async fn reading(bench: &Bench, shop: &Arc<Shop>, side: Side) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
     let work = |queue: String| {
         let (shop, mq, raw) = (Arc::clone(shop), mq.clone(), bench.raw.clone());
         async move {
-            match way {
-                Way::Acemq => {
+            match side {
+                Side::Acemq => {
                     shop.tables.one_by_one(consumer(&mq, &queue, shop.handlers), messages).await
                 }
-                Way::Reference => shop.by_hand(&raw, &queue, messages).await,
+                Side::Reference => shop.baseline(&raw, &queue, messages).await,
             }
         }
     };
@@ -76,7 +76,7 @@ async fn reading(bench: &Bench, shop: &Arc<Shop>, way: Way) -> Result<Reading> {
 }
 
 impl Shop {
-    async fn by_hand(&self, raw: &Raw, queue: &str, messages: usize) -> Result<()> {
+    async fn baseline(&self, raw: &Raw, queue: &str, messages: usize) -> Result<()> {
         let (claim, order, channel) =
             (&self.claim(), &self.tables.insert_one(), raw.consuming().await?);
         raw::handle(channel, queue, messages, PREFETCH, self.handlers, |delivery| async move {
@@ -107,11 +107,11 @@ impl Shop {
         shared(match self.statements {
             Statements::Unguarded => insert(""),
             Statements::Same => format!(
-                "WITH usual AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
-                 patience AS MATERIALIZED (SELECT set_config('lock_timeout', '1000', true) \
-                 FROM usual), done AS ({}) SELECT count(*), \
-                 set_config('lock_timeout', (SELECT setting FROM usual), true) FROM done",
-                insert("FROM patience")
+                "WITH previous AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
+                 bounded AS MATERIALIZED (SELECT set_config('lock_timeout', '1000', true) \
+                 FROM previous), done AS ({}) SELECT count(*), \
+                 set_config('lock_timeout', (SELECT setting FROM previous), true) FROM done",
+                insert("FROM bounded")
             ),
         })
     }

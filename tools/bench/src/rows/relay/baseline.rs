@@ -46,7 +46,7 @@ async fn publish(
     Ok(id)
 }
 
-/// One record after the other: claim it, publish it, wait for its confirm, mark it.
+/// A serial relay: claims, publishes, awaits the confirm and marks one record at a time.
 pub(super) trait OneByOne: sqlx::Database {
     fn one_by_one(
         channel: Arc<Channel>,
@@ -68,7 +68,7 @@ macro_rules! claim_in_one_statement {
             ) -> Result<()> {
                 let claim = format!(
                     concat!(
-                        "UPDATE {table} SET locked_by = 'by hand', locked_until = ",
+                        "UPDATE {table} SET locked_by = 'baseline', locked_until = ",
                         $later,
                         " WHERE id = (SELECT id FROM {table} \
                          WHERE published_at IS NULL AND attempts < 10 \
@@ -133,7 +133,7 @@ impl OneByOne for MySql {
         let pick =
             format!("SELECT {COLUMNS} FROM {table} WHERE {free} ORDER BY created_at, id LIMIT 1");
         let claim = format!(
-            "UPDATE {table} SET locked_by = 'by hand', \
+            "UPDATE {table} SET locked_by = 'baseline', \
              locked_until = UTC_TIMESTAMP(6) + INTERVAL 1 MINUTE WHERE id = ? AND {free}"
         );
         let mark = format!(
@@ -148,7 +148,7 @@ impl OneByOne for MySql {
                 .bind(&picked.0)
                 .execute(&mut *connection)
                 .await?;
-            ensure!(claimed.rows_affected() == 1, "the record is somebody else's");
+            ensure!(claimed.rows_affected() == 1, "another relay has claimed the record");
             let id = publish(&channel, picked).await?;
             sqlx::query(AssertSqlSafe(mark.as_str())).bind(id).execute(&mut *connection).await?;
         }
@@ -179,7 +179,7 @@ pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Resu
          WHERE published_at IS NULL AND attempts < 10 \
          AND (locked_until IS NULL OR locked_until <= statement_timestamp()) \
          ORDER BY published_at, created_at, id LIMIT {BATCH} FOR UPDATE SKIP LOCKED), \
-         claimed AS (UPDATE {table} AS o SET locked_by = 'by hand', \
+         claimed AS (UPDATE {table} AS o SET locked_by = 'baseline', \
          locked_until = clock_timestamp() + INTERVAL '1 minute' \
          FROM due WHERE o.id = due.id RETURNING o.*) \
          SELECT {COLUMNS} FROM claimed ORDER BY created_at, id"
@@ -232,7 +232,7 @@ pub(super) async fn in_batches_on_mysql(
         };
         let batch: Vec<Record> = rows.iter().map(record).collect::<sqlx::Result<_>>()?;
         let ids: Vec<String> = batch.iter().map(|record| record.0.clone()).collect();
-        let lease = "locked_by = 'by hand', locked_until = UTC_TIMESTAMP(6) + INTERVAL 1 MINUTE";
+        let lease = "locked_by = 'baseline', locked_until = UTC_TIMESTAMP(6) + INTERVAL 1 MINUTE";
         let lease = format!("{}; COMMIT", update(lease, &ids));
         connection.execute(sqlx::raw_sql(AssertSqlSafe(lease))).await?;
         Ok(batch)

@@ -1,4 +1,4 @@
-//! One contestant through the rounds of a row.
+//! Runs one contestant through the rounds of a row.
 
 use std::time::{Duration, Instant};
 
@@ -6,54 +6,57 @@ use anyhow::Result;
 use contest::Kind;
 
 use super::{
-    contestants::{Contestant, Offer},
+    contestants::{Capability, Contestant},
     fixture::Fixture,
     process::Process,
-    standing::Turn,
+    results::Sample,
 };
 use crate::bench::Bench;
 
 /// A contestant that is silent for this long has hung.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub(super) struct Lane {
+pub(super) struct Runner {
     pub(super) contestant: &'static Contestant,
-    pub(super) offer: &'static Offer,
+    pub(super) capability: &'static Capability,
     pub(super) versions: String,
     /// The process, or the failure that eliminated it.
     pub(super) process: Result<Process>,
-    /// The first one warms up.
-    pub(super) turns: Vec<Turn>,
+    /// The first sample is a warm-up.
+    pub(super) samples: Vec<Sample>,
     /// The properties and headers of a message that it left in the queue.
     pub(super) writes: Option<String>,
 }
 
-impl Lane {
+impl Runner {
     /// `None` for a contestant that does not do this job.
     pub(super) async fn open(contestant: &'static Contestant, kind: Kind) -> Option<Self> {
         Some(Self {
             contestant,
-            offer: contestant.offers.iter().find(|offer| offer.kind == kind)?,
+            capability: contestant
+                .capabilities
+                .iter()
+                .find(|capability| capability.kind == kind)?,
             versions: contestant.versions().await.unwrap_or_else(|_| "unknown".to_owned()),
             process: contestant
                 .command()
                 .and_then(|command| Process::start(command, REPLY_TIMEOUT)),
-            turns: Vec::new(),
+            samples: Vec::new(),
             writes: None,
         })
     }
 
     /// A contestant that fails skips the rest of the row. Only the benchmark's own errors are
     /// returned.
-    pub(super) async fn take_turn(&mut self, bench: &Bench, window: u16) -> Result<()> {
+    pub(super) async fn run_round(&mut self, bench: &Bench, window: u16) -> Result<()> {
         let Ok(process) = &mut self.process else { return Ok(()) };
-        let kind = self.offer.kind;
+        let kind = self.capability.kind;
         let fixture = Fixture::create(bench, kind, window, self.contestant.content(kind)).await?;
         let filled = fixture.fill().await;
         if filled.is_ok() {
             match measure(process, &fixture).await {
-                Ok((turn, writes)) => {
-                    self.turns.push(turn);
+                Ok((sample, writes)) => {
+                    self.samples.push(sample);
                     self.writes = writes;
                 }
                 Err(failure) => self.process = Err(failure),
@@ -63,16 +66,16 @@ impl Lane {
     }
 }
 
-async fn measure(process: &mut Process, fixture: &Fixture<'_>) -> Result<(Turn, Option<String>)> {
+async fn measure(process: &mut Process, fixture: &Fixture<'_>) -> Result<(Sample, Option<String>)> {
     process.exchange(&serde_json::to_string(&fixture.job)?, "ready").await?;
     let (before, started) = (process.cpu_time()?, Instant::now());
     process.exchange("go", "done").await?;
-    fixture.until_delivered().await?;
-    let turn = Turn {
+    fixture.wait_until_delivered().await?;
+    let sample = Sample {
         seconds: started.elapsed().as_secs_f64(),
         cpu_seconds: process.cpu_time()?.seconds_since(&before),
         peak_megabytes: process.peak_megabytes()?,
     };
     process.exchange("close", "closed").await?;
-    Ok((turn, fixture.verify().await?))
+    Ok((sample, fixture.verify().await?))
 }
