@@ -47,7 +47,7 @@
 //! | publish atomically with a database transaction | [`outbox`] |
 //! | deduplicate, process exactly once | [`idempotency`], [`ConsumerBuilder::start_in_transaction`] |
 //! | handle many messages per call or transaction | [`ConsumerBuilder::batch`] |
-//! | keep messages in order | [`ConsumerBuilder::ordered_by_header`], [`partition`] |
+//! | keep messages in order | [`SendMessage::ordering_key`], [`ConsumerBuilder::ordered_by_key`], [`partition`] |
 //! | request/reply (RPC) | [`request`] |
 //! | delay messages | [`scheduler`] |
 //! | consume RabbitMQ streams | [`streams`] |
@@ -196,8 +196,8 @@ pub use self::{
         RelayState, SharedOutboxStore, StoredRecord, StuckRecord,
     },
     partition::{
-        DeclarePartitions, HaltedPartition, PartitionedConsumer, PartitionedConsumerBuilder,
-        PartitionedPublisher, Partitions, StartPartitionedConsumer,
+        DeclarePartitions, HaltedPartition, PartitionedBatchBuilder, PartitionedConsumer,
+        PartitionedConsumerBuilder, PartitionedPublisher, Partitions, StartPartitionedConsumer,
     },
     pipeline::{
         Pipeline, PipelineBuilder, PipelineCounters, PipelineStep, RunReceipt, SendRun,

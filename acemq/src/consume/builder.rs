@@ -2,9 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::{
-    breaker::Breaker, order::OrderedBy, rate::RateLimit, settings::Settings, start::StartConsumer,
-};
+use super::{breaker::Breaker, rate::RateLimit, settings::Settings, start::StartConsumer};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
@@ -12,7 +10,7 @@ use crate::{
     connection::Client,
     error::HandlerError,
     handler::{
-        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure, Pipeline, Plain,
+        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, Pipeline, Plain,
         Transactional, TransactionalStore, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
@@ -57,7 +55,7 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
     pub(crate) settings: Settings,
     store: Option<SharedIdempotencyStore>,
     key: MessageKey<T>,
-    order_key: Option<MakeOrderKey<T>>,
+    pub(super) order_key: Option<MakeOrderKey<T>>,
     codec: C,
 }
 
@@ -96,87 +94,6 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// failed attempt.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.policy = policy;
-        self
-    }
-
-    /// Handles messages with the same value of this header sequentially, in queue order. Different
-    /// keys run in parallel, up to the [`concurrency`](Self::concurrency). A key uses memory only
-    /// while it has messages in flight.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> acemq::Result<()> {
-    /// use std::time::Duration;
-    /// use acemq::{OnFailure, Message};
-    ///
-    /// # let mq = acemq::connect("memory://ordered-example").await?;
-    /// # mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
-    /// let consumer = mq
-    ///     .consumer::<String>("orders")
-    ///     .concurrency(8)
-    ///     .prefetch(100)
-    ///     .ordered_by_header("x-customer")
-    ///     .on_failure(OnFailure::retry_in_place(3, Duration::from_secs(1)).then_skip())
-    ///     .start(async |_: Message<String>| Ok(()))
-    ///     .await?;
-    /// # drop(consumer);
-    /// # mq.close().await
-    /// # }
-    /// ```
-    ///
-    /// Ordering holds within this process only; use [`Client::partitions`] across processes. After
-    /// a lost connection the broker may redeliver handled messages;
-    /// [`idempotent`](Self::idempotent) deduplicates them.
-    ///
-    /// Later messages never overtake a failed one (see [`on_failure`](Self::on_failure)) or one
-    /// that is in progress elsewhere. A message that is rejected, parked, undecodable or fails with
-    /// [`HandlerError::fatal`] is always dead-lettered or parked, and its key continues.
-    ///
-    /// The header must be a string, which may be empty, or an integer. Otherwise, or if it is
-    /// missing, the message is dead-lettered.
-    pub fn ordered_by_header(mut self, name: impl Into<String>) -> Self {
-        self.settings.ordered_by = Some(OrderedBy::Header(name.into()));
-        self
-    }
-
-    /// Like [`ordered_by_header`](Self::ordered_by_header), keyed by the original [routing
-    /// key](crate::Message::routing_key), which replays preserve.
-    pub fn ordered_by_routing_key(mut self) -> Self {
-        self.settings.ordered_by = Some(OrderedBy::RoutingKey);
-        self
-    }
-
-    /// Like [`ordered_by_header`](Self::ordered_by_header), keyed by the payload.
-    ///
-    /// Each body is decoded an extra time, sequentially, so a header or routing key is cheaper. A
-    /// transient decode failure, such as a claim-check store outage, blocks later messages. If the
-    /// key function panics, the message is dead-lettered.
-    pub fn ordered_by<K: Into<String>>(
-        mut self,
-        key: impl Fn(&T) -> K + Send + Sync + 'static,
-    ) -> Self {
-        self.settings.ordered_by = Some(OrderedBy::Payload);
-        self.order_key = Some(Box::new(move |payload| key(payload).into()));
-        self
-    }
-
-    /// Orders the whole queue as one key, so that a failure halts the consumer.
-    pub(crate) fn ordered_by_queue(mut self, single_active: bool) -> Self {
-        self.settings.ordered_by = Some(OrderedBy::Queue { single_active });
-        self
-    }
-
-    /// Sets how an ordered consumer treats failures. The default, [`OnFailure::stop`], halts the
-    /// key and holds its messages while other keys continue. See
-    /// [`Consumer::halted`](super::Consumer::halted) and
-    /// [`Consumer::resume_key`](super::Consumer::resume_key).
-    ///
-    /// Held messages count against the [`prefetch`](Self::prefetch). The failed message is retried
-    /// after a reconnect, a pause or the broker's consumer timeout (30 minutes by default).
-    ///
-    /// A claim-check store outage counts as a failure, so allow several attempts if you use one.
-    pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
-        self.settings.on_failure = Some(on_failure);
         self
     }
 
@@ -452,8 +369,9 @@ impl<C> ConsumerBuilder<(), C> {
     pub(super) fn without_payload<T>(self) -> ConsumerBuilder<T, C> {
         let Self { mut settings, store, key, order_key, codec } = self;
         if order_key.is_some() {
-            settings.fault =
-                Some("a router cannot be `ordered_by` payload; use `ordered_by_header`");
+            settings.fault = Some(
+                "a router cannot be `ordered_by` payload; use `ordered_by_key` or `ordered_by_header`",
+            );
         }
         let mut keyed = MessageKey::new(key.scope);
         if let Some(make) = key.make {

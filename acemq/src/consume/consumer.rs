@@ -102,8 +102,9 @@ impl Consumer {
             (desired.paused, desired.halted) = (false, None);
             // It may not have unsubscribed yet. Done after the wait, this could undo the next halt.
             if self.shared.settings.is_partition() {
-                // A partition's key is empty.
-                self.resume_key("");
+                for halted in self.halted() {
+                    self.resume_key(&halted.key);
+                }
             }
         };
         self.shared.control.request(resume).await;

@@ -41,6 +41,7 @@ mod group;
 mod history;
 mod isolation;
 mod order;
+mod order_builder;
 mod rate;
 mod retry_wait;
 pub mod router;

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::{envelope::HeaderValue, handler::Destination, transport::Delivery};
+use crate::{
+    envelope::{self, HeaderValue, ORDERING_KEY},
+    handler::Destination,
+    transport::Delivery,
+};
 
 /// An ordering key that halted after a failure. Returned by
 /// [`Consumer::halted`](super::Consumer::halted).
@@ -24,13 +28,17 @@ pub struct HaltedKey {
 /// The source of a message's ordering key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OrderedBy {
+    /// The envelope's ordering key.
+    Key,
     Header(String),
     Payload,
     RoutingKey,
-    /// The whole queue is one key, so a failure halts the consumer.
-    Queue {
+    /// A failure halts the whole consumer.
+    Partition {
         /// Whether the queue is known to have a single active consumer.
         single_active: bool,
+        /// Whether to order by the envelope's key. Otherwise the whole queue is one key.
+        by_key: bool,
     },
 }
 
@@ -46,13 +54,18 @@ impl OrderedBy {
     /// The key of a delivery; `None` if it has to be decoded first.
     pub(super) fn key(&self, delivery: &Delivery) -> Option<OrderKey> {
         Some(match self {
+            Self::Key | Self::Partition { by_key: true, .. } => {
+                // Messages without a key may concern the same entity, so they share the empty key.
+                let key = envelope::text(delivery.properties.headers.others(), ORDERING_KEY);
+                OrderKey::Key(key.map(Arc::from).unwrap_or_default())
+            }
             Self::Header(name) => header_key(name, delivery.properties.headers.get(name)),
             Self::RoutingKey => {
                 let original = Destination::of_copy(delivery);
                 OrderKey::Key(original.map_or(&*delivery.routing_key, |it| it.routing_key).into())
             }
             // The empty key does not allocate.
-            Self::Queue { .. } => OrderKey::Key(Arc::default()),
+            Self::Partition { by_key: false, .. } => OrderKey::Key(Arc::default()),
             Self::Payload => return None,
         })
     }

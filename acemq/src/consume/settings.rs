@@ -76,15 +76,15 @@ impl Settings {
         self.ordered_by.is_some()
     }
 
-    /// Whether the whole queue is one ordering key, so that a failure halts the consumer.
+    /// Whether a failure halts the consumer instead of one key.
     pub(super) fn is_partition(&self) -> bool {
-        matches!(self.ordered_by, Some(OrderedBy::Queue { .. }))
+        matches!(self.ordered_by, Some(OrderedBy::Partition { .. }))
     }
 
     pub(super) fn order(&self) -> Order {
         match self.ordered_by {
             None => Order::Preferred,
-            Some(OrderedBy::Queue { single_active: true }) => Order::SingleActive,
+            Some(OrderedBy::Partition { single_active: true, .. }) => Order::SingleActive,
             Some(_) => Order::Required,
         }
     }
@@ -115,7 +115,7 @@ impl Settings {
             (self.fault.is_some(), self.fault.unwrap_or_default()),
             (
                 self.on_failure.is_some() && !self.is_ordered(),
-                "`on_failure` requires ordering; add an option such as `ordered_by_header`, or use \
+                "`on_failure` requires ordering; add an option such as `ordered_by_key`, or use \
                  a retry policy",
             ),
             (

@@ -12,6 +12,7 @@
 
 mod escape;
 mod names;
+mod ordering_key;
 mod read;
 mod replay;
 mod table;
@@ -30,6 +31,7 @@ pub(crate) use value::{encoded_len, value_len};
 
 pub(crate) use escape::escaped;
 pub(crate) use names::*;
+pub(crate) use ordering_key::ordering_key_for;
 pub(crate) use read::{ReadContext, integer, read, text};
 pub(crate) use replay::{Replay, stamp};
 pub(crate) use table::{HeaderTable, KnownHeader, Scalar};
@@ -61,6 +63,7 @@ pub struct Envelope {
     pub(crate) first_seen: Option<SystemTime>,
     pub(crate) error: Option<String>,
     pub(crate) claim: Option<String>,
+    pub(crate) ordering_key: Option<String>,
     pub(crate) route: Option<Route>,
     pub(crate) reply_to: Option<String>,
     pub(crate) replayed: Replayed,
@@ -122,6 +125,7 @@ impl Envelope {
             first_seen: None,
             error: None,
             claim: None,
+            ordering_key: None,
             route: None,
             reply_to: None,
             replayed: Replayed::default(),
@@ -131,7 +135,7 @@ impl Envelope {
     }
 
     /// Creates the envelope of a follow-up message. It has a new id, attempt 1, the same
-    /// correlation id and origin, and this id as its causation id.
+    /// correlation id and origin, and this id as its causation id. It has no ordering key.
     #[must_use]
     pub fn causing(&self, message_type: impl Into<String>) -> Self {
         Self {

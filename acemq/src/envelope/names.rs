@@ -13,6 +13,7 @@ pub(crate) const CAUSATION: &str = "x-acemq-causation";
 pub(crate) const ORIGIN: &str = "x-acemq-origin";
 pub(crate) const ERROR: &str = "x-acemq-error";
 pub(crate) const CLAIM: &str = "x-acemq-claim";
+pub(crate) const ORDERING_KEY: &str = "x-acemq-ordering-key";
 pub(crate) const ORIGINAL_EXCHANGE: &str = "x-acemq-original-exchange";
 pub(crate) const ORIGINAL_ROUTING_KEY: &str = "x-acemq-original-routing-key";
 pub(crate) const CRASHES: &str = "x-acemq-crashes";

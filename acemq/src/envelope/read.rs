@@ -6,8 +6,9 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
     CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, KnownHeader,
-    ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO,
-    RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route, Scalar, escaped,
+    ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT,
+    REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route,
+    Scalar, escaped,
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
@@ -51,6 +52,7 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
             .and_then(from_epoch_millis),
         error: text(headers, ERROR),
         claim: text(headers, CLAIM),
+        ordering_key: text(headers, ORDERING_KEY),
         reply_to: text(headers, REPLY_TO)
             .or_else(|| context.reply_to.filter(|to| !to.is_empty()).map(str::to_owned)),
         replayed: Replayed {
@@ -129,7 +131,7 @@ impl HeaderTable {
 
 fn is_known(name: &str) -> bool {
     KnownHeader::named(name.as_bytes()).is_some()
-        || [ERROR, CLAIM, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY].contains(&name)
+        || [ERROR, CLAIM, ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY].contains(&name)
 }
 
 /// Reads a string, bytes or any scalar as text. An empty value counts as absent.

@@ -5,8 +5,9 @@ use std::time::SystemTime;
 use time::{OffsetDateTime, macros::format_description};
 
 use super::{
-    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, KnownHeader, REPLAY_COUNT,
-    REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Scalar,
+    CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, KnownHeader, ORDERING_KEY,
+    REPLAY_COUNT, REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID,
+    ROUTE_POSITION, Scalar,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -38,6 +39,9 @@ pub(crate) fn into_headers(envelope: Envelope) -> HeaderTable {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
             put(name, value.into());
         }
+    }
+    if let Some(key) = envelope.ordering_key {
+        put(ORDERING_KEY, key.into());
     }
     if let Some(route) = envelope.route {
         put(ROUTE, route.steps.join(",").into());

@@ -8,7 +8,7 @@ use crate::{
 
 impl<T> Message<T> {
     /// Like [`Publisher::send`], for a follow-up to this message. It inherits the correlation id,
-    /// and its causation id is this message's id.
+    /// and its causation id is this message's id. It does not inherit the ordering key.
     ///
     /// # Errors
     /// See [`Publisher::send`].

@@ -1,11 +1,11 @@
-//! Consuming partitions, each sequentially.
+//! Consuming partitions, each in order.
 
 use std::{fmt, future::IntoFuture, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use tokio::time::Instant;
 
-use super::Partitions;
+use super::{PartitionedBatchBuilder, Partitions};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
@@ -35,20 +35,41 @@ impl<T> PartitionedConsumerBuilder<T> {
         let each = partitions
             .client
             .consumer(partitions.name())
-            .ordered_by_queue(partitions.single_active);
+            .ordered_as_partition(partitions.single_active);
         Self { partitions: partitions.clone(), each }
     }
 }
 
 impl<T, C> PartitionedConsumerBuilder<T, C> {
     /// Sets the maximum number of unacknowledged messages per partition. Default 20, minimum 1.
-    /// They are still handled one at a time.
+    /// They are still handled in order.
     ///
     /// Use the same value in every process. A quorum queue redelivers in requeue order, so a
     /// process with a smaller prefetch can reorder messages by requeueing only some of them.
     pub fn prefetch(mut self, count: u16) -> Self {
         self.each = self.each.prefetch(count);
         self
+    }
+
+    /// Sets how many handlers run concurrently in each partition. Default 1. Above that, a
+    /// partition is [ordered by key](ConsumerBuilder::ordered_by_key) instead of as a whole.
+    ///
+    /// Messages without an ordering key, such as those from other AceMQ libraries, stay in order
+    /// only among themselves. A failure still halts the whole partition.
+    pub fn concurrency(mut self, handlers: usize) -> Self {
+        self.each = self.each.concurrency(handlers);
+        if handlers > 1 {
+            self.each = self.each.split_partition_by_key();
+        }
+        self
+    }
+
+    /// See [`ConsumerBuilder::batch`]. A batch holds messages of one partition with different
+    /// ordering keys, so the partition is ordered by key, as with
+    /// [`concurrency`](Self::concurrency). Call this after the other options.
+    pub fn batch(self, size: u16, wait: Duration) -> PartitionedBatchBuilder<T, C> {
+        let each = self.each.split_partition_by_key().batch(size, wait);
+        PartitionedBatchBuilder { partitions: self.partitions, each }
     }
 
     /// Sets the failure policy. The default, [`OnFailure::stop`], requeues the partition's messages
@@ -98,7 +119,7 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
         PartitionedConsumerBuilder { partitions: self.partitions, each: self.each.codec(codec) }
     }
 
-    /// Starts one sequential consumer per partition. Resolves once all are subscribed.
+    /// Starts one consumer per partition. Resolves once all are subscribed.
     ///
     /// Subscriptions are made in random order, so processes that start together share the
     /// partitions. Otherwise the first process gets them all, and another takes over when it
@@ -117,9 +138,7 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Into<Ack>,
     {
-        let Self { partitions, each } = self;
-        let queues = queues(&partitions);
-        StartPartitionedConsumer { starts: each.start(handler).for_each(queues), partitions }
+        StartPartitionedConsumer::new(self.partitions, self.each.start(handler))
     }
 
     /// Like [`start`](Self::start), with a transactional handler.
@@ -137,15 +156,9 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
-        let Self { partitions, each } = self;
-        let queues = queues(&partitions);
-        let starts = each.start_in_transaction(store, handler).for_each(queues);
-        StartPartitionedConsumer { starts, partitions }
+        let each = self.each.start_in_transaction(store, handler);
+        StartPartitionedConsumer::new(self.partitions, each)
     }
-}
-
-fn queues(partitions: &Partitions) -> Vec<String> {
-    (0..partitions.count).map(|partition| partitions.queue(partition)).collect()
 }
 
 /// Starts the consumers when awaited. Created by [`PartitionedConsumerBuilder::start`].
@@ -156,6 +169,11 @@ pub struct StartPartitionedConsumer {
 }
 
 impl StartPartitionedConsumer {
+    pub(super) fn new(partitions: Partitions, each: StartConsumer) -> Self {
+        let queues = (0..partitions.count).map(|partition| partitions.queue(partition)).collect();
+        Self { starts: each.for_each(queues), partitions }
+    }
+
     async fn run(self) -> Result<PartitionedConsumer> {
         let mut starts: Vec<_> = (0_u32..).zip(self.starts).collect();
         fastrand::shuffle(&mut starts);

@@ -2,8 +2,8 @@
 //!
 //! [`Client::partitions`](crate::Client::partitions) declares a fixed number of queues. A
 //! [`PartitionedPublisher`] hashes each key to one of them, and a [`PartitionedConsumer`] handles
-//! each queue sequentially. Within a single process,
-//! [`ordered_by_header`](crate::ConsumerBuilder::ordered_by_header) needs no extra queues.
+//! each queue in order. Within a single process,
+//! [`ordered_by_key`](crate::ConsumerBuilder::ordered_by_key) needs no extra queues.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -18,6 +18,7 @@
 //! # }
 //! ```
 
+mod batch;
 mod consumer;
 mod count;
 mod declare;
@@ -25,6 +26,7 @@ mod hash;
 mod publisher;
 
 pub use self::{
+    batch::PartitionedBatchBuilder,
     consumer::{
         HaltedPartition, PartitionedConsumer, PartitionedConsumerBuilder, StartPartitionedConsumer,
     },

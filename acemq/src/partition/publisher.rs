@@ -5,10 +5,14 @@ use std::fmt;
 use super::{Partitions, declare::routing_key};
 use crate::{
     codec::{Encode, Json},
+    envelope::ordering_key_for,
     publish::{MakeRecord, Publisher, SendBatch, SendMessage},
 };
 
 /// Publishes each `T` to the partition of its key. Created by [`Partitions::publisher`].
+///
+/// The key is also the message's [ordering key](crate::Envelope::ordering_key). If it is empty,
+/// exceeds 255 bytes or contains U+0000, the ordering key is its SHA-256 in hexadecimal.
 ///
 /// To preserve a key's order, await each send before the next, or use one batch. A failed send that
 /// you repeat arrives after messages sent in between.
@@ -61,7 +65,7 @@ impl<T, C> PartitionedPublisher<T, C> {
         T: Sync,
         C: Encode<T>,
     {
-        self.of(key).send(payload)
+        self.of(key).send(payload).ordering_key(ordering_key_for(key))
     }
 
     /// Publishes keyed payloads with pipelined confirms and waits for all of them. Order is
@@ -83,14 +87,14 @@ impl<T, C> PartitionedPublisher<T, C> {
         SendBatch::new(payloads.into_iter(), Box::new(send))
     }
 
-    /// Creates an outbox record for a keyed payload. An ordered relay preserves each partition's
-    /// order.
+    /// Creates an outbox record for a keyed payload. A relay in any ordered mode preserves the
+    /// key's order.
     pub fn record<'a>(&'a self, key: &str, payload: &'a T) -> MakeRecord<'a>
     where
         T: Sync,
         C: Encode<T>,
     {
-        self.of(key).record(payload)
+        self.of(key).record(payload).ordering_key(ordering_key_for(key))
     }
 
     fn of(&self, key: &str) -> &Publisher<T, C> {

@@ -68,6 +68,13 @@ impl Draft {
         self.change(|envelope| envelope.with_id(id))
     }
 
+    pub(crate) fn ordering_key(mut self, key: String) -> Self {
+        if let Err(error) = self.envelope.set_ordering_key(key) {
+            self.refuse(error);
+        }
+        self
+    }
+
     pub(crate) fn finish(self) -> Result<Envelope> {
         self.error.map_or(Ok(self.envelope), Err)
     }
@@ -113,7 +120,8 @@ macro_rules! draft_options {
             self
         }
 
-        /// Copies the correlation id of `cause` and uses its id as the causation id.
+        /// Copies the correlation id of `cause` and uses its id as the causation id. The ordering
+        /// key is not copied, because a follow-up may concern another entity.
         pub fn caused_by(self, cause: &$crate::Envelope) -> Self {
             self.correlation_id(cause.correlation_id()).causation_id(cause.id())
         }
@@ -129,6 +137,16 @@ macro_rules! draft_options {
         /// Sets the schema version, starting at 1.
         pub fn version(mut self, version: u32) -> Self {
             self.$($draft).+ = self.$($draft).+.version(version);
+            self
+        }
+
+        /// Names the entity whose messages must stay in order, such as an order's id. Default:
+        /// none. See [`ordered_by_key`](crate::ConsumerBuilder::ordered_by_key).
+        ///
+        /// The key travels unencrypted in a header. One that is empty, exceeds 255 bytes or
+        /// contains U+0000 is an error.
+        pub fn ordering_key(mut self, key: impl Into<String>) -> Self {
+            self.$($draft).+ = self.$($draft).+.ordering_key(key.into());
             self
         }
 

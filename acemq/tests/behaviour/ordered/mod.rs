@@ -2,7 +2,10 @@
 
 mod by_key;
 mod failing;
+mod key_on_messages;
+mod ordering_key;
 mod partitions;
+mod partitions_by_key;
 mod partitions_failing;
 mod pausing;
 mod replicas;
@@ -89,6 +92,18 @@ impl Log {
             tokio::task::yield_now().await;
         }
         self.end(payload);
+        Ok(())
+    }
+
+    /// A batch handler. All messages of the batch count as running together.
+    async fn handle_batch(self, batch: Vec<Message<String>>) -> Result<(), HandlerError> {
+        for message in &batch {
+            self.begin(message.payload());
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        for message in &batch {
+            self.end(message.payload());
+        }
         Ok(())
     }
 }

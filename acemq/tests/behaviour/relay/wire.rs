@@ -33,6 +33,7 @@ on_every_broker! {
         publisher
             .send(&payload)
             .id("m-1")
+            .ordering_key("o-1")
             .caused_by(&cause)
             .claim("claim")
             .headers(headers())
@@ -41,6 +42,7 @@ on_every_broker! {
         let record = publisher
             .record(&payload)
             .id("m-1")
+            .ordering_key("o-1")
             .caused_by(&cause)
             .claim("claim")
             .headers(headers())

@@ -1,0 +1,108 @@
+//! The consumer builder's ordering options.
+
+use super::{builder::ConsumerBuilder, order::OrderedBy};
+use crate::handler::OnFailure;
+#[cfg(doc)]
+use crate::{connection::Client, error::HandlerError};
+
+impl<T, C> ConsumerBuilder<T, C> {
+    /// Handles messages with the same [ordering key](crate::SendMessage::ordering_key)
+    /// sequentially, in queue order. Different keys run in parallel, up to the
+    /// [`concurrency`](Self::concurrency), or share a [`batch`](Self::batch). A key uses memory
+    /// only while it has messages in flight.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> acemq::Result<()> {
+    /// use std::time::Duration;
+    /// use acemq::{OnFailure, Message};
+    ///
+    /// # let mq = acemq::connect("memory://ordered-example").await?;
+    /// # mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
+    /// let consumer = mq
+    ///     .consumer::<String>("orders")
+    ///     .concurrency(8)
+    ///     .ordered_by_key()
+    ///     .on_failure(OnFailure::retry_in_place(3, Duration::from_secs(1)).then_skip())
+    ///     .start(async |_: Message<String>| Ok(()))
+    ///     .await?;
+    /// mq.send_to_queue("orders", "placed").ordering_key("order-42").await?;
+    /// mq.send_to_queue("orders", "paid").ordering_key("order-42").await?;
+    /// # drop(consumer);
+    /// # mq.close().await
+    /// # }
+    /// ```
+    ///
+    /// Messages without a key share the empty key, so they run one at a time too.
+    ///
+    /// Ordering holds within this process only. With replicas, declare the queue with a
+    /// [`single_active_consumer`](crate::Queue::single_active_consumer) or use
+    /// [`Client::partitions`]. After a lost connection the broker may redeliver handled messages;
+    /// [`idempotent`](Self::idempotent) deduplicates them.
+    ///
+    /// Later messages never overtake a failed one (see [`on_failure`](Self::on_failure)) or one
+    /// that is in progress elsewhere. A message that is rejected, parked, undecodable or fails with
+    /// [`HandlerError::fatal`] is always dead-lettered or parked, and its key continues.
+    pub fn ordered_by_key(mut self) -> Self {
+        self.settings.ordered_by = Some(OrderedBy::Key);
+        self
+    }
+
+    /// Like [`ordered_by_key`](Self::ordered_by_key), keyed by this header.
+    ///
+    /// The header must be a string, which may be empty, or an integer. Otherwise, or if it is
+    /// missing, the message is dead-lettered.
+    pub fn ordered_by_header(mut self, name: impl Into<String>) -> Self {
+        self.settings.ordered_by = Some(OrderedBy::Header(name.into()));
+        self
+    }
+
+    /// Like [`ordered_by_key`](Self::ordered_by_key), keyed by the original [routing
+    /// key](crate::Message::routing_key), which replays preserve.
+    pub fn ordered_by_routing_key(mut self) -> Self {
+        self.settings.ordered_by = Some(OrderedBy::RoutingKey);
+        self
+    }
+
+    /// Like [`ordered_by_key`](Self::ordered_by_key), keyed by the payload.
+    ///
+    /// Each body is decoded an extra time, sequentially, so a header or routing key is cheaper. A
+    /// transient decode failure, such as a claim-check store outage, blocks later messages. If the
+    /// key function panics, the message is dead-lettered.
+    pub fn ordered_by<K: Into<String>>(
+        mut self,
+        key: impl Fn(&T) -> K + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.ordered_by = Some(OrderedBy::Payload);
+        self.order_key = Some(Box::new(move |payload| key(payload).into()));
+        self
+    }
+
+    /// Orders the whole queue as one key. A failure halts the consumer.
+    pub(crate) fn ordered_as_partition(mut self, single_active: bool) -> Self {
+        self.settings.ordered_by = Some(OrderedBy::Partition { single_active, by_key: false });
+        self
+    }
+
+    /// Lets the different ordering keys of a partition run together.
+    pub(crate) fn split_partition_by_key(mut self) -> Self {
+        if let Some(OrderedBy::Partition { by_key, .. }) = &mut self.settings.ordered_by {
+            *by_key = true;
+        }
+        self
+    }
+
+    /// Sets how an ordered consumer treats failures. The default, [`OnFailure::stop`], halts the
+    /// key and holds its messages while other keys continue. See
+    /// [`Consumer::halted`](super::Consumer::halted) and
+    /// [`Consumer::resume_key`](super::Consumer::resume_key).
+    ///
+    /// Held messages count against the [`prefetch`](Self::prefetch). The failed message is retried
+    /// after a reconnect, a pause or the broker's consumer timeout (30 minutes by default).
+    ///
+    /// A claim-check store outage counts as a failure, so allow several attempts if you use one.
+    pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
+        self.settings.on_failure = Some(on_failure);
+        self
+    }
+}

@@ -1,0 +1,112 @@
+//! Partitions whose different ordering keys run together.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{Client, HandlerError, Message, PartitionedConsumer, Partitions};
+use testkit::eventually;
+use tokio::time::timeout;
+
+use super::{Log, key_of, number_of, partitions_of, payload};
+use crate::{consumer::fixture::SOON, on_every_broker, support::Broker};
+
+const KEYS: u32 = 6;
+const EACH: u32 = 5;
+
+/// One partition, with each key's messages back to back.
+async fn filled(broker: &Broker) -> (Client, Partitions) {
+    let mq = broker.client().await;
+    let orders = mq.partitions(partitions_of(broker, "orders", 1), 1).await.unwrap();
+    let payloads: Vec<_> =
+        (0..KEYS * EACH).map(|at| payload(&(at / EACH).to_string(), at % EACH)).collect();
+    let publisher = orders.publisher::<String>();
+    publisher
+        .send_all(payloads.iter().map(|it| (key_of(it), it)).collect::<Vec<_>>())
+        .await
+        .unwrap();
+    (mq, orders)
+}
+
+fn is_done(consumer: &PartitionedConsumer) -> bool {
+    consumer.counters().acknowledged == u64::from(KEYS * EACH)
+}
+
+async fn finish(mq: Client, orders: &Partitions, consumer: &PartitionedConsumer) {
+    eventually("all are handled", SOON, async || is_done(consumer)).await;
+    consumer.close().await.unwrap();
+    mq.delete_exchange(orders.name()).await.unwrap();
+    mq.close().await.unwrap();
+}
+
+on_every_broker! {
+    // promise: OR-8
+    async fn concurrent_partition_keeps_each_key_in_order(broker: Broker) {
+        let (mq, orders) = filled(&broker).await;
+        let log = Log::default();
+        let handler = {
+            let log = log.clone();
+            move |message| log.clone().handle(message)
+        };
+        let consumer = orders.consumer::<String>().concurrency(8).start(handler).await.unwrap();
+        finish(mq, &orders, &consumer).await;
+        log.in_order(KEYS, EACH);
+        assert!(log.most_at_once() > 1);
+    }
+
+    // promise: OR-8
+    async fn partition_batches_keep_each_key_in_order(broker: Broker) {
+        let (mq, orders) = filled(&broker).await;
+        let log = Log::default();
+        let handler = {
+            let log = log.clone();
+            move |batch| log.clone().handle_batch(batch)
+        };
+        let batches = orders.consumer::<String>().batch(10, Duration::from_millis(50));
+        let consumer = batches.start(handler).await.unwrap();
+        finish(mq, &orders, &consumer).await;
+        log.in_order(KEYS, EACH);
+        assert!(log.most_at_once() > 1);
+    }
+
+    // promise: OR-2
+    async fn failing_keys_halt_concurrent_partition_until_resume(broker: Broker) {
+        let (mq, orders) = filled(&broker).await;
+        let (log, fixed) = (Log::default(), Arc::new(AtomicBool::new(false)));
+        let handler = {
+            let (log, fixed) = (log.clone(), Arc::clone(&fixed));
+            move |message: Message<String>| {
+                let fails = number_of(message.payload()) == 2 && !fixed.load(Ordering::SeqCst);
+                let log = log.clone();
+                async move {
+                    if fails {
+                        return Err(HandlerError::transient("out of stock"));
+                    }
+                    log.handle(message).await
+                }
+            }
+        };
+        let consumer = orders.consumer::<String>().concurrency(8).start(handler).await.unwrap();
+        eventually("it has halted", SOON, async || !consumer.halted().is_empty()).await;
+        assert!(log.handled().iter().all(|it| number_of(it) < 2), "{:?}", log.handled());
+
+        // These resumes race with the next halts, which must not leave a key behind.
+        let resuming = async {
+            for turn in 0.. {
+                fixed.store(turn >= 5, Ordering::SeqCst);
+                consumer.partition(0).unwrap().resume().await.unwrap();
+                if is_done(&consumer) {
+                    break;
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(SOON, resuming).await.expect("it is stuck");
+        finish(mq, &orders, &consumer).await;
+        log.in_order(KEYS, EACH);
+    }
+}
