@@ -26,10 +26,11 @@ use crate::{database::SqlDatabase, sync::Mutex};
 ///
 /// This trait is sealed.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not an open transaction, so the insert would not commit with your \
-               writes",
-    note = "begin one with `pool.begin().await?` and pass `&mut transaction`; in a transactional \
-            handler, pass the handler's transaction"
+    message = "expected an open transaction, found `{Self}`",
+    label = "pass `&mut tx`, not `&mut *tx`",
+    note = "`&mut *tx` is the bare connection, so acemq cannot tell that the write would commit \
+            with yours; remove the `*`",
+    note = "if you have no transaction, begin one with `pool.begin().await?`"
 )]
 pub trait OpenTransaction<DB: SqlDatabase>: sealed::Sealed {
     #[doc(hidden)]

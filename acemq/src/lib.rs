@@ -42,6 +42,7 @@
 //! | connect, reconnect, shut down gracefully | [`connection`]; `security` for TLS and credentials |
 //! | declare exchanges, queues and bindings | [`topology`] |
 //! | publish | [`publish`]; [`envelope`] for ids and headers |
+//! | name an event once for publishers, consumers and bindings | [`Event`] |
 //! | consume, retry, scale and pause | [`consume`], [`RetryPolicy`] |
 //! | inspect and replay dead letters | [`replay`] |
 //! | publish atomically with a database transaction | [`outbox`] |
@@ -94,7 +95,7 @@
 // layer  5: codec connection
 // layer  4: idempotency management schema telemetry
 // layer  3: interceptor itinerary transport
-// layer  2: envelope retry runtime security
+// layer  2: envelope event retry runtime security
 // layer  1: error util
 
 #[cfg(test)]
@@ -110,6 +111,7 @@ pub mod consume;
 pub mod encryption;
 pub mod envelope;
 mod error;
+mod event;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub mod fuzzing;
 mod handler;
@@ -158,7 +160,8 @@ pub use self::{
     connection::{Client, Connect, connect, connect_lazy},
     consume::{Ack, Consumer, ConsumerBuilder, HandlerError, Message},
     envelope::{Envelope, HeaderValue, Headers},
-    error::{BoxError, Conflict, Error, ErrorKind, Result},
+    error::{BoxError, Conflict, Error, ErrorKind, Result, TryFn, try_fn},
+    event::Event,
     outbox::{OutboxRecord, OutboxRelay},
     publish::{Publisher, Receipt},
     retry::RetryPolicy,

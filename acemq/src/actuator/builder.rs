@@ -19,17 +19,31 @@ pub struct ActuatorBuilder {
     pub(super) others: Vec<Client>,
     pub(super) application: Option<Application>,
     pub(super) render: Option<Render>,
+    pub(super) ready_without_broker: bool,
 }
 
 impl ActuatorBuilder {
     pub(super) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), others: Vec::new(), application: None, render: None }
+        Self {
+            client: client.clone(),
+            others: Vec::new(),
+            application: None,
+            render: None,
+            ready_without_broker: false,
+        }
     }
 
     /// Includes another client in health, readiness and liveness. The worst status wins. Use
     /// [`client_name`](crate::Connect::client_name) to distinguish their connections.
     pub fn also(mut self, client: &Client) -> Self {
         self.others.push(client.clone());
+        self
+    }
+
+    /// Makes `/acemq-health/readiness` report [`Client::is_ready_without_broker`], for an HTTP
+    /// service with an outbox. By default it reports [`Client::is_ready`].
+    pub fn ready_without_broker(mut self) -> Self {
+        self.ready_without_broker = true;
         self
     }
 

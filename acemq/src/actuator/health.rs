@@ -4,45 +4,45 @@ use std::sync::Arc;
 
 use futures_util::{
     FutureExt as _,
-    future::{BoxFuture, Shared, WeakShared, join_all},
+    future::{BoxFuture, Shared, join_all},
 };
 use serde::{Serialize, Serializer};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::coalesced::Coalesced;
 use crate::{
     connection::Client,
     health::{HealthComponent, HealthStatus},
     runtime::ComponentKind,
-    util::sync::Mutex,
 };
 
-type Check = BoxFuture<'static, Arc<Report>>;
-
-/// Runs health checks. Concurrent requests share one check, so a flood does not reach the broker
-/// and the databases.
+/// Runs health and readiness checks. Concurrent requests share one.
 pub(super) struct Checker {
     clients: Arc<[Client]>,
-    /// Weak, so a check is cancelled when its last request is dropped.
-    running: Mutex<Option<WeakShared<Check>>>,
+    health: Coalesced<Arc<Report>>,
+    readiness: Coalesced<bool>,
 }
 
 impl Checker {
     pub(super) fn new(clients: Arc<[Client]>) -> Self {
-        Self { clients, running: Mutex::default() }
+        Self { clients, health: Coalesced::new(), readiness: Coalesced::new() }
     }
 
     pub(super) fn clients(&self) -> &[Client] {
         &self.clients
     }
 
-    pub(super) fn check(&self) -> Shared<Check> {
-        let mut running = self.running.lock();
-        let last = running.as_ref().and_then(WeakShared::upgrade);
-        last.filter(|check| check.peek().is_none()).unwrap_or_else(|| {
-            let check = Report::of(Arc::clone(&self.clients)).map(Arc::new).boxed().shared();
-            *running = check.downgrade();
-            check
-        })
+    pub(super) fn check(&self) -> Shared<BoxFuture<'static, Arc<Report>>> {
+        self.health.run(Report::of(Arc::clone(&self.clients)).map(Arc::new))
+    }
+
+    /// Separate from the health check, which would wait for a broker that does not respond.
+    pub(super) async fn is_ready_without_broker(&self) -> bool {
+        let clients = Arc::clone(&self.clients);
+        let check = async move {
+            !join_all(clients.iter().map(Client::is_ready_without_broker)).await.contains(&false)
+        };
+        self.readiness.run(check).await
     }
 }
 

@@ -17,6 +17,7 @@
 //! ```
 
 mod builder;
+mod coalesced;
 mod health;
 mod info;
 mod prometheus;

@@ -43,13 +43,15 @@ struct Endpoints {
 }
 
 pub(super) fn router<S: Clone + Send + Sync + 'static>(builder: ActuatorBuilder) -> Router<S> {
-    let ActuatorBuilder { client, others, application, render } = builder;
+    let ActuatorBuilder { client, others, application, render, ready_without_broker } = builder;
     let checker = Checker::new(once(client.clone()).chain(others).collect());
     let rendering = Arc::new(Semaphore::new(1));
+    let readiness =
+        if ready_without_broker { get(readiness_without_broker) } else { get(readiness) };
     Router::new()
         .route(METRICS, get(metrics))
         .route(HEALTH, get(health))
-        .route(READINESS, get(readiness))
+        .route(READINESS, readiness)
         .route(LIVENESS, get(liveness))
         .route(INFO, get(info))
         .route_layer(map_response(uncached))
@@ -95,6 +97,10 @@ async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Response {
     probe(&endpoints, Client::is_ready)
 }
 
+async fn readiness_without_broker(State(endpoints): State<Arc<Endpoints>>) -> Response {
+    probe_response(endpoints.checker.is_ready_without_broker().await)
+}
+
 async fn liveness(State(endpoints): State<Arc<Endpoints>>) -> Response {
     probe(&endpoints, Client::is_live)
 }
@@ -106,7 +112,11 @@ async fn info(State(endpoints): State<Arc<Endpoints>>) -> Response {
 fn probe(endpoints: &Endpoints, passes: fn(&Client) -> bool) -> Response {
     // Do not short-circuit: the readiness call makes a lazy client connect.
     let failing = endpoints.checker.clients().iter().filter(|client| !passes(client)).count();
-    let status = if failing == 0 { HealthStatus::Up } else { HealthStatus::Down };
+    probe_response(failing == 0)
+}
+
+fn probe_response(passes: bool) -> Response {
+    let status = if passes { HealthStatus::Up } else { HealthStatus::Down };
     (code(status), Json(serde_json::json!({ "status": status.as_str() }))).into_response()
 }
 

@@ -52,7 +52,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// |---|---|
 /// | `/acemq-metrics` | Prometheus text |
 /// | `/acemq-health` | [`Client::health`] as JSON; 503 only when it is down |
-/// | `/acemq-health/readiness` | [`Client::is_ready`]: 200 or 503 |
+/// | `/acemq-health/readiness` | [`Client::is_ready`], unless [`ready_without_broker`](ActuatorBuilder::ready_without_broker) is set: 200 or 503 |
 /// | `/acemq-health/liveness` | [`Client::is_live`]: 200 or 503 |
 /// | `/acemq-info` | library, application, transport and capabilities as JSON |
 ///

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::Client;
 use crate::{
@@ -22,7 +23,7 @@ pub(crate) struct ComponentRegistry {
     components: Vec<(Phase, Weak<dyn Component>)>,
     /// In the order of registration.
     checks: Vec<(Arc<str>, HealthCheck)>,
-    closed: bool,
+    closing: CancellationToken,
 }
 
 impl Client {
@@ -48,7 +49,7 @@ impl Client {
     }
 
     pub(super) async fn close_by(&self, deadline: Instant) -> Result<()> {
-        self.0.registry.lock().closed = true;
+        self.0.registry.lock().closing.cancel();
         let mut first_error = None;
         for phase in PHASES {
             let components = self.components_in(&[phase]);
@@ -82,7 +83,30 @@ impl Client {
     /// Whether [`close`](Self::close) has been called.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.0.registry.lock().closed
+        self.0.registry.lock().closing.is_cancelled()
+    }
+
+    /// Waits until [`close`](Self::close) is called, directly or by
+    /// [`run_until_signal`](Self::run_until_signal). Use it to stop your own tasks. Cancel safe.
+    ///
+    /// The client does not wait for those tasks. To let one finish while it can still publish, pass
+    /// it to [`serving`](super::RunUntilSignal::serving) instead.
+    ///
+    /// ```
+    /// # async fn refresh_prices() {}
+    /// async fn refresh(mq: acemq::Client) {
+    ///     let mut every_minute = tokio::time::interval(std::time::Duration::from_secs(60));
+    ///     loop {
+    ///         tokio::select! {
+    ///             () = mq.closing() => return,
+    ///             _ = every_minute.tick() => refresh_prices().await,
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    pub async fn closing(&self) {
+        let closing = self.0.registry.lock().closing.clone();
+        closing.cancelled().await;
     }
 
     /// The components of these phases whose handles still exist.
@@ -117,7 +141,7 @@ impl Client {
     pub(crate) fn add_check(&self, name: &str, check: HealthCheck) {
         let mut registry = self.0.registry.lock();
         registry.checks.retain(|(known, _)| **known != *name);
-        if !registry.closed {
+        if !registry.closing.is_cancelled() {
             registry.checks.push((name.into(), check));
         }
     }
@@ -127,6 +151,6 @@ impl Client {
         let mut registry = self.0.registry.lock();
         registry.components.retain(|(_, known)| known.strong_count() > 0);
         registry.components.push((phase, Arc::downgrade(component) as Weak<dyn Component>));
-        !registry.closed
+        !registry.closing.is_cancelled()
     }
 }

@@ -29,6 +29,7 @@ mod resubscribe;
 mod signal;
 mod state;
 mod supervisor;
+mod tasks;
 
 use std::{fmt, sync::Arc};
 

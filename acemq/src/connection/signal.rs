@@ -13,13 +13,16 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::{Client, ConnectionState};
+use super::{
+    Client, ConnectionState,
+    tasks::{ApplicationTasks, Server, Startup},
+};
 use crate::{
     error::{BoxError, Error, ErrorKind, Result},
     util::BoxFuture,
 };
 
-type Serve = Box<dyn FnOnce(StopAsked) -> BoxFuture<'static, Result<(), BoxError>> + Send>;
+type Serve = Box<dyn FnOnce(StopAsked) -> Server + Send>;
 
 impl Client {
     /// Waits for SIGTERM or Ctrl-C (only Ctrl-C on Windows), then shuts down gracefully like
@@ -36,8 +39,8 @@ impl Client {
     /// ```
     ///
     /// Must be called inside a tokio runtime. The call installs the signal handlers, and an earlier
-    /// signal kills the process. If startup is slow, call it before starting consumers and await it
-    /// afterwards.
+    /// signal kills the process. If startup is slow, pass it to
+    /// [`starting`](RunUntilSignal::starting).
     ///
     /// A second signal aborts the shutdown with an error that lists the unfinished work.
     /// Unacknowledged messages are redelivered. If the client is closed elsewhere, the future
@@ -45,15 +48,20 @@ impl Client {
     ///
     /// # Errors
     /// - The errors of [`close`](Self::close), such as [`ErrorKind::Timeout`].
-    /// - [`ErrorKind::Interrupted`] after a second signal, or if the
-    ///   [server](RunUntilSignal::serving) fails.
+    /// - [`ErrorKind::Interrupted`] after a second signal, or if a
+    ///   [server](RunUntilSignal::serving) or the [startup](RunUntilSignal::starting) fails.
     /// - [`ErrorKind::Unsupported`] if the signal handlers cannot be installed.
     ///
     /// # Cancellation
     /// Dropping the future leaves open anything that has not been closed yet. The signal handlers
     /// stay installed, so these signals no longer terminate the process.
     pub fn run_until_signal(&self) -> RunUntilSignal {
-        RunUntilSignal { clients: vec![self.clone()], serve: None, signals: Signals::listen() }
+        RunUntilSignal {
+            clients: vec![self.clone()],
+            servers: Vec::new(),
+            startups: Vec::new(),
+            signals: Signals::listen(),
+        }
     }
 }
 
@@ -61,7 +69,8 @@ impl Client {
 #[must_use = "a signal closes nothing unless this is awaited"]
 pub struct RunUntilSignal {
     clients: Vec<Client>,
-    serve: Option<Serve>,
+    servers: Vec<Serve>,
+    startups: Vec<Startup>,
     signals: io::Result<Signals>,
 }
 
@@ -75,7 +84,9 @@ impl RunUntilSignal {
     /// Runs a server that must stop before the clients close, such as an HTTP server whose handlers
     /// publish. `serve` receives a future that completes when shutdown starts. The server is
     /// dropped after half the drain timeout, and the clients get the remaining time. If the server
-    /// exits on its own, the clients are closed too.
+    /// exits on its own, shutdown starts.
+    ///
+    /// Call this once for each server or background task. They run and stop concurrently.
     ///
     /// ```no_run
     /// # async fn example(mq: acemq::Client, service: axum::Router) -> anyhow::Result<()> {
@@ -92,31 +103,69 @@ impl RunUntilSignal {
         S::IntoFuture: Send + 'static,
         E: Into<BoxError>,
     {
-        self.serve = Some(Box::new(|stop| {
+        self.servers.push(Box::new(|stop| {
             let serving = serve(stop).into_future();
             Box::pin(async { serving.await.map_err(Into::into) })
         }));
         self
     }
 
+    /// Runs `startup` while the servers are already serving, and keeps its output until the clients
+    /// have closed. Declare the topology and start consumers and relays in it, and return their
+    /// handles. With [`wait_for_broker`](super::Connect::wait_for_broker), an HTTP service with an
+    /// outbox then takes requests before the broker is up.
+    ///
+    /// If `startup` fails, shutdown starts. If shutdown starts first, `startup` is dropped, which
+    /// stops whatever it has started without draining it. Several startups run concurrently.
+    ///
+    /// ```no_run
+    /// # async fn handle(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
+    /// async fn start(mq: acemq::Client) -> acemq::Result<acemq::Consumer> {
+    ///     mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
+    ///     mq.consumer("orders").start(handle).await
+    /// }
+    ///
+    /// # async fn example(mq: acemq::Client, service: axum::Router) -> anyhow::Result<()> {
+    /// let listener = tokio::net::TcpListener::bind("0.0.0.0:3000").await?;
+    /// mq.run_until_signal()
+    ///     .serving(|stop| axum::serve(listener, service).with_graceful_shutdown(stop))
+    ///     .starting(start(mq.clone()))
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn starting<S, H, E>(mut self, startup: S) -> Self
+    where
+        S: IntoFuture<Output = Result<H, E>>,
+        S::IntoFuture: Send + 'static,
+        H: Send + 'static,
+        E: Into<BoxError>,
+    {
+        let startup = startup.into_future();
+        self.startups.push(Box::pin(async {
+            let handles: Box<dyn Send> = Box::new(startup.await.map_err(Into::into)?);
+            Ok(handles)
+        }));
+        self
+    }
+
     async fn run(self) -> Result<()> {
-        let Self { clients, serve, signals } = self;
+        let Self { clients, servers, startups, signals } = self;
         let mut signals = signals.map_err(|cause| {
             let text = format!("cannot install signal handlers: {cause}");
             Error::new(ErrorKind::Unsupported, text).with_quoted_source(cause)
         })?;
         let stop = CancellationToken::new();
-        // Stops the server even if this future is dropped.
+        // Stops the servers even if this future is dropped.
         let _stop = stop.clone().drop_guard();
-        let stop_asked = StopAsked(Box::pin(stop.clone().cancelled_owned()));
-        let mut serving = serve.map(|serve| serve(stop_asked));
-        let mut served = None;
+        let stop_asked = || StopAsked(Box::pin(stop.clone().cancelled_owned()));
+        let servers = servers.into_iter().map(|serve| serve(stop_asked()));
+        let mut tasks = ApplicationTasks::new(servers, startups);
         tokio::select! {
             biased;
             signal = signals.next() => {
                 tracing::info!("received {signal}: shutting down gracefully; a second signal aborts");
             }
-            ended = server_exit(&mut serving) => served = Some(ended),
+            () = tasks.run() => {}
             () = closed(&clients) => {}
         }
         stop.cancel();
@@ -124,28 +173,18 @@ impl RunUntilSignal {
         let drain_timeout = drain_timeout.unwrap_or(Duration::ZERO);
         let started = Instant::now();
         let ending = async {
-            if served.is_none() && serving.is_some() {
-                served =
-                    timeout_at(started + drain_timeout / 2, server_exit(&mut serving)).await.ok();
-                if served.is_none() {
-                    tracing::warn!(
-                        "the server did not stop within {:?}; dropping it",
-                        drain_timeout / 2
-                    );
-                }
+            if timeout_at(started + drain_timeout / 2, tasks.drain()).await.is_err() {
+                tracing::warn!(
+                    "the server did not stop within {:?}; dropping it",
+                    drain_timeout / 2
+                );
+                tasks.abort_servers();
             }
-            drop(serving);
             let closing = clients
                 .iter()
                 .map(|client| client.close_by(started + client.options().drain_timeout));
             let closed: Result<()> = join_all(closing).await.into_iter().collect();
-            match served {
-                Some(Err(cause)) => {
-                    let text = format!("the server failed: {cause}");
-                    Err(Error::new(ErrorKind::Interrupted, text).with_quoted_source(cause))
-                }
-                _ => closed,
-            }
+            tasks.finish().and(closed)
         };
         tokio::select! {
             biased;
@@ -163,16 +202,6 @@ impl Future for StopAsked {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         self.0.as_mut().poll(context)
-    }
-}
-
-/// Waits for the server, or forever if there is none.
-async fn server_exit(
-    serving: &mut Option<BoxFuture<'static, Result<(), BoxError>>>,
-) -> Result<(), BoxError> {
-    match serving {
-        Some(serving) => serving.await,
-        None => pending().await,
     }
 }
 
@@ -252,7 +281,8 @@ impl fmt::Debug for RunUntilSignal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RunUntilSignal")
             .field("clients", &self.clients)
-            .field("serves", &self.serve.is_some())
+            .field("servers", &self.servers.len())
+            .field("startups", &self.startups.len())
             .finish()
     }
 }

@@ -312,7 +312,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`;
     /// it does not return an [`Ack`]. Returning the transaction commits it, including any outbox
     /// records, and then acknowledges the message. An error, panic or timeout rolls it back and
-    /// applies the retry policy; [`HandlerError::fatal`] dead-letters the message.
+    /// applies the retry policy; [`HandlerError::fatal`] dead-letters the message. For
+    /// `anyhow::Result`, use [`try_start_in_transaction`](Self::try_start_in_transaction).
     ///
     /// After a deadlock, serialization failure, lock timeout or lost transaction, the handler reruns
     /// immediately, up to five runs. Side effects outside the transaction must therefore be

@@ -1,6 +1,6 @@
 //! One handler per message type.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{collections::BTreeSet, fmt, marker::PhantomData, sync::Arc};
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 
@@ -8,7 +8,9 @@ use super::{builder::ConsumerBuilder, start::StartConsumer};
 use crate::{
     codec::{AnyFormat, ByType, Decode},
     error::HandlerError,
+    event::{self, Event},
     handler::{Ack, Message, TransactionalStore},
+    topology::{Exchange, Queue, Topology},
     util::BoxFuture,
 };
 
@@ -24,7 +26,8 @@ type Call<K> =
 ///
 /// A handler takes the state if it needs it, then the message, then the transaction if there is
 /// one. It may return any error that converts into [`HandlerError`]. Messages of other types are
-/// parked. To decode by version, use [`ByType`].
+/// parked. [`on_event`](Self::on_event) takes the type from an [`Event`]. To decode by version, use
+/// [`ByType`].
 ///
 /// ```
 /// use acemq::{Client, Consumer, HandlerError, Message, consume::Router};
@@ -49,6 +52,8 @@ pub struct Router<S = (), K: Kind = Plain, C = AnyFormat> {
     state: S,
     routes: ByType<Call<K>, C>,
     types: Vec<String>,
+    /// The exchange and routing key of each event.
+    bindings: Vec<(&'static str, &'static str)>,
 }
 
 impl<K: Kind> Router<(), K> {
@@ -74,7 +79,7 @@ impl<S, K: Kind> Router<S, K> {
 impl<S, K: Kind, C> Router<S, K, C> {
     /// Like [`with_state`](Router::with_state), but decodes with `codec` instead of [`AnyFormat`].
     pub fn with_codec(state: S, codec: C) -> Self {
-        Self { state, routes: ByType::new(codec), types: Vec::new() }
+        Self { state, routes: ByType::new(codec), types: Vec::new(), bindings: Vec::new() }
     }
 
     /// Adds the handler of a message type. If a type has two, the consumer fails to start.
@@ -98,6 +103,37 @@ impl<S, K: Kind, C> Router<S, K, C> {
             })
         });
         self
+    }
+
+    /// Adds the handler of an [`Event`], which is inferred from the handler's `Message<E>`.
+    pub fn on_event<E, A>(mut self, handler: impl Route<S, E, K, A>) -> Self
+    where
+        S: Clone + Send + Sync + 'static,
+        E: Event,
+        C: Decode<E>,
+    {
+        self.bindings.push(event::names::<E>());
+        self.on(E::TYPE, handler)
+    }
+
+    /// Returns `queue` with a binding for each event added with [`on_event`](Self::on_event), and
+    /// the events' exchanges as durable topic exchanges. Pass it to
+    /// [`Client::declare`](crate::Client::declare).
+    ///
+    /// A type added with [`on`](Self::on) has no exchange, so [`bind`](Topology::bind) it yourself.
+    /// Declaring never removes a binding: [`unbind`](crate::Client::unbind) an event that you no
+    /// longer handle.
+    pub fn topology(&self, queue: Queue) -> Topology {
+        let name = queue.spec.name.clone();
+        let exchanges: BTreeSet<_> = self.bindings.iter().map(|(exchange, _)| *exchange).collect();
+        let mut topology = Topology::from(queue);
+        for exchange in exchanges {
+            topology = topology.exchange(Exchange::topic(exchange));
+        }
+        for (exchange, routing_key) in &self.bindings {
+            topology = topology.bind(&name, *exchange, *routing_key);
+        }
+        topology
     }
 
     fn attach<D>(
@@ -177,7 +213,7 @@ impl<X: 'static> Kind for InTransaction<X> {
     type Output = X;
 }
 
-/// An async function that [`Router::on`] accepts. `A` tells the signatures apart, and is inferred.
+/// An async function that a [`Router`] accepts. `A` tells the signatures apart, and is inferred.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a handler for this router",
     note = "a handler is an async function that takes the state (optional), a `Message<T>` and, in \

@@ -50,6 +50,28 @@ impl<T, C> ConsumerBuilder<T, C> {
     {
         self.start(move |message| handler(message).err_into())
     }
+
+    /// Like [`start_in_transaction`](Self::start_in_transaction), for a handler that returns
+    /// `anyhow::Result`, a boxed error or its own error type. Those errors are transient.
+    ///
+    /// # Errors
+    /// See [`start_in_transaction`](Self::start_in_transaction).
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start.
+    pub fn try_start_in_transaction<S, F, Fut, E>(self, store: S, handler: F) -> StartConsumer
+    where
+        T: Send + 'static,
+        C: Decode<T>,
+        S: TransactionalStore,
+        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<S::Transaction, E>> + Send + 'static,
+        E: Into<HandlerError> + 'static,
+    {
+        self.start_in_transaction(store, move |message, transaction| {
+            handler(message, transaction).err_into()
+        })
+    }
 }
 
 /// A consumer builder with shared state. Created by [`ConsumerBuilder::with_state`].
@@ -95,8 +117,8 @@ impl<S: Clone + Send + Sync + 'static, T: Send + 'static, C: Decode<T>> WithStat
         E: Into<HandlerError> + 'static,
     {
         let Self { builder, state } = self;
-        builder.start_in_transaction(store, move |message, transaction| {
-            handler(state.clone(), message, transaction).err_into()
+        builder.try_start_in_transaction(store, move |message, transaction| {
+            handler(state.clone(), message, transaction)
         })
     }
 }

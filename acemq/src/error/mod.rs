@@ -7,11 +7,15 @@
 
 mod handler;
 mod text;
+mod try_fn;
 
 use std::{fmt, iter::successors, sync::Arc};
 
-pub use self::handler::HandlerError;
 pub(crate) use self::text::{chain, panic_text};
+pub use self::{
+    handler::HandlerError,
+    try_fn::{TryFn, try_fn},
+};
 
 /// A boxed error, as returned by application handlers, stores and codecs.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

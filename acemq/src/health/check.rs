@@ -52,11 +52,7 @@ impl Client {
     /// # Cancellation
     /// Dropping the future cancels only the checks.
     pub async fn health(&self) -> Health {
-        let checks = self.checks();
-        let (connections, checked) = tokio::join!(
-            self.probe(PROBE_TIMEOUT),
-            join_all(checks.iter().map(|(name, check)| run_check(name, check)))
-        );
+        let (connections, checked) = tokio::join!(self.probe(PROBE_TIMEOUT), self.run_checks());
         let mut components: Vec<_> = connections.into_iter().map(component::connection).collect();
         components.extend(component::parts(self.reports()));
         components.extend(checked);
@@ -77,6 +73,9 @@ impl Client {
     ///
     /// A lazy client is not ready until it connects. Calling this inside a tokio runtime starts
     /// connecting.
+    ///
+    /// An HTTP service with an outbox works while the broker is down, so it should use
+    /// [`is_ready_without_broker`](Self::is_ready_without_broker).
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let receives = |component: &HealthComponent| match component.kind {
@@ -90,6 +89,20 @@ impl Client {
             && component::parts(self.reports()).iter().all(receives)
     }
 
+    /// The readiness probe of an HTTP service with an outbox: `true` if every [application
+    /// check](Self::health_check) passes and the client is not closing. Add a check for the
+    /// database, which such a service needs for every request.
+    ///
+    /// Connections, consumers and relays do not count, because the outbox keeps events until the
+    /// broker returns. The call takes at most 5 seconds.
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels only the checks.
+    pub async fn is_ready_without_broker(&self) -> bool {
+        let checked = self.run_checks().await;
+        !self.is_closed() && checked.iter().all(|check| check.status == HealthStatus::Up)
+    }
+
     /// The liveness probe: `false` only if a background task has exited unexpectedly. Returns
     /// immediately.
     ///
@@ -101,10 +114,10 @@ impl Client {
         !self.supervisor_exited() && !self.reports().iter().any(has_ended)
     }
 
-    /// Adds an application check, such as a database ping, to [`health`](Self::health). The check
-    /// is down if it fails, panics or takes over 5 seconds; the error becomes the detail. It must
-    /// not block its thread. Reusing a name replaces that check, and closing the client removes all
-    /// checks.
+    /// Adds an application check, such as a database ping, to [`health`](Self::health) and
+    /// [`is_ready_without_broker`](Self::is_ready_without_broker). The check is down if it fails,
+    /// panics or takes over 5 seconds; the error becomes the detail. It must not block its thread.
+    /// Reusing a name replaces that check, and closing the client removes all checks.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -133,6 +146,11 @@ impl Client {
             Box::pin(async { running.await.map_err(Into::into) })
         });
         self.add_check(name, check);
+    }
+
+    async fn run_checks(&self) -> Vec<HealthComponent> {
+        let checks = self.checks();
+        join_all(checks.iter().map(|(name, check)| run_check(name, check))).await
     }
 
     fn reports(&self) -> Vec<Report> {

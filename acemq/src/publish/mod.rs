@@ -20,6 +20,7 @@
 mod batch;
 mod content;
 mod draft;
+mod event;
 mod extras;
 mod interceptor;
 mod metrics;

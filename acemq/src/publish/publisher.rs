@@ -62,12 +62,7 @@ impl Client {
         exchange: impl Into<String>,
         routing_key: impl Into<String>,
     ) -> Publisher<T> {
-        Publisher {
-            target: Arc::new(Target::new(self, exchange.into(), routing_key.into())),
-            client: self.clone(),
-            codec: Arc::new(Json),
-            payload: PhantomData,
-        }
+        Publisher::new(self, Arc::new(Target::new(self, exchange.into(), routing_key.into())))
     }
 
     /// Publishes one JSON payload directly to a queue.
@@ -98,6 +93,12 @@ impl Client {
             Arc::new(Target::new(self, exchange, routing_key)),
             Content::new(&Json, payload),
         )
+    }
+}
+
+impl<T> Publisher<T> {
+    pub(super) fn new(client: &Client, target: Arc<Target>) -> Self {
+        Self { client: client.clone(), target, codec: Arc::new(Json), payload: PhantomData }
     }
 }
 

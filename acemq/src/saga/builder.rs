@@ -138,7 +138,8 @@ where
     N: Clone + Send + Sync + 'static,
 {
     /// Adds a step: an `async fn(N) -> Result<M, HandlerError>` or a closure. Its input is the
-    /// previous step's output.
+    /// previous step's output. Wrap a function that returns `anyhow::Result` in
+    /// [`try_fn`](crate::try_fn).
     ///
     /// A panic or timeout counts as a failure. Retried steps must be idempotent, because an attempt
     /// that timed out may have taken effect.

@@ -17,6 +17,7 @@ mod claim_check;
 mod connection;
 mod consumer;
 mod errors;
+mod events;
 mod health;
 mod interop;
 mod lifecycle;

@@ -243,7 +243,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Adds a step: an `async fn(N, StepContext) -> Result<M, HandlerError>` or a closure. Its
-    /// input is the previous step's output. Both are stored as JSON.
+    /// input is the previous step's output. Both are stored as JSON. Wrap a function that returns
+    /// `anyhow::Result` in [`try_fn`](crate::try_fn).
     ///
     /// The step is rerun after a crash, so it must be idempotent. See [`StepContext::key`].
     ///

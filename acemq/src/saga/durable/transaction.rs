@@ -9,7 +9,7 @@ use crate::{error::Result, handler::CommitError};
 /// [`DurableSaga::begin`](super::DurableSaga::begin).
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot begin a saga in a `{T}`",
-    note = "pass an open transaction on the store's database, as `&mut transaction`"
+    note = "pass an open transaction on the store's database, as `&mut tx` and not `&mut *tx`"
 )]
 pub trait JoinsTransaction<T>: SagaStore {
     /// Inserts an immediately due instance in `transaction`. If the key exists, returns `false`,

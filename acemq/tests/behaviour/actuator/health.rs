@@ -1,6 +1,12 @@
 //! Health endpoints name each problem, and return 503 only if a component is down.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use acemq::{Actuator, OutboxRelay, Queue, testing::MemoryBroker};
 use serde_json::{Value, json};
@@ -58,6 +64,29 @@ on_every_broker! {
 }
 
 on_every_rabbitmq! {
+    // promise: HE-12
+    async fn readiness_without_broker_follows_checks_and_closing(broker: Broker) {
+        let mut proxy = Proxy::in_front_of(&broker.url).await;
+        proxy.cut().await;
+        let mq = acemq::connect(proxy.url_for(&broker.url)).wait_for_broker(SOON).await.unwrap();
+        let database_is_up = Arc::new(AtomicBool::new(true));
+        let is_up = Arc::clone(&database_is_up);
+        mq.health_check("database", move || {
+            std::future::ready(is_up.load(Ordering::SeqCst).then_some(()).ok_or("refused"))
+        });
+        let actuator = serve(Actuator::builder(&mq).ready_without_broker()).await;
+        assert_eq!(codes(&actuator).await, [503, 200, 200], "the broker is down");
+
+        proxy.restore().await;
+        eventually("it connects", SOON, async || codes(&actuator).await == [200, 200, 200]).await;
+        database_is_up.store(false, Ordering::SeqCst);
+        assert_eq!(codes(&actuator).await, [503, 503, 200], "the database is down");
+
+        database_is_up.store(true, Ordering::SeqCst);
+        mq.close().await.unwrap();
+        assert_eq!(codes(&actuator).await, [503, 503, 200], "the client is closed");
+    }
+
     async fn lost_connection_is_down_but_live_until_recovered(broker: Broker) {
         let mut proxy = Proxy::in_front_of(&broker.url).await;
         let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();

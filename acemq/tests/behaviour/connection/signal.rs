@@ -5,11 +5,17 @@ use std::{
     future::pending,
     io,
     path::PathBuf,
+    pin::pin,
     process::{ExitStatus, Stdio},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
-use acemq::{Client, ErrorKind, HandlerError, Message, Queue, testing::MemoryBroker};
+use acemq::{Client, ErrorKind, HandlerError, Message, Queue, StopAsked, testing::MemoryBroker};
+use futures_util::FutureExt as _;
 use testkit::{Signal, eventually};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, Lines},
@@ -233,4 +239,96 @@ async fn serving_task_gets_stop_and_half_drain_timeout() {
         timeout(SOON, running).await.unwrap().unwrap().unwrap();
     })
     .await;
+}
+
+#[tokio::test]
+async fn every_server_runs_and_stops_before_client_closes() {
+    apart("every_server_runs_and_stops_before_client_closes", async {
+        let (mq, stopped) = (client().await, Arc::new(AtomicUsize::new(0)));
+        let server = || {
+            let (mq, stopped) = (mq.clone(), Arc::clone(&stopped));
+            move |stop: StopAsked| async move {
+                stop.await;
+                mq.declare_queue(&Queue::new("still.open")).await?;
+                stopped.fetch_add(1, Ordering::SeqCst);
+                Ok::<_, acemq::Error>(())
+            }
+        };
+        let running = mq
+            .run_until_signal()
+            .serving(server())
+            .serving(|_stop| async { Err("the port is taken") })
+            .serving(server());
+        let error = timeout(SOON, running).await.unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "the server failed: the port is taken");
+        assert_eq!(stopped.load(Ordering::SeqCst), 2);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn startup_handles_live_until_handlers_have_drained() {
+    apart("startup_handles_live_until_handlers_have_drained", async {
+        let broker = MemoryBroker::new();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let finish_when_closing = async |mq: Client, _: Message<String>| {
+            testkit::signal(std::process::id(), Signal::TERM);
+            mq.closing().await;
+            mq.send_to_queue("done", "o-1").await.map(drop)
+        };
+        let client = mq.clone();
+        let startup = async move {
+            for queue in ["orders", "done"] {
+                client.declare_queue(&Queue::new(queue).dead_letters()).await?;
+            }
+            client.send_to_queue("orders", "o-1").await?;
+            client.consumer("orders").with_state(client.clone()).start(finish_when_closing).await
+        };
+        timeout(SOON, mq.run_until_signal().starting(startup)).await.unwrap().unwrap();
+        assert_eq!(["orders", "done"].map(|queue| broker.queue(queue).unwrap().len()), [0, 1]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn signal_during_startup_shuts_down_cleanly() {
+    apart("signal_during_startup_shuts_down_cleanly", async {
+        let mq = client().await;
+        let running = mq.run_until_signal().starting(pending::<io::Result<()>>());
+        let running = running.serving(|stop| async {
+            testkit::signal(std::process::id(), Signal::TERM);
+            stop.await;
+            Ok::<_, io::Error>(())
+        });
+        timeout(SOON, running).await.unwrap().unwrap();
+        assert!(mq.is_closed());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn startup_failure_ends_run_and_closes_client() {
+    apart("startup_failure_ends_run_and_closes_client", async {
+        let mq = client().await;
+        let startup = mq.consumer::<String>("missing").start(async |_| Ok(()));
+        let error =
+            timeout(SOON, mq.run_until_signal().starting(startup)).await.unwrap().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Interrupted);
+        let text = error.to_string();
+        assert!(
+            text.starts_with("cannot start the service: ") && text.contains("missing"),
+            "{text}"
+        );
+        assert!(mq.is_closed());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn closing_completes_from_close_onwards() {
+    let mq = client().await;
+    let mut closing = pin!(mq.closing());
+    assert!(closing.as_mut().now_or_never().is_none());
+    mq.close().await.unwrap();
+    assert!(closing.now_or_never().is_some() && mq.closing().now_or_never().is_some());
 }

@@ -7,8 +7,8 @@ use std::{
 
 use acemq::{
     Ack, BoxError, Client, CommitError, Envelope, ErrorKind, HandlerError, MemoryOutboxStore,
-    Message, OutboxRelay, Publisher, Queue, TransactionClaim, TransactionalStore, consume::Router,
-    testing::MemoryBroker,
+    MemorySagaStore, Message, OutboxRelay, Publisher, Queue, Saga, StepContext, TransactionClaim,
+    TransactionalStore, consume::Router, testing::MemoryBroker, try_fn,
 };
 
 use super::fixture::SOON;
@@ -236,4 +236,44 @@ async fn dropping_a_running_handle_logs_a_warning() {
     for name in ["consumer of queue \"orders\"", "outbox relay \"outbox\""] {
         assert_eq!(log.lines_with(&["WARN", name, "its handle was dropped"]).len(), 1, "{name}");
     }
+}
+
+async fn book_small(message: Message<u64>, mut lines: Vec<String>) -> anyhow::Result<Vec<String>> {
+    lines.push(format!("booked {}", u8::try_from(*message.payload())?));
+    Ok(lines)
+}
+
+#[tokio::test]
+async fn transactional_handler_may_return_anyhow_error() {
+    let ((broker, mq), log) = (orders().await, Log::default());
+    let database = Database(Arc::clone(&log));
+    let _consumer =
+        mq.consumer("orders").try_start_in_transaction(database, book_small).await.unwrap();
+    mq.send_to_queue("orders", &25).id("a").await.unwrap();
+    mq.send_to_queue("orders", &256).id("b").await.unwrap();
+    let failed = reasons(&broker, "orders.dlq").await;
+    assert!(
+        failed.len() == 1 && failed[0].starts_with("exhausted 1 attempt: out of range"),
+        "{failed:?}"
+    );
+    assert_eq!(*log.lock().unwrap(), ["orders/a booked 25"]);
+}
+
+#[tokio::test]
+async fn try_fn_adapts_saga_steps_and_keeps_fatal_errors() {
+    async fn parse(seats: String) -> anyhow::Result<u32> {
+        Ok(seats.parse()?)
+    }
+    let saga = Saga::named("trip").step("parse", try_fn(parse)).build().unwrap();
+    assert_eq!(saga.run("2".to_owned()).await.output(), Some(&2));
+    assert_eq!(saga.run("two".to_owned()).await.output(), None);
+
+    let step = try_fn(async |seats: String, _: StepContext| parse(seats).await);
+    let durable =
+        Saga::durable("trip", MemorySagaStore::new()).step("parse", step).build().unwrap();
+    assert_eq!(durable.run("t-1", &"2".to_owned()).await.unwrap().output(), Some(&2));
+
+    assert!(!try_fn(parse)("two".to_owned()).await.unwrap_err().is_fatal());
+    let refuse = try_fn(async |_: u8, _: u8, _: u8| Err::<(), _>(HandlerError::fatal("sold out")));
+    assert!(refuse(1, 2, 3).await.unwrap_err().is_fatal());
 }

@@ -1,0 +1,94 @@
+//! Types that know their exchange and message type.
+
+/// A payload type that names its exchange and message type, so that no other code repeats them.
+///
+/// [`Client::send`](crate::Client::send) and [`Client::record`](crate::Client::record) publish an
+/// event as JSON. [`Router::on_event`](crate::consume::Router::on_event) handles it, and
+/// [`Router::topology`](crate::consume::Router::topology) binds a queue to it.
+///
+/// ```
+/// use acemq::{Event, Message, Queue, consume::Router};
+///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct OrderPlaced {
+///     order: String,
+/// }
+///
+/// impl Event for OrderPlaced {
+///     const EXCHANGE: &str = "orders";
+///     const TYPE: &str = "order.placed";
+/// }
+///
+/// async fn bill(message: Message<OrderPlaced>) -> anyhow::Result<()> {
+///     println!("billing {}", message.payload().order);
+///     Ok(())
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> acemq::Result<()> {
+/// let mq = acemq::connect("memory://event-example").await?;
+/// let router = Router::new().on_event(bill);
+/// mq.declare(&router.topology(Queue::new("billing").dead_letters())).await?;
+/// let consumer = mq.consumer("billing").route(router).await?;
+///
+/// mq.send(&OrderPlaced { order: "o-1".to_owned() }).await?;
+/// # consumer.close().await?;
+/// # mq.close().await
+/// # }
+/// ```
+///
+/// A program that uses an event with an empty name, or with a wildcard in its type, does not build:
+///
+/// ```compile_fail,E0080
+/// struct AnyOrder;
+///
+/// impl acemq::Event for AnyOrder {
+///     const EXCHANGE: &str = "orders";
+///     const TYPE: &str = "order.*";
+/// }
+///
+/// let _ = acemq::connect_lazy("memory://wildcard").map(|mq| mq.event_publisher::<AnyOrder>());
+/// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an event",
+    note = "implement `acemq::Event` for it, with the constants `EXCHANGE` and `TYPE`"
+)]
+pub trait Event: Send + Sync + 'static {
+    /// The topic exchange that the event is published to.
+    const EXCHANGE: &'static str;
+
+    /// The message type, which is also the routing key, such as `order.placed`.
+    const TYPE: &'static str;
+
+    /// Whether the broker may drop the event while no queue is bound to it. The exchange must still
+    /// exist.
+    ///
+    /// By default a send fails with [`Unroutable`](crate::ErrorKind::Unroutable), and an outbox
+    /// record is retried and then kept as stuck, so a subscriber that is deployed late loses
+    /// nothing.
+    const ALLOW_UNROUTABLE: bool = false;
+}
+
+/// The exchange and message type of `E`, checked at compile time.
+pub(crate) const fn names<E: Event>() -> (&'static str, &'static str) {
+    const {
+        assert!(!E::EXCHANGE.is_empty(), "cannot bind to an empty `Event::EXCHANGE`; name one");
+        assert!(!E::TYPE.is_empty(), "cannot route an empty `Event::TYPE`; name the event");
+        assert!(
+            !has_wildcard(E::TYPE),
+            "cannot use `*` or `#` in `Event::TYPE`: its binding would match other events"
+        );
+    }
+    (E::EXCHANGE, E::TYPE)
+}
+
+const fn has_wildcard(routing_key: &str) -> bool {
+    let mut bytes = routing_key.as_bytes();
+    while let [first, rest @ ..] = bytes {
+        if matches!(first, b'*' | b'#') {
+            return true;
+        }
+        bytes = rest;
+    }
+    false
+}
