@@ -65,6 +65,12 @@ example!(router, "guide_consuming", 3, |mq| {
     holds(&mq, "receipts", 1).await;
 });
 
+example!(typed_events, "guide_events", 1, |mq| {
+    let billing = start_billing(&mq).await?;
+    place_order(&mq).await?;
+    acknowledges(&billing, 1).await;
+});
+
 example!(flow_control, "guide_flow_control", 1, |mq| {
     tokio::time::pause();
     mq.send_to_queue("orders", "o-1").await?;
