@@ -20,6 +20,7 @@ async fn publish_and_consume_keep_every_envelope_field() {
             .acemq(["publish", "--queue", queue, "--json", "{\"n\": 12345678901234567890123}"])
             .args(["--id", "o-1", "--type", "order.placed", "--message-version", "3"])
             .args(["--correlation-id", "c-1", "--causation-id", "b-1", "--claim", "s3://x"])
+            .args(["--ordering-key", "order-1"])
             .args(["--reply-to", "answers", "-H", "tenant=acme", "-H", "tries:=3"])
             .args(["-H", "when:={\"$timestamp\": 99}", "--priority", "4", "--expiration", "1h"])
             .ended()
@@ -39,6 +40,7 @@ async fn publish_and_consume_keep_every_envelope_field() {
             ("version", json!(3)),
             ("correlation_id", json!("c-1")),
             ("causation_id", json!("b-1")),
+            ("ordering_key", json!("order-1")),
             ("claim", json!("s3://x")),
             ("reply_to", json!("answers")),
             ("attempt", json!(1)),
@@ -169,7 +171,7 @@ async fn consumed_json_republishes_unchanged() {
         broker.acemq(publish).args(["-H", "n:=[1,null]", "{\"a\":\n 1.10}"]).ended().done();
         broker.acemq(publish).args(["--content-type", "text/csv", "a;b"]).ended().done();
         broker.acemq(publish).fed(b"\xff\x00").done();
-        broker.acemq(publish).arg("null").ended().done();
+        broker.acemq(publish).args(["--ordering-key", "order-1", "null"]).ended().done();
         let first = broker.acemq(["consume", queue, "--json"]).ended().done();
         let ended = broker.acemq(["publish", "--envelopes"]).fed(first.text()).done();
         assert_eq!(ended.text(), "published 4 messages\n");

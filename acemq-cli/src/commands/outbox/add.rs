@@ -57,6 +57,9 @@ struct RecordEnvelope {
     /// Id of the message that caused this one
     #[arg(long, value_name = "ID")]
     causation_id: Option<String>,
+    /// Entity whose messages stay in order, such as an order's id
+    #[arg(long, value_name = "KEY")]
+    ordering_key: Option<String>,
     /// Header as NAME=TEXT, or NAME:=JSON for other types; may be repeated
     #[arg(long, short = 'H', value_name = "NAME=TEXT")]
     header: Vec<Header>,
@@ -148,6 +151,9 @@ impl RecordEnvelope {
         }
         if let Some(id) = self.causation_id {
             record = record.causation_id(id);
+        }
+        if let Some(key) = self.ordering_key {
+            record = record.ordering_key(key);
         }
         for Header { name, value } in self.header {
             record = record.header(name, value);

@@ -44,6 +44,7 @@ pub(super) struct Fields {
     version: Option<u32>,
     correlation_id: Option<String>,
     causation_id: Option<String>,
+    ordering_key: Option<String>,
     claim: Option<String>,
     reply_to: Option<String>,
     headers: Headers,
@@ -55,8 +56,9 @@ pub(super) struct Fields {
 
 impl From<&TraceArguments> for Fields {
     fn from(arguments: &TraceArguments) -> Self {
-        let TraceArguments { correlation_id, causation_id, claim, reply_to } = arguments.clone();
-        Self { correlation_id, causation_id, claim, reply_to, ..Self::default() }
+        let TraceArguments { correlation_id, causation_id, ordering_key, claim, reply_to } =
+            arguments.clone();
+        Self { correlation_id, causation_id, ordering_key, claim, reply_to, ..Self::default() }
     }
 }
 
@@ -76,6 +78,9 @@ impl Fields {
         }
         if let Some(id) = &self.causation_id {
             message = message.causation_id(id);
+        }
+        if let Some(key) = &self.ordering_key {
+            message = message.ordering_key(key);
         }
         if let Some(claim) = &self.claim {
             message = message.claim(claim);
@@ -108,6 +113,7 @@ pub(super) struct Given {
     version: Option<u32>,
     correlation_id: Option<String>,
     causation_id: Option<String>,
+    ordering_key: Option<String>,
     claim: Option<String>,
     reply_to: Option<String>,
     #[serde(default)]
@@ -235,6 +241,7 @@ impl Draft {
             version: given.version,
             correlation_id: arguments.correlation_id.clone().or(given.correlation_id),
             causation_id: arguments.causation_id.clone().or(given.causation_id),
+            ordering_key: arguments.ordering_key.clone().or(given.ordering_key),
             claim: arguments.claim.clone().or(given.claim),
             reply_to: arguments.reply_to.clone().or(given.reply_to),
             priority: given.properties.priority,

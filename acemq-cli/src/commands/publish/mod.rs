@@ -66,7 +66,7 @@ pub(crate) struct Publish {
     broker: BrokerArguments,
 }
 
-// References to other messages. `acemq request` sets these itself.
+// References to other messages, which `acemq request` does not take.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Envelope")]
 struct TraceArguments {
@@ -76,6 +76,9 @@ struct TraceArguments {
     /// Id of the message that caused this one
     #[arg(long, value_name = "ID")]
     causation_id: Option<String>,
+    /// Entity whose messages stay in order, such as an order's id
+    #[arg(long, value_name = "KEY")]
+    ordering_key: Option<String>,
     /// Application-defined claim header
     #[arg(long, value_name = "URI")]
     claim: Option<String>,

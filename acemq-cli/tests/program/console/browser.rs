@@ -127,6 +127,7 @@ async fn markup_in_message_is_escaped_and_fits_phone() {
         "origin",
         "error",
         "claim",
+        "ordering-key",
         "route",
         "original-exchange",
         "original-routing-key",

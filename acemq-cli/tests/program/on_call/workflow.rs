@@ -85,7 +85,8 @@ async fn export_import_keeps_body_properties_and_headers() {
     on_every_site(async |site| {
         site.pika(&python, FOREIGN);
         site.holds(&site.dlq, 3).await;
-        site.mq.send_to_queue(&site.dlq, &4).headers(every_header_type()).await.unwrap();
+        let ours = site.mq.send_to_queue(&site.dlq, &4).headers(every_header_type());
+        ours.ordering_key("order-4").await.unwrap();
         let before = site.peek(&site.dlq).await;
         let export = site.ends(0, "dlq export QUEUE").text();
         assert_eq!(site.ready(&site.dlq).await, 4);
@@ -113,6 +114,7 @@ async fn export_import_keeps_body_properties_and_headers() {
         }
         assert_eq!(after[0].properties(), before[0].properties());
         assert_eq!(after[3].envelope().headers(), &every_header_type());
+        assert_eq!(after[3].envelope().ordering_key(), Some("order-4"));
         assert_eq!(after[2].original_routing_key(), site.queue);
         assert_eq!(fingerprints(&after), fingerprints(&before));
 

@@ -92,7 +92,8 @@ async fn added_and_retried_record_is_published_once() {
             let id = testkit::unique("o");
             let add = format!(
                 "outbox add --json --queue '{queue}' --id {id} --type order.placed \
-                 --message-version 2 --correlation-id c-1 --causation-id m-1 -H tries:=3"
+                 --message-version 2 --correlation-id c-1 --causation-id m-1 \
+                 --ordering-key o-1 -H tries:=3"
             );
             for added in [true, false] {
                 let said = database.command(&add).fed(b"\xff\0\x1b").done().objects();
@@ -106,6 +107,7 @@ async fn added_and_retried_record_is_published_once() {
             let expected = json!({
                 "id": id, "type": "order.placed", "version": 2, "correlation_id": "c-1",
                 "causation_id": "m-1", "headers": { "tries": 3 }, "body_base64": "/wAb",
+                "ordering_key": "o-1",
             });
             for (field, value) in expected.as_object().unwrap() {
                 assert_eq!(&messages[0][field], value, "{field} of {messages:?}");

@@ -183,6 +183,7 @@ fn properties(message: &QueuedMessage) -> Markup {
             (field("Type", Some(format!("{} v{}", envelope.message_type(), envelope.version()))))
             (field("Correlation id", correlation.or_else(|| properties.correlation_id())))
             (field("Caused by", envelope.causation_id()))
+            (field("Ordering key", envelope.ordering_key()))
             (field("Reply to", envelope.reply_to()))
             (field("Claim", envelope.claim()))
             (field("Content encoding", properties.content_encoding()))
