@@ -1,8 +1,12 @@
 //! Builds the `INSERT` statements for outbox records.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::{
+    fmt::Write as _,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use acemq::{Error, ErrorKind, OutboxRecord, Result};
+use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::store::Due};
 use uuid::Uuid;
 
 use crate::{
@@ -11,6 +15,7 @@ use crate::{
     statement::Statement,
     syntax::Syntax,
     table::{Kind, Layout},
+    time::{micros, not_before},
 };
 
 /// Keeps an insert far below the databases' parameter limits.
@@ -22,7 +27,7 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 
 /// A multi-row insert: `head`, then `row` for each record, then `tail`.
 #[derive(Debug)]
-pub struct Insert {
+pub(crate) struct Template {
     head: String,
     /// One row, with `?` for each value and `#` for the row's position.
     ///
@@ -30,11 +35,54 @@ pub struct Insert {
     /// microseconds. Inserting a row takes longer than that, so the next statement starts later.
     row: String,
     tail: String,
+    /// The complete statement for one row.
+    one: Arc<str>,
+}
+
+impl Template {
+    pub(crate) fn new(head: String, row: &str, tail: &str) -> Self {
+        let mut template =
+            Self { head, row: row.to_owned(), tail: tail.to_owned(), one: Arc::from("") };
+        template.one = template.rows(1);
+        template
+    }
+
+    fn statement(&self, rows: Vec<Values>) -> Statement {
+        let statement = match rows.len() {
+            1 => Statement::new(&self.one),
+            count => Statement::new(&self.rows(count)).uncached(),
+        };
+        rows.into_iter().flatten().fold(statement, Statement::text)
+    }
+
+    fn rows(&self, count: usize) -> Arc<str> {
+        let values = self.row.matches('?').count();
+        let row = |row: usize| {
+            let (mut parts, mut text) = (self.row.split('?'), String::new());
+            text.extend(parts.next());
+            for (part, number) in parts.zip(row * values + 1..) {
+                _ = write!(text, "${number}{part}");
+            }
+            text.replace('#', &row.to_string())
+        };
+        let rows: Vec<String> = (0..count).map(row).collect();
+        format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
+    }
+}
+
+/// The statements that run in the writer's transaction.
+#[derive(Debug)]
+pub struct Insert {
+    immediate: Template,
+    /// Sets `created_at` and `locked_until` to the due time, which every relay already honours.
+    delayed: Template,
+    /// The fractional digits of `locked_until`, if declared.
+    due_precision: Option<u64>,
+    /// `$1` id. Deletes a delayed record that no relay has claimed.
+    pub(crate) cancel: Arc<str>,
     /// If a known id fails the statement: the clause that ignores it instead, for other clients.
     ignore_duplicates: Option<&'static str>,
     has_uuids: bool,
-    /// The complete statement for one row.
-    one: Arc<str>,
     /// The columns with a size limit.
     limited: Vec<LimitedColumn>,
     /// The database's statement size limit, in bytes.
@@ -50,13 +98,23 @@ pub struct Insert {
 
 pub(crate) const COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
     content_type, headers, created_at, attempts)";
+pub(crate) const DELAYED_COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
+    content_type, headers, created_at, locked_until, attempts)";
+
+/// Matches a delayed record until a relay first claims it. Every release clears `locked_until`, and
+/// every failure counts an attempt.
+pub(crate) const IS_DELAYED: &str =
+    "locked_by IS NULL AND attempts = 0 AND locked_until IS NOT NULL";
 
 /// A record's id, exchange, routing key, body, body encoding, content type, headers and explicit
 /// time, which may be empty.
-pub(crate) type Values = [String; VALUES];
-const VALUES: usize = 8;
+///
+/// Instead of that time, a delayed record has a time and a delay in microseconds for each of its two
+/// columns. It is due when both have passed.
+pub(crate) type Values = Vec<String>;
 const BODY: usize = 3;
 const HEADERS: usize = 6;
+const TIME: usize = 7;
 
 #[derive(Debug)]
 struct LimitedColumn {
@@ -68,9 +126,8 @@ struct LimitedColumn {
 
 impl Insert {
     pub(crate) fn new<S: Syntax>(
-        head: String,
-        row: &str,
-        tail: &str,
+        immediate: Template,
+        delayed: Template,
         syntax: &S,
         layout: &Layout,
     ) -> Self {
@@ -83,21 +140,21 @@ impl Insert {
                 let declared = column.declared.clone();
                 Some(LimitedColumn { name, value, bytes: column.bytes?, declared })
             });
-        let mut insert = Self {
-            head,
-            row: row.to_owned(),
-            tail: tail.to_owned(),
+        let (delete, id_is) = (syntax.delete_by_id(), syntax.id_is());
+        let unpublished = syntax.unindexed("published_at IS NULL");
+        Self {
+            immediate,
+            delayed,
+            due_precision: layout.column("locked_until").and_then(|column| column.precision),
+            cancel: format!("{delete} WHERE {id_is} AND {unpublished} AND {IS_DELAYED}").into(),
             ignore_duplicates: None,
             has_uuids: layout.is("id", Kind::Uuid),
-            one: Arc::from(""),
             limited: limited.collect(),
             max_statement: layout.max_statement_bytes,
             has_loose_ids: layout.column("id").is_some_and(|id| id.loose.is_some()),
             known: format!("{find}{}", S::LATEST).into(),
             existing: layout.is_keyed_by_time().then(|| find.into()),
-        };
-        insert.one = insert.rows(1);
-        insert
+        }
     }
 
     /// Declares that a known id undoes the statement with an error, but leaves the transaction
@@ -117,7 +174,8 @@ impl Insert {
     pub(crate) fn one<DB: SqlDatabase>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
         let values = values::<DB>(record);
         self.check::<DB>(record, &values)?;
-        Ok((format!("{}{}", self.one, self.ignore_duplicates.unwrap_or_default()), values))
+        let one = &self.template(record).one;
+        Ok((format!("{one}{}", self.ignore_duplicates.unwrap_or_default()), values))
     }
 
     /// Groups records into inserts. Validates all of them before any is sent.
@@ -132,55 +190,53 @@ impl Insert {
         for (n, record) in records.iter().enumerate() {
             let values = values::<DB>(record);
             let more = self.check::<DB>(record, &values)?;
-            if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) {
-                batches.push((&records[first..n], self.statement(std::mem::take(&mut rows))));
+            let is_alike = record.due().is_some() == records[first].due().is_some();
+            if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
+                let statement = self.template(&records[first]).statement(std::mem::take(&mut rows));
+                batches.push((&records[first..n], statement));
                 (first, bytes) = (n, 0);
             }
             rows.push(values);
             bytes += more;
         }
         if !rows.is_empty() {
-            batches.push((&records[first..], self.statement(rows)));
+            batches.push((&records[first..], self.template(&records[first]).statement(rows)));
         }
         Ok(batches)
     }
 
-    fn statement(&self, rows: Vec<Values>) -> Statement {
-        let statement = match rows.len() {
-            1 => Statement::new(&self.one),
-            count => Statement::new(&self.rows(count)).uncached(),
-        };
-        rows.into_iter().flatten().fold(statement, Statement::text)
+    /// Whether the id column can hold `id`. Comparing it with another value is an error.
+    pub(crate) fn may_hold(&self, id: &str) -> bool {
+        !self.has_uuids || Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id)
     }
 
-    fn rows(&self, count: usize) -> Arc<str> {
-        let row = |row: usize| {
-            let (mut parts, mut text) = (self.row.split('?'), String::new());
-            text.extend(parts.next());
-            for (part, number) in parts.zip(row * VALUES + 1..) {
-                _ = write!(text, "${number}{part}");
-            }
-            text.replace('#', &row.to_string())
-        };
-        let rows: Vec<String> = (0..count).map(row).collect();
-        format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
+    fn template(&self, record: &OutboxRecord) -> &Template {
+        if record.due().is_some() { &self.delayed } else { &self.immediate }
     }
 
     /// Returns the record's size on the wire, or rejects it if it exceeds a limit. The database
     /// might otherwise truncate it, abort the transaction or close the connection.
-    fn check<DB: SqlDatabase>(&self, record: &OutboxRecord, values: &Values) -> Result<u64> {
+    fn check<DB: SqlDatabase>(&self, record: &OutboxRecord, values: &[String]) -> Result<u64> {
         let too_large = |fault: String| {
             let context = format!("cannot add record {} to the outbox", record.id());
             Error::new(ErrorKind::TooLarge, format!("{context}: {fault}"))
         };
         // The column would reject another id, or change its spelling.
         let id = record.id();
-        if self.has_uuids && !Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id) {
+        if !self.may_hold(id) {
             let text = format!(
                 "cannot add record {id} to the outbox: column id holds UUIDs; use a lower-case \
                  hyphenated UUID as the message id, or leave it unset"
             );
             return Err(Error::new(ErrorKind::Encode, text));
+        }
+        if let (Some(_), Some(digits @ ..6)) = (record.due(), self.due_precision) {
+            let text = format!(
+                "cannot add delayed record {id} to the outbox: column locked_until has {digits} \
+                 fractional digits, so the record could be published early; change the column to \
+                 microsecond precision"
+            );
+            return Err(Error::new(ErrorKind::Unsupported, text));
         }
         for LimitedColumn { name, value, bytes, declared } in &self.limited {
             let length = values[*value].len() as u64;
@@ -206,7 +262,7 @@ impl Insert {
 
 fn values<DB: SqlDatabase>(record: &OutboxRecord) -> Values {
     let (body, encoding) = body::write(record.body());
-    [
+    let mut values = vec![
         record.id().to_owned(),
         record.exchange().to_owned(),
         record.routing_key().to_owned(),
@@ -215,5 +271,14 @@ fn values<DB: SqlDatabase>(record: &OutboxRecord) -> Values {
         record.content_type().to_owned(),
         record.headers_json(),
         record.explicit_time().map(DialectOf::<DB>::time).unwrap_or_default(),
-    ]
+    ];
+    if let Some(due) = record.due() {
+        let (time, delay) = match due {
+            Due::At(time) => (time, Duration::ZERO),
+            Due::After(delay) => (UNIX_EPOCH, delay),
+        };
+        let (time, delay) = (DialectOf::<DB>::time(not_before(time)), micros(delay).to_string());
+        values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
+    }
+    values
 }

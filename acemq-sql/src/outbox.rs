@@ -1,6 +1,7 @@
 //! The outbox table and the API for adding records.
 
 mod add;
+mod cancel;
 mod claim;
 mod inspection;
 mod local_leases;
@@ -81,6 +82,8 @@ pub struct SqlOutbox<DB: SqlDatabase> {
     name: HolderName,
     signal: OutboxSignal,
     last_key: LastKey,
+    #[cfg(feature = "postgres")]
+    cursor: claim::Cursor,
     local_leases: LocalLeases,
     /// The leader lock of a relaxed relay on a table without leases.
     lock: Mutex<Option<RelayLock>>,
@@ -110,6 +113,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             name: HolderName::new(),
             signal: OutboxSignal::new(),
             last_key: LastKey::default(),
+            #[cfg(feature = "postgres")]
+            cursor: claim::Cursor::default(),
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),
@@ -199,6 +204,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// - [`ErrorKind::NotFound`] if the table is missing.
     /// - [`ErrorKind::Config`] if the table is incompatible, or its collation makes the id collide
     ///   with a different one.
+    /// - [`ErrorKind::Unsupported`] for a delayed record, if `locked_until` has fewer than six
+    ///   fractional digits.
     /// - [`ErrorKind::Encode`] if the id column holds UUIDs and the id is not one.
     /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
     ///   is unchanged.
@@ -270,11 +277,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             None => self.adding.inspected("inspect the table").await?,
         };
         let (sql, values) = sql.one::<DB>(record)?;
-        self.signal.arm(record.id());
-        Ok(RecordStatement {
-            sql: DialectOf::<DB>::placeholders(&sql).into_owned(),
-            values: values.into(),
-        })
+        self.announce(record);
+        Ok(RecordStatement { sql: DialectOf::<DB>::placeholders(&sql).into_owned(), values })
     }
 
     /// Makes the relay poll immediately; call it after a commit. This is optional: the relay also
@@ -312,9 +316,16 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.adding.sql(connection).await?;
         inserted?;
         for record in records {
-            self.signal.arm(record.id());
+            self.announce(record);
         }
         Ok(())
+    }
+
+    /// Makes the relay poll early for a record that is due as soon as it commits.
+    fn announce(&self, record: &OutboxRecord) {
+        if record.due().is_none() {
+            self.signal.arm(record.id());
+        }
     }
 }
 
@@ -384,6 +395,8 @@ impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
             name: HolderName::new(),
             signal: self.signal.clone(),
             last_key: LastKey::default(),
+            #[cfg(feature = "postgres")]
+            cursor: claim::Cursor::default(),
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),

@@ -222,10 +222,18 @@ mod tests {
         let layout = PostgresDialect::introspect(&mut connection, &table).await.unwrap();
         let sql = OutboxSql::build(&PostgresDialect::syntax(&table, &layout), &layout, 10);
 
-        let Claim::AtOnce(claim) = &sql.claim else { panic!("a claim is one statement") };
+        let within = sql.claim_within.as_ref().unwrap();
+        let Claim::AtOnce(from_start) = &sql.claim else { panic!("a claim is one statement") };
         let count = |sql| Statement::new(sql).integer(500);
+        let claim = |sql| count(sql).text("t").integer(1).integer(1);
         for (ordered, index) in [
-            (count(claim).text("t").integer(1).integer(1), "o_due"),
+            (claim(from_start), "o_due"),
+            (claim(within).text("2020-01-01").text("infinity"), "o_due"),
+            (count(&sql.with_headers), "o_pending"),
+            (
+                count(&sql.with_headers_after).text("2020-01-01").text("a").text("infinity"),
+                "o_pending",
+            ),
             (count(&sql.by_age), "o_pending"),
             (count(&sql.by_key), "o_key"),
             (count(&sql.after_key).text("e").text("k"), "o_key"),

@@ -54,6 +54,11 @@ pub(crate) fn from_micros(micros: i64) -> Option<SystemTime> {
     }
 }
 
+/// Moves a time into the databases' range, and so far that truncation cannot make it earlier.
+pub(crate) fn not_before(time: SystemTime) -> SystemTime {
+    time.clamp(SystemTime::UNIX_EPOCH, SystemTime::now() + MAX_DURATION) + Duration::from_nanos(999)
+}
+
 /// A span in microseconds, rounded up so that a lease or delay is never shortened.
 pub(crate) fn micros(span: Duration) -> i64 {
     i64::try_from(span.min(MAX_DURATION).as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)

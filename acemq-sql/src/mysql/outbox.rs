@@ -3,7 +3,7 @@
 use super::{NOW, OPTIONS, READ_COMMITTED, cast, syntax::MySqlSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
-    insert::{COLUMNS, Insert},
+    insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
     outbox::{
         sql::{OutboxSyntax, Terms},
         variant::Lease,
@@ -45,18 +45,20 @@ impl OutboxSyntax for MySqlSyntax<'_> {
     }
 
     fn insert(&self, _: &OutboxOptions) -> Insert {
-        Insert::new(
-            format!("INSERT INTO {} {COLUMNS} VALUES ", self.table()),
-            &format!(
-                "(?, ?, ?, ?, ?, ?, ?, COALESCE(NULLIF(?, ''), {NOW} + INTERVAL # MICROSECOND), 0)"
-            ),
-            "",
-            self,
-            self.layout,
-        )
-        // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
-        // would truncate values that are too long.
-        .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
+        let template = |columns: &str, times: &str| {
+            let head = format!("INSERT INTO {} {columns} VALUES ", self.table());
+            Template::new(head, &format!("(?, ?, ?, ?, ?, ?, ?, {times}, 0)"), "")
+        };
+        let now = format!("{NOW} + INTERVAL # MICROSECOND");
+        let due = format!(
+            "GREATEST(CAST(? AS DATETIME(6)), {now} + INTERVAL CAST(? AS SIGNED) MICROSECOND)"
+        );
+        let immediate = template(COLUMNS, &format!("COALESCE(NULLIF(?, ''), {now})"));
+        let delayed = template(DELAYED_COLUMNS, &format!("{due}, {due}"));
+        Insert::new(immediate, delayed, self, self.layout)
+            // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
+            // would truncate values that are too long.
+            .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
     }
 
     fn due(&self, terms: &Terms, max_attempts: u32) -> String {

@@ -3,12 +3,20 @@
 //! An ordered claim selects candidates up to the first unavailable row, then locks them by id. If
 //! another relay wins any of them, the rest are released, because a missing row may precede them.
 
+mod by_ordering_key;
+#[cfg(feature = "postgres")]
+mod cursor;
+mod limits;
+
 use std::{collections::HashSet, time::Duration};
 
 use acemq::{
     ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
 };
 
+#[cfg(feature = "postgres")]
+pub(super) use self::cursor::Cursor;
+use self::limits::{MIN_PAGE_ROWS, size, sql_limit, within_byte_limit};
 use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
     database::{Claim, Dialect, DialectOf, SqlDatabase},
@@ -21,8 +29,6 @@ use crate::{
 
 /// Bounds the retries of a claim whose rows were all taken by other relays.
 const MAX_ATTEMPTS: usize = 10;
-/// The minimum page size of a scan by key.
-const MIN_PAGE_ROWS: usize = 250;
 /// While other keys wait, one key gets at most the claim's size divided by this.
 const KEY_SHARE_DIVISOR: usize = 10;
 
@@ -76,6 +82,15 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             }
             RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
             RelayOrder::Strict => self.next_by_age(&mut session, &sql, request).await,
+            RelayOrder::PerOrderingKey => {
+                if let Some(fault) = sql.ordering_key_fault() {
+                    return Err(Error::new(
+                        ErrorKind::Unsupported,
+                        format!("{}: {fault}", context()),
+                    ));
+                }
+                by_ordering_key::next_ids(&mut session, &sql, request).await
+            }
             other => {
                 let fault = format!("{}: order {other:?} is not supported", context());
                 return Err(Error::new(ErrorKind::Unsupported, fault));
@@ -112,18 +127,22 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         sql: &OutboxSql,
         request: ClaimRequest,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
-        let limit = sql_limit(request.records.saturating_add(self.local_leases.prune()));
+        let limit = sql_limit(request.limit().saturating_add(self.local_leases.prune()));
         match &sql.claim {
             #[cfg(feature = "postgres")]
-            Claim::AtOnce(claim) => {
+            Claim::AtOnce(from_start) => {
                 let token = self.name.token();
-                let claim = Statement::new(claim)
-                    .inlined()
-                    .integer(limit)
-                    .text(token.as_str())
-                    .integer(micros(request.lease))
-                    .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
-                Ok(in_order::<DB>(sql, &session.fetch(claim).await?, &token))
+                let claim = |sql| {
+                    Statement::new(sql)
+                        .inlined()
+                        .integer(limit)
+                        .text(token.as_str())
+                        .integer(micros(request.lease))
+                        .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX))
+                };
+                let within = sql.claim_within.as_ref().filter(|_| request.is_continuation());
+                let rows = self.cursor.fetch(session, claim(from_start), within.map(claim)).await?;
+                Ok(in_order::<DB>(sql, &rows, &token))
             }
             Claim::Picked(pick) => {
                 for _ in 0..MAX_ATTEMPTS {
@@ -132,7 +151,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     let id = |row: &DB::Row| DialectOf::<DB>::text(row, 0).unwrap_or_default();
                     let picked = rows.iter().map(|row| (id(row), size::<DB>(row, 1)));
                     let picked = picked.filter(|(id, _)| !self.local_leases.holds(id));
-                    let ids = within_byte_limit(picked.take(request.records), request);
+                    let ids = within_byte_limit(picked.take(request.limit()), request);
                     if ids.is_empty() {
                         break;
                     }
@@ -242,29 +261,4 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
 fn id_and_size(row: &Candidate) -> (String, u64) {
     (row.id.clone(), row.size)
-}
-
-/// The ids of the leading rows that fit the byte limit. Always includes the first row.
-fn within_byte_limit(
-    rows: impl Iterator<Item = (String, u64)>,
-    request: ClaimRequest,
-) -> Vec<String> {
-    let mut bytes = 0_u64;
-    let mut ids = Vec::new();
-    for (id, size) in rows {
-        bytes = bytes.saturating_add(size);
-        if bytes > request.bytes && !ids.is_empty() {
-            break;
-        }
-        ids.push(id);
-    }
-    ids
-}
-
-fn size<DB: SqlDatabase>(row: &DB::Row, column: usize) -> u64 {
-    DialectOf::<DB>::integer(row, column).unwrap_or_default().unsigned_abs()
-}
-
-fn sql_limit(rows: usize) -> i64 {
-    i64::try_from(rows).unwrap_or(i64::MAX)
 }

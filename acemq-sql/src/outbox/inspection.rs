@@ -1,6 +1,6 @@
 //! Describes an outbox table to its operator.
 
-use acemq::{RelayOrder, Result};
+use acemq::{Error, ErrorKind, RelayOrder, Result};
 
 use super::SqlOutbox;
 use crate::database::{Dialect, DialectOf, SqlDatabase};
@@ -31,10 +31,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error. For a relay,
-    /// [`ErrorKind::Config`](acemq::ErrorKind::Config) if `notify` is enabled behind a pooler in
-    /// transaction mode.
+    /// [`ErrorKind::Config`] if `notify` is enabled behind a pooler in
+    /// transaction mode, and [`ErrorKind::Unsupported`] if the table cannot be relayed in that order.
     pub async fn inspect(&self, relay: Option<RelayOrder>) -> Result<OutboxInspection> {
         let sql = self.table.prepared("inspect the table").await?.1;
+        if let (Some(RelayOrder::PerOrderingKey), Some(fault)) = (relay, sql.ordering_key_fault()) {
+            let text = format!("{}: {fault}", self.table.context("relay records"));
+            return Err(Error::new(ErrorKind::Unsupported, text));
+        }
         if relay.is_some() && self.table.options().notify {
             DialectOf::<DB>::check_listening(self.table.pool(), self.table.table()).await?;
         }

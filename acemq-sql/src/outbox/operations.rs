@@ -26,6 +26,8 @@ pub enum RecordState {
     Exhausted,
     /// Confirmed by the broker.
     Published,
+    /// Delayed, and not yet due.
+    Scheduled,
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
@@ -47,6 +49,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             0 => RecordState::Published,
             1 => RecordState::Exhausted,
             2 => RecordState::Claimed,
+            4 => RecordState::Scheduled,
             _ => RecordState::Waiting,
         }))
     }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::variant::{Lease, Published, Variant};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
-    insert::Insert,
+    insert::{IS_DELAYED, Insert},
     syntax::Syntax,
     table::{Kind, Layout},
 };
@@ -26,6 +26,12 @@ pub trait OutboxSyntax: Syntax {
 
     /// See [`OutboxSql::claim`]. `pick` selects the id and size of the oldest free records.
     fn claim(&self, terms: &Terms, pick: String) -> Claim;
+
+    /// See [`OutboxSql::claim_within`].
+    #[cfg(feature = "postgres")]
+    fn claim_within(&self, _: &Terms) -> Option<String> {
+        None
+    }
 
     /// Leases and returns the records that match `rows`.
     fn take(&self, terms: &Terms, rows: &str) -> String;
@@ -46,6 +52,10 @@ pub struct Terms {
     pub(crate) waiting: String,
     /// Neither leased nor waiting for its next attempt.
     pub(crate) free: String,
+    /// Delayed, and not yet due.
+    pub(crate) scheduled: String,
+    /// A further condition, with its `AND`, that ends a scan before the scheduled rows.
+    pub(crate) horizon: String,
     pub(crate) oldest_first: String,
     /// The body's length in bytes.
     pub(crate) size: String,
@@ -63,7 +73,25 @@ impl Terms {
         };
         let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
         let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
+        let (t, now, is_own) = (syntax.table(), syntax.now(), variant.language.is_none());
+        let scheduled = match is_own {
+            true => format!("({IS_DELAYED} AND locked_until > {now})"),
+            false => "FALSE".to_owned(),
+        };
+        // A writer whose clock is ahead also adds rows with a future time, which are due at once. So
+        // the scan ends at the present only if the last row is scheduled.
+        let has_times = layout.column("created_at").is_some_and(|column| !column.nullable);
+        let horizon = match is_own && has_times {
+            true => format!(
+                " AND created_at <= (SELECT CASE WHEN {scheduled} THEN {now} ELSE created_at END \
+                 FROM {t} WHERE {unpublished} ORDER BY {}created_at DESC LIMIT 1)",
+                leading.replace(',', " DESC,")
+            ),
+            false => String::new(),
+        };
         Self {
+            scheduled,
+            horizon,
             lease: variant.lease,
             unpublished,
             waiting: format!("{unpublished} AND attempts < {max_attempts}"),
@@ -122,6 +150,10 @@ pub(crate) struct OutboxSql {
     /// Claims records in relaxed order. `$1` limit. Returns ids and sizes for `take`, or in one
     /// statement, with `$2` token, `$3` lease and `$4` byte limit, the claimed records.
     pub(crate) claim: Claim,
+    /// Like a `claim` in one statement, for rows created from `$5` to `$6`. The rows of both end with
+    /// the claim's latest `created_at` and the statement's time.
+    #[cfg(feature = "postgres")]
+    pub(crate) claim_within: Option<Arc<str>>,
     /// `$1` ids, `$2` token, `$3` lease. Leases and returns the free rows, unordered.
     pub(crate) take: Arc<str>,
     /// `$1` limit. Returns the id, exchange, routing key, a free flag and the size of unpublished
@@ -131,6 +163,12 @@ pub(crate) struct OutboxSql {
     pub(crate) by_key: Arc<str>,
     /// Like `by_key`, starting after exchange `$2` and routing key `$3`.
     pub(crate) after_key: Arc<str>,
+    /// `$1` limit. Returns the id, a free flag, the size, the headers and `created_at` of unpublished
+    /// rows, oldest first, and the statement's time.
+    pub(crate) with_headers: Arc<str>,
+    /// Like `with_headers`, starting after time `$2` and id `$3`. It ends at `$4`, the time of the
+    /// first page: a newer row could follow one that has committed behind the scan.
+    pub(crate) with_headers_after: Arc<str>,
     /// `$1` ids.
     pub(crate) publish: Arc<str>,
     /// Bound by [`Dialect::failures`](crate::database::Dialect::failures).
@@ -140,7 +178,8 @@ pub(crate) struct OutboxSql {
     /// `$1` ids, `$2` token, `$3` lease.
     pub(crate) renew: Option<Arc<str>>,
     pub(crate) pending: Arc<str>,
-    /// Returns the waiting, claimed and exhausted counts, and the age of the oldest record.
+    /// Returns the waiting, claimed and exhausted counts, the age of the oldest such record, and the
+    /// scheduled count.
     pub(crate) counts: Arc<str>,
     /// `$1` limit.
     pub(crate) stuck: Arc<str>,
@@ -152,7 +191,8 @@ pub(crate) struct OutboxSql {
     pub(crate) discard: Arc<str>,
     /// Like `discard`, for an exhausted row only.
     pub(crate) discard_stuck: Arc<str>,
-    /// `$1` id. Returns 0 if published, 1 if exhausted, 2 if claimed and 3 if waiting.
+    /// `$1` id. Returns 0 if published, 1 if exhausted, 2 if claimed, 3 if waiting and 4 if
+    /// scheduled.
     pub(crate) state: Arc<str>,
     /// Returns the time since the last publish.
     pub(crate) last_published: Option<Arc<str>>,
@@ -167,7 +207,7 @@ impl OutboxSql {
     pub(crate) fn build<S: OutboxSyntax>(syntax: &S, layout: &Layout, max_attempts: u32) -> Self {
         let variant = Variant::of(layout);
         let terms = Terms::new(syntax, layout, max_attempts);
-        let Terms { unpublished, free, oldest_first, size, .. } = &terms;
+        let Terms { unpublished, free, scheduled, horizon, oldest_first, size, .. } = &terms;
         let (t, now, prelude) = (syntax.table(), syntax.now(), syntax.prelude());
         let (scan, write) = (format!("{prelude}{}", S::SCAN), format!("{prelude}{}", S::WRITE));
         let has_millis = layout.is("created_at", Kind::Integer);
@@ -201,7 +241,8 @@ impl OutboxSql {
         // A read alone would keep succeeding on a former primary, and never see a new record.
         let writable = syntax.writable_check();
         let pick = format!(
-            "{scan}SELECT {id}, {} FROM {t} WHERE {due} AND {free} {oldest_first} LIMIT $1",
+            "{scan}SELECT {id}, {} FROM {t} WHERE {due} AND {free}{horizon} {oldest_first} \
+             LIMIT $1",
             syntax.integer(size)
         );
         let takeable =
@@ -212,11 +253,21 @@ impl OutboxSql {
             let read = format!("{scan}SELECT {} FROM {t} WHERE {takeable}", terms.record);
             (Claim::Picked(format!("{pick}{writable}").into()), read)
         };
+        let is_free = syntax.flag(&format!("attempts < {max_attempts} AND {free}"));
+        let with_headers = |range: &str| -> Arc<str> {
+            let columns = ["headers", "created_at", now].map(|it| syntax.text(it));
+            format!(
+                "{scan}SELECT {id}, {is_free}, {}, {} FROM {t} WHERE {unpublished}{range} \
+                 {oldest_first} LIMIT $1{writable}",
+                syntax.integer(size),
+                columns.join(", ")
+            )
+            .into()
+        };
         let candidates = |rest: &str| -> Arc<str> {
             format!(
-                "{scan}SELECT {address}, {}, {} FROM {t} WHERE {unpublished} {rest} \
+                "{scan}SELECT {address}, {is_free}, {} FROM {t} WHERE {unpublished} {rest} \
                  LIMIT $1{writable}",
-                syntax.flag(&format!("attempts < {max_attempts} AND {free}")),
                 syntax.integer(size)
             )
             .into()
@@ -228,7 +279,8 @@ impl OutboxSql {
             syntax.age_of_millis("min(created_at)")
         } else {
             let is_finite = syntax.is_finite("created_at");
-            syntax.age(&format!("min(CASE WHEN {is_finite} THEN created_at END)"))
+            syntax
+                .age(&format!("min(CASE WHEN {is_finite} AND NOT {scheduled} THEN created_at END)"))
         };
         let old = |span: &str| match variant.published {
             Published::Time => {
@@ -252,10 +304,16 @@ impl OutboxSql {
                 false => layout.column("created_at").and_then(|column| column.precision),
             },
             claim,
+            #[cfg(feature = "postgres")]
+            claim_within: syntax.claim_within(&terms).map(Arc::from),
             take: take.into(),
             by_age: candidates(oldest_first),
             by_key: candidates(&by_key),
             after_key: candidates(&format!("AND {} {by_key}", syntax.after_key(variant.exchange))),
+            with_headers: with_headers(horizon),
+            with_headers_after: with_headers(
+                " AND created_at BETWEEN $2 AND $4 AND (created_at > $2 OR id > $3)",
+            ),
             publish: match variant.published {
                 Published::Time => {
                     update(&format!("published_at = {}{released}", syntax.written()), "")
@@ -268,17 +326,23 @@ impl OutboxSql {
             fail: syntax.fail(&terms).into(),
             give_back: has_leases.then(|| update(&terms.set_lease("NULL", "NULL"), &held)),
             renew: has_leases.then(|| update(&terms.set_lease("$2", &syntax.after("$3")), &held)),
-            pending: format!("{prelude}SELECT count(*) FROM {t} WHERE {unpublished}").into(),
+            pending: format!(
+                "{prelude}SELECT count(*) FROM {t} WHERE {unpublished} AND NOT {scheduled}"
+            )
+            .into(),
             counts: format!(
-                "{prelude}SELECT {}, {}, {}, {oldest} FROM {t} WHERE {unpublished}",
-                count(&format!("attempts < {max_attempts} AND {claimed} IS NOT TRUE")),
+                "{prelude}SELECT {}, {}, {}, {oldest}, {} FROM {t} WHERE {unpublished}",
+                count(&format!(
+                    "attempts < {max_attempts} AND ({claimed} OR {scheduled}) IS NOT TRUE"
+                )),
                 count(&format!("attempts < {max_attempts} AND {claimed}")),
                 count(&exhausted),
+                count(scheduled),
             )
             .into(),
             stuck: format!(
                 "{prelude}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
-                 AND {exhausted} {oldest_first} LIMIT $1",
+                 AND {exhausted}{horizon} {oldest_first} LIMIT $1",
                 syntax.integer("attempts"),
                 syntax.text("last_error"),
                 created_at(syntax, layout),
@@ -293,7 +357,7 @@ impl OutboxSql {
                 "{prelude}SELECT {} FROM {t} WHERE {}",
                 syntax.integer(&format!(
                     "CASE WHEN NOT ({unpublished}) THEN 0 WHEN {exhausted} THEN 1 \
-                     WHEN {claimed} THEN 2 ELSE 3 END"
+                     WHEN {claimed} THEN 2 WHEN {scheduled} THEN 4 ELSE 3 END"
                 )),
                 syntax.id_is()
             )
@@ -322,6 +386,12 @@ impl OutboxSql {
     pub(crate) fn may_hold(&self, id: &str) -> bool {
         !self.has_uuids
             || (id.len() == uuid::fmt::Hyphenated::LENGTH && Uuid::try_parse(id).is_ok())
+    }
+
+    /// Why the table cannot be relayed by ordering key.
+    pub(crate) fn ordering_key_fault(&self) -> Option<String> {
+        let language = self.variant.language?;
+        Some(format!("the {language} outbox has no ordering keys; use another relay order"))
     }
 
     /// Warnings about the table and, given a relay's order, about relaying it.

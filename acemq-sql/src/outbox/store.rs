@@ -156,7 +156,9 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let count = |column| number(column).unwrap_or_default().unsigned_abs();
         // The age is negative if the writer's clock was ahead of the database's.
         let oldest = number(3).map(|age| Duration::from_micros(age.max(0).unsigned_abs()));
-        Ok(OutboxCounts::new(count(0), count(1), count(2), oldest))
+        let mut counts = OutboxCounts::new(count(0), count(1), count(2), oldest);
+        counts.scheduled = count(4);
+        Ok(counts)
     }
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {

@@ -3,7 +3,7 @@
 use super::{notify::channel, syntax::PostgresSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
-    insert::{COLUMNS, Insert},
+    insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
     outbox::sql::{OutboxSyntax, Terms},
     syntax::Syntax,
     table::{Kind, Times},
@@ -65,41 +65,33 @@ impl OutboxSyntax for PostgresSyntax<'_> {
             Some(column) if column.kinds == [Kind::Json] => format!("?::text::{}", column.declared),
             _ => "?".to_owned(),
         };
-        let time = "COALESCE(NULLIF(?::text, '')::timestamptz, \
-            statement_timestamp() + INTERVAL '# microseconds')";
-        let created_at = match self.layout.times {
-            Times::Zoned | Times::Session => time.to_owned(),
+        let stored = |time: String| match self.layout.times {
+            Times::Zoned | Times::Session => time,
             Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
         };
+        let now = "statement_timestamp() + INTERVAL '# microseconds'";
+        let created_at = stored(format!("COALESCE(NULLIF(?::text, '')::timestamptz, {now})"));
+        let due = stored(format!(
+            "GREATEST(?::text::timestamptz, {now} + ?::text::bigint * INTERVAL '1 microsecond')"
+        ));
         let key = if self.layout.is_keyed_by_time() { "id, created_at" } else { "id" };
-        Insert::new(
-            format!("{with}INSERT INTO {} {COLUMNS} VALUES ", self.table()),
-            &format!("({id}, ?, ?, ?, ?, ?, {headers}, {created_at}, 0)"),
-            &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
-            self,
-            self.layout,
-        )
+        let template = |columns: &str, times: &str| {
+            Template::new(
+                format!("{with}INSERT INTO {} {columns} VALUES ", self.table()),
+                &format!("({id}, ?, ?, ?, ?, ?, {headers}, {times}, 0)"),
+                &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
+            )
+        };
+        let delayed = template(DELAYED_COLUMNS, &format!("{due}, {due}"));
+        Insert::new(template(COLUMNS, &created_at), delayed, self, self.layout)
     }
 
-    // The size of a body is known without reading it. A locked row is found again by its ctid,
-    // which costs a third of an index lookup, and by its id, because each partition has its own
-    // ctids. A row that another relay changed before it was locked is left to the next claim.
     fn claim(&self, terms: &Terms, _: String) -> Claim {
-        let Terms { waiting, free, oldest_first, size, record, .. } = terms;
-        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
-        let by_index = self.by_index();
-        let claim = format!(
-            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
-             {size} AS size FROM {t} WHERE {waiting} AND {free} \
-             {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
-             fitting AS MATERIALIZED (SELECT spot, id AS picked FROM (SELECT spot, id, \
-             row_number() OVER oldest AS place, sum(size) OVER oldest AS total FROM due \
-             WINDOW oldest AS (ORDER BY created_at, id ROWS UNBOUNDED PRECEDING)) AS sized \
-             WHERE place = 1 OR total <= $4) \
-             UPDATE {t} AS o SET {lease} FROM fitting \
-             WHERE o.ctid = fitting.spot AND o.id = fitting.picked RETURNING {record}"
-        );
-        Claim::AtOnce(claim.into())
+        Claim::AtOnce(self.claim_where(terms, &terms.horizon).into())
+    }
+
+    fn claim_within(&self, terms: &Terms) -> Option<String> {
+        Some(self.claim_where(terms, " AND created_at BETWEEN $5 AND $6"))
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
@@ -130,5 +122,29 @@ impl OutboxSyntax for PostgresSyntax<'_> {
              ORDER BY {order} LIMIT $1 FOR UPDATE SKIP LOCKED) \
              DELETE FROM {t} AS o USING old AS picked WHERE o.id = picked.id AND {still_old}"
         ))
+    }
+}
+
+impl PostgresSyntax<'_> {
+    // The size of a body is known without reading it. A locked row is found again by its ctid,
+    // which costs a third of an index lookup, and by its id, because each partition has its own
+    // ctids. A row that another relay changed before it was locked is left to the next claim.
+    fn claim_where(&self, terms: &Terms, range: &str) -> String {
+        let Terms { waiting, free, oldest_first, size, record, .. } = terms;
+        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let (by_index, now) = (self.by_index(), self.now());
+        format!(
+            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
+             {size} AS size FROM {t} WHERE {waiting} AND {free}{range} \
+             {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
+             fitting AS MATERIALIZED (SELECT spot, id AS picked, created_at AS sorted_at \
+             FROM (SELECT spot, id, created_at, \
+             row_number() OVER oldest AS place, sum(size) OVER oldest AS total FROM due \
+             WINDOW oldest AS (ORDER BY created_at, id ROWS UNBOUNDED PRECEDING)) AS sized \
+             WHERE place = 1 OR total <= $4) \
+             UPDATE {t} AS o SET {lease} FROM fitting \
+             WHERE o.ctid = fitting.spot AND o.id = fitting.picked \
+             RETURNING {record}, (SELECT max(sorted_at) FROM fitting), {now}"
+        )
     }
 }

@@ -72,6 +72,10 @@ impl Syntax for PostgresSyntax<'_> {
         format!("id = ANY($1::{}[])", self.id_type())
     }
 
+    fn id_is(&self) -> String {
+        format!("id = $1::text::{}", self.id_type())
+    }
+
     fn unindexed(&self, condition: &str) -> String {
         format!("CASE WHEN {condition} THEN true ELSE false END")
     }

@@ -3,7 +3,7 @@
 use super::{NOW, syntax::SqliteSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
-    insert::{COLUMNS, Insert},
+    insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
     outbox::sql::{OutboxSyntax, Terms},
     syntax::Syntax,
 };
@@ -63,18 +63,21 @@ impl OutboxSyntax for SqliteSyntax<'_> {
         let time = "strftime('%Y-%m-%d %H:%M:%f', 'now', \
             printf('%+.3f seconds', (micros + column9) / 1000 / 1000.0)) \
             || printf('%03d', (micros + column9) % 1000)";
-        Insert::new(
-            format!(
-                "INSERT INTO {t} {COLUMNS} SELECT column1, column2, column3, column4, column5, \
-                 column6, column7, COALESCE(NULLIF(column8, ''), {time}), 0 \
-                 FROM ({first}) CROSS JOIN (VALUES "
-            ),
-            "(?, ?, ?, ?, ?, ?, ?, ?, #)",
+        let template = |columns: &str, times: &str, row: &str| {
+            let head = format!(
+                "INSERT INTO {t} {columns} SELECT column1, column2, column3, column4, column5, \
+                 column6, column7, {times}, 0 FROM ({first}) CROSS JOIN (VALUES "
+            );
             // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
-            ") WHERE true ON CONFLICT (id) DO NOTHING",
-            self,
-            self.layout,
-        )
+            Template::new(head, row, ") WHERE true ON CONFLICT (id) DO NOTHING")
+        };
+        let created_at = format!("COALESCE(NULLIF(column8, ''), {time})");
+        let immediate = template(COLUMNS, &created_at, "(?, ?, ?, ?, ?, ?, ?, ?, #)");
+        // The delay starts with the next millisecond, because the clock is truncated.
+        let times =
+            format!("max(column8, {time}), max(column10, {})", time.replace("column9", "column11"));
+        let row = "(?, ?, ?, ?, ?, ?, ?, ?, ? + 1000 + #, ?, ? + 1000 + #)";
+        Insert::new(immediate, template(DELAYED_COLUMNS, &times, row), self, self.layout)
     }
 
     // Reads first, because even an update that matches nothing takes the write lock.

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use uuid::Uuid;
 
-use self::rows::Rows;
+use self::rows::{Row, Rows};
 use super::{
     record::OutboxRecord,
     store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
@@ -81,7 +81,7 @@ impl MemoryOutboxStore {
         self
     }
 
-    /// Adds a record that the relay can claim immediately. A repeated record is ignored.
+    /// Adds a record, as if its transaction had committed. A repeated record is ignored.
     ///
     /// # Panics
     /// If [`try_add`](Self::try_add) would fail.
@@ -100,6 +100,17 @@ impl MemoryOutboxStore {
     /// exchange, routing key or message type.
     pub fn try_add(&self, record: &OutboxRecord) -> Result<()> {
         self.add_all(std::slice::from_ref(record))
+    }
+
+    /// Deletes a [delayed](crate::MakeRecord::after) record. Returns `false` if a relay has claimed
+    /// it, or no delayed record has this id.
+    pub fn cancel(&self, id: &str) -> bool {
+        let mut rows = self.rows.lock();
+        let is_in_time = rows.by_id.get(id).is_some_and(Row::is_delayed);
+        if is_in_time {
+            rows.remove(id);
+        }
+        is_in_time
     }
 
     /// Adds all of the records or, after a conflict, none.
@@ -232,22 +243,23 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn pending_count(&self) -> Result<u64> {
-        let rows = self.rows.lock();
-        Ok((rows.waiting.len() + rows.exhausted.len()) as u64)
+        Ok(self.counts().await?.pending())
     }
 
     async fn counts(&self) -> Result<OutboxCounts> {
         let now = self.clock.now();
         let rows = self.rows.lock();
-        let claimed = rows.waiting.iter().filter_map(|(_, id)| rows.by_id.get(id));
-        let claimed = claimed.filter(|row| row.is_claimed(now)).count() as u64;
-        let oldest = [rows.waiting.first(), rows.exhausted.first()].into_iter().flatten().min();
+        let claimed = rows.waiting_rows().filter(|row| row.is_claimed(now)).count() as u64;
+        let scheduled = rows.waiting_rows().filter(|row| row.is_scheduled(now)).count() as u64;
+        let first = rows.waiting_rows().find(|row| !row.is_scheduled(now));
+        let first = first.map(|row| row.record.created_at());
+        let oldest = first.into_iter().chain(rows.exhausted.first().map(|(time, _)| *time)).min();
         Ok(OutboxCounts {
-            waiting: rows.waiting.len() as u64 - claimed,
+            waiting: rows.waiting.len() as u64 - claimed - scheduled,
             claimed,
             exhausted: rows.exhausted.len() as u64,
-            oldest: oldest
-                .map(|(created_at, _)| now.duration_since(*created_at).unwrap_or_default()),
+            oldest: oldest.map(|created_at| now.duration_since(created_at).unwrap_or_default()),
+            scheduled,
         })
     }
 
@@ -287,14 +299,11 @@ impl OutboxStore for MemoryOutboxStore {
     async fn discard(&self, id: &str) -> Result<Discard> {
         let now = self.clock.now();
         let mut rows = self.rows.lock();
-        let sort_key = match rows.by_id.get(id).filter(|row| row.published_at.is_none()) {
+        match rows.by_id.get(id).filter(|row| row.published_at.is_none()) {
             None => return Ok(Discard::NotFound),
             Some(row) if row.is_claimed(now) => return Ok(Discard::Claimed),
-            Some(row) => row.sort_key(),
-        };
-        rows.waiting.remove(&sort_key);
-        rows.exhausted.remove(&sort_key);
-        rows.by_id.remove(id);
+            Some(_) => rows.remove(id),
+        }
         Ok(Discard::Removed)
     }
 

@@ -31,6 +31,7 @@
 //! [`RelayOrder`] describes the ordering guarantees. [`Maintenance`](crate::Maintenance) purges
 //! published records. To support another database, see [`store`].
 
+mod due;
 mod erased;
 mod json;
 mod lock;

@@ -1,12 +1,16 @@
 //! Relay ordering modes.
 
+use super::record::OutboxRecord;
+
 /// The order in which a relay publishes records.
 ///
 /// Committed records are sorted by the time at which they were added, by the database's clock, then
 /// by id. Transactions that lock the same row before they add their records are therefore published
 /// in commit order. Otherwise, a record that commits late can be published after newer ones.
 ///
-/// `PerKey` and `Strict` allow one active relay per table. A standby takes over when that relay
+/// A delayed record is sorted by its due time, so it blocks nothing while it waits.
+///
+/// Every mode but `Relaxed` allows one active relay per table. A standby takes over when that relay
 /// stops or crashes, and claims its records once their lease expires. A failed record blocks later
 /// ones until it is retried; an exhausted record, until an operator retries or discards it. An
 /// unconfirmed record is republished before later ones.
@@ -24,11 +28,24 @@ pub enum RelayOrder {
     PerKey,
     /// Sequential across the table: each record is confirmed before the next is published.
     Strict,
+    /// Sequential per [ordering key](crate::MakeRecord::ordering_key), across exchanges and routing
+    /// keys. Different keys, and records without a key, are published concurrently.
+    PerOrderingKey,
 }
 
 impl RelayOrder {
     /// Whether the mode preserves order, and so needs the leader lock.
     pub(crate) fn is_ordered(self) -> bool {
         self != Self::Relaxed
+    }
+
+    /// The sequence within which a record keeps its order, or `None` if it is unordered.
+    pub(super) fn sequence_of(self, record: &OutboxRecord) -> Option<(&str, &str)> {
+        match self {
+            Self::Relaxed => None,
+            Self::PerKey => Some((record.exchange(), record.routing_key())),
+            Self::Strict => Some(("", "")),
+            Self::PerOrderingKey => Some(("", record.ordering_key()?)),
+        }
     }
 }

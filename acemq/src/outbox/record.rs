@@ -8,12 +8,13 @@ use std::{
 
 use bytes::Bytes;
 
-use super::json;
+use super::{due::Due, json};
 use crate::{
     envelope::{self, Envelope, HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
     telemetry::MessageSpan,
     transport::{Outgoing, Properties},
+    util::clock::epoch_millis,
 };
 
 /// The width of the id column, in bytes.
@@ -30,7 +31,8 @@ const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
 /// [`OutboxRecord::new`]. The table has no columns for priority, expiration or reply-to. Headers
 /// are stored as JSON, so your integer and floating-point headers are published as 64-bit values.
 ///
-/// Equality ignores [`created_at`](Self::created_at), so a record equals its stored copy.
+/// Equality ignores [`created_at`](Self::created_at) and [`due`](Self::due), so a record equals its
+/// stored copy.
 #[derive(Clone, Debug)]
 pub struct OutboxRecord {
     id: String,
@@ -41,6 +43,7 @@ pub struct OutboxRecord {
     body: Bytes,
     created_at: SystemTime,
     has_explicit_time: bool,
+    due: Option<Due>,
 }
 
 impl PartialEq for OutboxRecord {
@@ -110,6 +113,7 @@ impl OutboxRecord {
             body: body.into(),
             created_at: next_created_at(),
             has_explicit_time: false,
+            due: None,
         };
         if record.id.is_empty() {
             return Err(Error::new(
@@ -185,7 +189,34 @@ impl OutboxRecord {
             body: stored.body.into(),
             created_at: stored.created_at,
             has_explicit_time: true,
+            due: None,
         })
+    }
+
+    /// Delays the record, like [`MakeRecord::after`](crate::MakeRecord::after).
+    #[must_use]
+    pub fn after(self, delay: Duration) -> Self {
+        self.delayed(Due::After(delay), SystemTime::now())
+    }
+
+    /// Delays the record, like [`MakeRecord::at`](crate::MakeRecord::at).
+    #[must_use]
+    pub fn at(self, time: impl Into<SystemTime>) -> Self {
+        self.delayed(Due::At(time.into()), SystemTime::now())
+    }
+
+    /// When the record may be published, if it is delayed. A custom store must not let a relay claim
+    /// it earlier, and should use that time as its `created_at`.
+    #[must_use]
+    pub fn due(&self) -> Option<Due> {
+        self.due
+    }
+
+    /// The key by which [`RelayOrder::PerOrderingKey`](super::RelayOrder::PerOrderingKey) orders the
+    /// record.
+    #[must_use]
+    pub fn ordering_key(&self) -> Option<&str> {
+        self.headers.get(envelope::ORDERING_KEY).and_then(HeaderValue::as_str)
     }
 
     /// The row's id, which is the message id and `x-acemq-id`.
@@ -276,7 +307,14 @@ impl OutboxRecord {
 
     /// Fixes the record's time, as a store does when it adds the record.
     pub(super) fn stored_at(self, created_at: SystemTime) -> Self {
-        Self { created_at, has_explicit_time: true, ..self }
+        Self { created_at, has_explicit_time: true, due: None, ..self }
+    }
+
+    /// The message's age starts when it is due, so that the delay does not count towards
+    /// `give_up_after`.
+    pub(crate) fn delayed(mut self, due: Due, now: SystemTime) -> Self {
+        self.headers.insert(envelope::FIRST_SEEN.to_owned(), epoch_millis(due.time(now)).into());
+        Self { due: Some(due), ..self }
     }
 
     /// Makes the relay publish the record without the `mandatory` flag.

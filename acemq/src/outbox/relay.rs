@@ -83,10 +83,14 @@ impl OutboxRelayBuilder {
         self
     }
 
-    /// Sets how many records are claimed, published and marked together. Default 100; clamped to
-    /// between 1 and 10,000.
+    /// Sets how many records are claimed, published and marked together, clamped to between 1 and
+    /// 10,000.
+    ///
+    /// By default a batch has up to 100 records. Under a backlog, a started relay on a built-in store
+    /// takes up to 1,000, unless its order is [`PerKey`](RelayOrder::PerKey) or
+    /// [`Strict`](RelayOrder::Strict).
     pub fn batch(mut self, records: usize) -> Self {
-        self.settings.batch = records.clamp(1, 10_000);
+        self.settings.batch = Some(records.clamp(1, 10_000));
         self
     }
 
@@ -159,7 +163,7 @@ impl OutboxRelay {
             store: SharedOutboxStore::new(store),
             settings: Settings {
                 name: "outbox".into(),
-                batch: 100,
+                batch: None,
                 batch_bytes: 8 << 20,
                 poll: Duration::from_secs(1),
                 lease: Duration::from_secs(60),

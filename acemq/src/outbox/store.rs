@@ -25,7 +25,7 @@
 
 use std::time::Duration;
 
-pub use super::{lock::RelayLock, record::StoredRecord, signal::OutboxSignal};
+pub use super::{due::Due, lock::RelayLock, record::StoredRecord, signal::OutboxSignal};
 use super::{order::RelayOrder, record::OutboxRecord};
 use crate::error::{Error, Result};
 
@@ -33,7 +33,7 @@ use crate::error::{Error, Result};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClaimRequest {
-    /// The maximum number of records.
+    /// The maximum number of records, unless the store uses [`limit`](Self::limit).
     pub records: usize,
     /// The maximum total of stored body bytes. A larger record is claimed alone.
     pub bytes: u64,
@@ -41,13 +41,22 @@ pub struct ClaimRequest {
     pub lease: Duration,
     /// The order that the claim must preserve.
     pub order: RelayOrder,
+    backlog_limit: Option<usize>,
+    is_continuation: bool,
 }
 
 impl ClaimRequest {
     /// Creates a request with relaxed order and no size limit.
     #[must_use]
     pub fn new(records: usize, lease: Duration) -> Self {
-        Self { records, bytes: u64::MAX, lease, order: RelayOrder::Relaxed }
+        Self {
+            records,
+            bytes: u64::MAX,
+            lease,
+            order: RelayOrder::Relaxed,
+            backlog_limit: None,
+            is_continuation: false,
+        }
     }
 
     /// Limits the total of stored body bytes. A larger record is claimed alone.
@@ -62,6 +71,33 @@ impl ClaimRequest {
     pub fn order(mut self, order: RelayOrder) -> Self {
         self.order = order;
         self
+    }
+
+    /// The maximum number of records for a store that enforces [`bytes`](field@Self::bytes). A relay
+    /// without an explicit batch size allows more than [`records`](Self::records), to catch up
+    /// quickly.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.backlog_limit.unwrap_or(self.records)
+    }
+
+    /// Whether the relay is working through a backlog. The store may then continue after its last
+    /// claim, if it returns to earlier records regularly.
+    #[must_use]
+    pub fn is_continuation(&self) -> bool {
+        self.is_continuation
+    }
+
+    /// Sets the [`limit`](Self::limit).
+    #[must_use]
+    pub fn up_to(self, records: usize) -> Self {
+        Self { backlog_limit: Some(records), ..self }
+    }
+
+    /// Marks the request as a [continuation](Self::is_continuation).
+    #[must_use]
+    pub fn continuing(self) -> Self {
+        Self { is_continuation: true, ..self }
     }
 }
 

@@ -58,18 +58,21 @@ pub struct OutboxCounts {
     pub claimed: u64,
     /// Records with no attempts left.
     pub exhausted: u64,
-    /// The age of the oldest unpublished record, by the store's clock.
+    /// The age of the oldest pending record, by the store's clock. That of a delayed record counts
+    /// from its due time.
     pub oldest: Option<Duration>,
+    /// Delayed records that are not yet due.
+    pub scheduled: u64,
 }
 
 impl OutboxCounts {
-    /// Creates the counts.
+    /// Creates the counts, with no scheduled records.
     #[must_use]
     pub fn new(waiting: u64, claimed: u64, exhausted: u64, oldest: Option<Duration>) -> Self {
-        Self { waiting, claimed, exhausted, oldest }
+        Self { waiting, claimed, exhausted, oldest, scheduled: 0 }
     }
 
-    /// The total of unpublished records.
+    /// The total of unpublished records, except the scheduled ones.
     #[must_use]
     pub fn pending(&self) -> u64 {
         self.waiting + self.claimed + self.exhausted
@@ -110,7 +113,8 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// the byte limit and supports only relaxed order.
     ///
     /// An ordered claim must have no gaps. It returns the oldest unpublished records of each key
-    /// ([`PerKey`](crate::RelayOrder::PerKey)) or of the table
+    /// ([`PerKey`](crate::RelayOrder::PerKey),
+    /// [`PerOrderingKey`](crate::RelayOrder::PerOrderingKey)) or of the table
     /// ([`Strict`](crate::RelayOrder::Strict)), stopping at the first that is claimed, not yet due
     /// or exhausted.
     ///
@@ -165,7 +169,7 @@ pub trait OutboxStore: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Counts all unpublished records: waiting, claimed and exhausted.
+    /// Counts the waiting, claimed and exhausted records.
     fn pending_count(&self) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("count the pending records")) }
     }

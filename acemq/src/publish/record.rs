@@ -1,6 +1,11 @@
 //! The builder of an outbox record.
 
-use std::{fmt, future::IntoFuture, sync::Arc};
+use std::{
+    fmt,
+    future::IntoFuture,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use super::{
     content::Content,
@@ -10,8 +15,8 @@ use super::{
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    outbox::OutboxRecord,
-    util::BoxFuture,
+    outbox::{OutboxRecord, store::Due},
+    util::{BoxFuture, clock::Clock},
 };
 
 /// An outbox record builder, returned by [`Publisher::record`](super::Publisher::record). Await it
@@ -21,15 +26,33 @@ pub struct MakeRecord<'a> {
     target: Arc<Target>,
     content: Content<'a>,
     draft: Draft,
+    due: Option<Due>,
+    clock: Clock,
 }
 
 impl<'a> MakeRecord<'a> {
     pub(super) fn new(client: &Client, target: Arc<Target>, content: Content<'a>) -> Self {
         let draft = target.draft(client);
-        Self { target, content, draft }
+        Self { target, content, draft, due: None, clock: client.clock() }
     }
 
     draft_options!(draft);
+
+    /// Publishes the record no earlier than `delay` after it is added, by the store's clock. The
+    /// delay is capped at a century.
+    ///
+    /// The record commits with your transaction, and blocks no other while it waits. A relay
+    /// publishes it within a poll interval of its time. Give it an [`id`](Self::id) if you may
+    /// cancel it.
+    pub fn after(self, delay: Duration) -> Self {
+        Self { due: Some(Due::After(delay)), ..self }
+    }
+
+    /// Like [`after`](Self::after), but no earlier than `time`. A time in the past means now.
+    /// Records with the same time are published in the order of their ids.
+    pub fn at(self, time: impl Into<SystemTime>) -> Self {
+        Self { due: Some(Due::At(time.into())), ..self }
+    }
 
     async fn run(self) -> Result<OutboxRecord> {
         // Exhaustive, so that a new option has to be honoured or refused here. The relay always
@@ -52,13 +75,16 @@ impl<'a> MakeRecord<'a> {
         }
         let envelope = self.draft.finish()?;
         let body = self.content.body.await?;
-        let record = OutboxRecord::new(
+        let mut record = OutboxRecord::new(
             &*self.target.exchange,
             &*self.target.routing_key,
             self.content.content_type,
             body,
             &envelope,
         )?;
+        if let Some(due) = self.due {
+            record = record.delayed(due, self.clock.now());
+        }
         Ok(if *mandatory { record } else { record.allow_unroutable() })
     }
 }

@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use acemq::{Client, ErrorKind, Exchange, OutboxRelay, OutboxStore, Queue, RelayOrder, Topology};
+use acemq::{
+    ClaimRequest, Client, ErrorKind, Exchange, OutboxRelay, OutboxStore, Queue, RelayOrder,
+    Topology,
+};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use testkit::eventually;
 
 use super::database::{Database, Outbox, nowhere};
-use crate::support::{changed, claim, record, record_to};
+use crate::support::{changed, claim, ids, record, record_to};
 
 const SOON: Duration = Duration::from_secs(20);
 /// So long that only a notification can wake the relay.
@@ -189,4 +192,34 @@ async fn partitioned_table_claim_locks_only_returned_rows() {
         let claimed = database.text("count(*)", "FROM acemq_outbox WHERE locked_by IS NOT NULL");
         assert_eq!(claimed.await.unwrap(), (taken * 10).to_string());
     }
+}
+
+// promise: OB-12
+#[tokio::test]
+async fn continued_claim_never_overtakes_late_commit() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let mq = broker().await;
+    let orders = mq.publisher::<u8>("orders", "placed");
+    let begin_with = async |id: &str| {
+        let mut transaction = database.pool.begin().await.unwrap();
+        outbox.add(&mut transaction, &orders.record(&0).id(id).await.unwrap()).await.unwrap();
+        transaction
+    };
+    let late = begin_with("placed").await;
+    for id in ["a", "b"] {
+        begin_with(id).await.commit().await.unwrap();
+    }
+    let request = ClaimRequest::new(1, NEVER);
+    assert_eq!(ids(&outbox.claim(request).await.unwrap()), ["a"]);
+
+    // The first of an order's events commits behind the cursor, and the second ahead of it.
+    late.commit().await.unwrap();
+    begin_with("paid").await.commit().await.unwrap();
+    let mut order = Vec::new();
+    for _ in 0..3 {
+        order.push(ids(&outbox.claim(request.continuing()).await.unwrap()).concat());
+    }
+    order.retain(|id| id != "b");
+    assert_eq!(order, ["placed", "paid"]);
 }

@@ -8,7 +8,6 @@ use std::{
 use crate::{
     error::Result,
     outbox::{
-        order::RelayOrder,
         record::OutboxRecord,
         store::{ClaimRequest, RecordClaim},
     },
@@ -53,14 +52,17 @@ impl Rows {
             }
         }
         for &record in &new {
-            let created_at = record.explicit_time().unwrap_or_else(|| self.next_time(now));
+            let created_at = match record.due() {
+                Some(due) => due.time(self.next_time(now)),
+                None => record.explicit_time().unwrap_or_else(|| self.next_time(now)),
+            };
             let row = Row {
                 record: record.clone().stored_at(created_at),
                 attempts: 0,
                 last_error: None,
                 published_at: None,
                 locked_by: None,
-                locked_until: None,
+                locked_until: record.due().map(|due| due.time(now)),
             };
             self.waiting.insert(row.sort_key());
             self.by_id.insert(record.id().to_owned(), row);
@@ -75,37 +77,36 @@ impl Rows {
 
     /// The ids that a claim may take now, oldest first.
     pub(super) fn claimable_ids(&self, request: ClaimRequest, now: SystemTime) -> Vec<String> {
-        if request.order == RelayOrder::Relaxed {
-            let free = self
-                .waiting
-                .iter()
-                .filter(|(_, id)| self.by_id.get(id).is_some_and(|row| row.is_free(now)));
-            return free.map(|(_, id)| id.clone()).take(request.records).collect();
-        }
         let mut blocked = HashSet::new();
         let mut ids = Vec::new();
         for sort_key in self.waiting.union(&self.exhausted) {
-            if ids.len() == request.records {
+            if ids.len() == request.limit() {
                 break;
             }
             let Some(row) = self.by_id.get(&sort_key.1) else { continue };
-            let record = &row.record;
-            let key = match request.order {
-                RelayOrder::Strict => ("", ""),
-                RelayOrder::PerKey | RelayOrder::Relaxed => {
-                    (record.exchange(), record.routing_key())
-                }
-            };
-            if blocked.contains(&key) {
+            let sequence = request.order.sequence_of(&row.record);
+            if sequence.is_some_and(|sequence| blocked.contains(&sequence)) {
                 continue;
             }
             if row.is_free(now) && !self.exhausted.contains(sort_key) {
                 ids.push(sort_key.1.clone());
             } else {
-                blocked.insert(key);
+                blocked.extend(sequence);
             }
         }
         ids
+    }
+
+    /// The rows with attempts left, in publishing order.
+    pub(super) fn waiting_rows(&self) -> impl Iterator<Item = &Row> {
+        self.waiting.iter().filter_map(|(_, id)| self.by_id.get(id))
+    }
+
+    pub(super) fn remove(&mut self, id: &str) {
+        if let Some(row) = self.by_id.remove(id) {
+            self.waiting.remove(&row.sort_key());
+            self.exhausted.remove(&row.sort_key());
+        }
     }
 
     /// Resets the attempts of an exhausted record.
@@ -136,6 +137,15 @@ impl Row {
 
     pub(super) fn is_claimed(&self, now: SystemTime) -> bool {
         self.locked_by.is_some() && !self.is_free(now)
+    }
+
+    /// Whether the row is delayed, and no relay has ever claimed it.
+    pub(super) fn is_delayed(&self) -> bool {
+        self.locked_by.is_none() && self.attempts == 0 && self.locked_until.is_some()
+    }
+
+    pub(super) fn is_scheduled(&self, now: SystemTime) -> bool {
+        self.is_delayed() && !self.is_free(now)
     }
 
     pub(super) fn unlock(&mut self) {

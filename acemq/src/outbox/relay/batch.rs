@@ -1,6 +1,10 @@
 //! Publishes a claimed batch while renewing its lease.
 
-use std::{collections::HashMap, convert::Infallible, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    convert::Infallible,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -46,11 +50,17 @@ impl Batch {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.records.len() == self.request.records
+        self.records.len() >= self.request.records
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.records.is_empty()
+    }
+
+    pub(super) fn has_ordering_keys(&self) -> bool {
+        self.records
+            .iter()
+            .any(|record| record.content().is_ok_and(|it| it.ordering_key().is_some()))
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
@@ -169,7 +179,7 @@ impl OrderedPublisher<'_> {
         let sequences = sequences(records, order).into_iter();
         let outcomes = join_all(sequences.map(|sequence| self.publish_sequence(sequence))).await;
         let mut outcomes: Vec<_> = outcomes.into_iter().flatten().collect();
-        if outcomes.iter().all(RecordOutcome::is_published) || order == RelayOrder::PerKey {
+        if outcomes.iter().all(RecordOutcome::is_published) || order != RelayOrder::Strict {
             outcomes.extend(self.publish_sequence(tail).await);
         } else {
             let skip = |record: ClaimedRecord| RecordOutcome::Skipped(record.claim().clone());
@@ -206,18 +216,20 @@ impl OrderedPublisher<'_> {
     }
 }
 
-/// Splits records into the sequences that must stay in order: one in all, or one per key.
+/// Splits records into the sequences that must stay in order, oldest first. An unordered record is a
+/// sequence of its own.
 fn sequences(records: Vec<ClaimedRecord>, order: RelayOrder) -> Vec<Vec<ClaimedRecord>> {
-    if order == RelayOrder::Strict {
-        return vec![records];
+    let mut first_positions = HashMap::new();
+    let mut heads = Vec::with_capacity(records.len());
+    for (position, record) in records.iter().enumerate() {
+        let key = record.content().ok().and_then(|record| order.sequence_of(record));
+        heads.push(key.map_or(position, |key| *first_positions.entry(key).or_insert(position)));
     }
-    let mut by_key: HashMap<Option<(String, String)>, Vec<ClaimedRecord>> = HashMap::new();
-    for record in records {
-        let key = record.content().ok();
-        let key = key.map(|record| (record.exchange().to_owned(), record.routing_key().to_owned()));
-        by_key.entry(key).or_default().push(record);
+    let mut by_head: BTreeMap<usize, Vec<ClaimedRecord>> = BTreeMap::new();
+    for (record, head) in records.into_iter().zip(heads) {
+        by_head.entry(head).or_default().push(record);
     }
-    by_key.into_values().collect()
+    by_head.into_values().collect()
 }
 
 fn lease_expired() -> Error {

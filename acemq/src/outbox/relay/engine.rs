@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc,
+        Arc, Once,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -28,18 +28,40 @@ use crate::{
     util::BoxFuture,
 };
 
+const DEFAULT_BATCH: usize = 100;
+/// The default batch of a started relay under a backlog, in the modes that pipeline their confirms.
+const BACKLOG_BATCH: usize = 1_000;
+
 pub(super) type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) name: Arc<str>,
-    pub(super) batch: usize,
+    pub(super) batch: Option<usize>,
     pub(super) batch_bytes: u64,
     pub(super) poll: Duration,
     /// At least one second.
     pub(super) lease: Duration,
     pub(super) max_batches: usize,
     pub(super) order: RelayOrder,
+}
+
+impl Settings {
+    /// The claim of a drain.
+    fn request(&self) -> ClaimRequest {
+        let records = self.batch.unwrap_or(DEFAULT_BATCH);
+        ClaimRequest::new(records, self.lease).bytes(self.batch_bytes).order(self.order)
+    }
+
+    /// The claim of the background task.
+    pub(super) fn background_request(&self) -> ClaimRequest {
+        match (self.batch, self.order) {
+            (None, RelayOrder::Relaxed | RelayOrder::PerOrderingKey) => {
+                self.request().up_to(BACKLOG_BATCH)
+            }
+            _ => self.request(),
+        }
+    }
 }
 
 pub(super) struct Relay {
@@ -53,6 +75,7 @@ pub(super) struct Relay {
     pub(super) is_publishing: AtomicBool,
     marks: PendingMarks,
     on_error: Option<OnError>,
+    key_warning: Once,
 }
 
 impl Relay {
@@ -72,6 +95,7 @@ impl Relay {
             lifecycle: Lifecycle::default(),
             is_publishing: AtomicBool::new(false),
             on_error,
+            key_warning: Once::new(),
         }
     }
 
@@ -96,7 +120,7 @@ impl Relay {
     async fn drain_batches(&self, lock: Option<&RelayLock>, batches: usize) -> Result<usize> {
         let mut published = 0;
         for _ in 0..batches {
-            let batch = self.claim().await?;
+            let batch = self.claim(self.settings.request()).await?;
             let summary = self.publish_and_mark(batch, lock).await?;
             published += summary.published;
             // The batch was empty, or all of it was skipped.
@@ -111,12 +135,18 @@ impl Relay {
         call_store(self.settings.lease, || self.store.lead(wait)).await
     }
 
-    pub(super) async fn claim(&self) -> Result<Batch> {
-        let Settings { batch, batch_bytes, lease, order, .. } = self.settings;
-        let request = ClaimRequest::new(batch, lease).bytes(batch_bytes).order(order);
+    pub(super) async fn claim(&self, request: ClaimRequest) -> Result<Batch> {
         let batch = Batch::claim(&*self.store, request).await?;
         if let Some(signal) = &self.signal {
             batch.ids().for_each(|id| signal.disarm(id));
+        }
+        if !request.order.is_ordered() && batch.has_ordering_keys() {
+            self.key_warning.call_once(|| {
+                tracing::warn!(
+                    "outbox records have ordering keys, but a relaxed relay can reorder them; use \
+                     RelayOrder::PerOrderingKey"
+                );
+            });
         }
         Ok(batch)
     }

@@ -168,7 +168,7 @@ impl<'a> RelayTask<'a> {
             stale => {
                 self.relay.release_batch(stale);
                 self.relay.write_marks().await?;
-                self.relay.claim().await
+                self.relay.claim(self.relay.settings.background_request()).await
             }
         }
     }
@@ -176,8 +176,9 @@ impl<'a> RelayTask<'a> {
     /// Publishes a batch while marking the previous one and claiming the next.
     async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<bool> {
         let relay = self.relay;
+        let next = relay.settings.background_request().continuing();
         let (summary, written, claimed) =
-            tokio::join!(relay.publish(batch, None), relay.write_marks(), relay.claim());
+            tokio::join!(relay.publish(batch, None), relay.write_marks(), relay.claim(next));
         if let Ok(batch) = claimed {
             self.prefetched = (!batch.is_empty()).then_some(batch);
         }

@@ -2,6 +2,7 @@
 
 mod adding;
 mod closing;
+mod delayed;
 mod faults;
 mod fixture;
 mod leases;

@@ -1,9 +1,13 @@
 //! A relay does not wait for one confirm before it publishes the next record.
 
-use acemq::{MemoryOutboxStore, OutboxRelay, Queue};
+use acemq::{
+    MemoryOutboxStore, OutboxRelay, OutboxStore, Queue,
+    RelayOrder::{PerKey, PerOrderingKey, Relaxed},
+    testing::MemoryBroker,
+};
 use testkit::{Direction, Proxy, eventually, unique};
 
-use super::fixture::record;
+use super::fixture::{connected, record};
 use crate::{consumer::fixture::SOON, on_every_rabbitmq};
 
 on_every_rabbitmq! {
@@ -31,5 +35,30 @@ on_every_rabbitmq! {
         assert_eq!(relay.published(), 1, "none of them is confirmed");
         observer.delete_queue(&queue).await.unwrap();
         observer.close().await.unwrap();
+    }
+}
+
+// promise: OB-11
+#[tokio::test(start_paused = true)]
+async fn only_default_batch_of_started_relay_grows() {
+    // A relaxed relay also holds its next batch.
+    for (order, batch, claimed) in [
+        (Relaxed, None, 2_000),
+        (Relaxed, Some(100), 200),
+        (PerOrderingKey, None, 1_000),
+        (PerKey, None, 100),
+    ] {
+        let broker = MemoryBroker::new();
+        let mq = connected(&broker).await;
+        let outbox = MemoryOutboxStore::new();
+        (0..2_500).for_each(|_| outbox.add(&record("orders")));
+        let builder = OutboxRelay::builder(&mq, outbox.clone()).order(order);
+        let relay = batch.into_iter().fold(builder, |builder, size| builder.batch(size)).build();
+        assert_eq!(relay.drain_once().await.unwrap(), 100);
+
+        broker.block("low on memory");
+        relay.start();
+        let is_held = async || outbox.counts().await.unwrap().claimed == claimed;
+        eventually("the batches are claimed", SOON, is_held).await;
     }
 }

@@ -92,8 +92,18 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
     assert_eq!(outbox.discard("order-1").await.unwrap(), Discard::NotFound);
     assert_eq!(outbox.discard(id).await.unwrap(), Discard::Removed);
 
+    let mut transaction = pool.begin().await.unwrap();
+    let delayed = outbox.add(&mut transaction, &record(id).after(Duration::from_secs(60))).await;
+    match delayed {
+        Ok(()) => assert!(!has_whole_seconds),
+        Err(error) => assert!(has_whole_seconds && error.to_string().contains("locked_until")),
+    }
+    assert!(!outbox.cancel(&mut transaction, "order-1").await.unwrap());
+    assert_eq!(outbox.cancel(&mut transaction, id).await.unwrap(), !has_whole_seconds);
+    transaction.commit().await.unwrap();
+
     let (_broker, mq) = broker().await;
-    for order in [RelayOrder::Relaxed, RelayOrder::PerKey] {
+    for order in [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::PerOrderingKey] {
         add(pool, &outbox, 20).await;
         let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).build();
         assert_eq!(relay.drain().await.unwrap(), 20);

@@ -219,3 +219,19 @@ async fn go_table_keeping_published_rows_is_rejected() {
     database.execute(&format!("ALTER TABLE acemq_outbox ADD published_at {ZONED}")).await;
     assert_eq!(outbox.claim_batch(1, LEASE).await.unwrap_err().kind(), ErrorKind::Config);
 }
+
+#[tokio::test]
+async fn ordering_keys_and_delays_are_refused_by_name() {
+    let Some(database) = Database::create().await else { return };
+    for language in LANGUAGES {
+        let outbox = table(&database, language, &["a"]).await;
+        let request = acemq::ClaimRequest::new(1, LEASE).order(RelayOrder::PerOrderingKey);
+        for error in [
+            outbox.claim(request).await.unwrap_err(),
+            outbox.inspect(Some(RelayOrder::PerOrderingKey)).await.unwrap_err(),
+            outbox.statement(&record("b").after(LEASE)).await.unwrap_err(),
+        ] {
+            assert!(error.to_string().contains(language), "{error}");
+        }
+    }
+}

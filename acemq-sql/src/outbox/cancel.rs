@@ -1,0 +1,56 @@
+//! Cancels a delayed record in the caller's transaction.
+
+use acemq::Result;
+
+use super::SqlOutbox;
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    failure::failed_needing,
+    statement::{Planned, Statement},
+    transaction::OpenTransaction,
+};
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    /// Deletes a [delayed](acemq::MakeRecord::after) record in your transaction, and returns whether
+    /// that was in time.
+    ///
+    /// After `true` and a commit, the record is never published, and its id can be used again.
+    /// `false` means that a relay has claimed it, or that no delayed record has this id. Its handler
+    /// should therefore check that the timeout still applies.
+    ///
+    /// ```
+    /// # use acemq_sql::{SqlDatabase, SqlOutbox};
+    /// # async fn example<DB: SqlDatabase>(outbox: SqlOutbox<DB>, pool: sqlx::Pool<DB>) -> anyhow::Result<()> {
+    /// let mut transaction = pool.begin().await?;
+    /// // … mark the order as paid …
+    /// outbox.cancel(&mut transaction, "order-1:timeout").await?;
+    /// transaction.commit().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// - [`ErrorKind::Refused`](acemq::ErrorKind::Refused) without the privileges `SELECT` and
+    ///   `DELETE`.
+    /// - Otherwise as [`add`](Self::add), if the table is missing or incompatible, or the database
+    ///   fails. Roll back.
+    ///
+    /// # Cancellation
+    /// If the future is dropped, the record may have been deleted. Roll back.
+    pub async fn cancel(
+        &self,
+        transaction: &mut impl OpenTransaction<DB>,
+        id: &str,
+    ) -> Result<bool> {
+        let connection = transaction.connection();
+        let sql = self.adding.sql_to_write_first(&mut *connection).await?;
+        if !sql.may_hold(id) {
+            return Ok(false);
+        }
+        let cancel = self.adding.plan(Statement::new(&sql.cancel).text(id), Planned::Uncached);
+        let deleted = DialectOf::<DB>::run(&mut *connection, cancel).await;
+        // An incompatible table explains a failed statement, so that error takes precedence.
+        self.adding.sql(connection).await?;
+        let context = || self.table.context(&format!("cancel record {id}"));
+        Ok(deleted.map_err(failed_needing("SELECT and DELETE", context))? > 0)
+    }
+}

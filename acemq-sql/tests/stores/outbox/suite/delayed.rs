@@ -1,0 +1,161 @@
+//! Delayed records.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use acemq::{
+    ClaimRequest, OutboxRelay, OutboxStore, Queue,
+    RelayOrder::{PerKey, PerOrderingKey, Relaxed, Strict},
+    testing::MemoryBroker,
+};
+use acemq_sql::RecordState;
+use testkit::eventually;
+
+use super::{
+    LEASE, add,
+    database::{Database, FUTURE, Outbox, PAST},
+    failure, placed,
+};
+use crate::support::{claim, ids};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+async fn cancel(database: &Database, outbox: &Outbox, id: &str) -> bool {
+    let mut transaction = database.pool.begin().await.unwrap();
+    let is_in_time = outbox.cancel(&mut transaction, id).await.unwrap();
+    transaction.commit().await.unwrap();
+    is_in_time
+}
+
+// promise: OB-32
+#[tokio::test]
+async fn delayed_record_is_never_early_and_blocks_nothing() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let delay = Duration::from_millis(400);
+    for order in [Relaxed, PerKey, Strict, PerOrderingKey] {
+        let broker = MemoryBroker::new();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        mq.declare_queue(&Queue::new("orders")).await.unwrap();
+        let orders = mq.publisher::<&str>("", "orders");
+        let due = SystemTime::now() + delay;
+        let records = [
+            orders.record(&"tomorrow").ordering_key("o-1").after(24 * HOUR).await.unwrap(),
+            orders.record(&"after").ordering_key("o-1").after(delay).await.unwrap(),
+            orders.record(&"at").ordering_key("o-1").at(due).await.unwrap(),
+            orders.record(&"now").ordering_key("o-1").await.unwrap(),
+        ];
+        add(&database, &outbox, &records).await;
+        let poll = Duration::from_millis(10);
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).poll(poll).start();
+
+        eventually("the due records are published", LEASE, async || {
+            let published = relay.published();
+            assert!(published <= 1 || SystemTime::now() >= due, "{order:?}: one was early");
+            published == 3
+        })
+        .await;
+        mq.close().await.unwrap();
+        let queue = broker.queue("orders").unwrap();
+        let mut bodies: Vec<_> = queue.iter().map(|message| message.body().to_vec()).collect();
+        bodies.sort();
+        assert_eq!(bodies, [&b"\"after\""[..], b"\"at\"", b"\"now\""], "{order:?}");
+    }
+}
+
+#[tokio::test]
+async fn scheduled_record_is_neither_pending_nor_late() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let end_of_time = UNIX_EPOCH + Duration::from_secs(1 << 40);
+    let records = [
+        placed("a").await.after(HOUR),
+        placed("b").await.after(Duration::MAX),
+        placed("c").await.at(end_of_time),
+    ];
+    add(&database, &outbox, &records).await;
+    let counts = outbox.counts().await.unwrap();
+    assert_eq!((counts.scheduled, counts.pending(), counts.oldest), (3, 0, None));
+    assert_eq!(outbox.pending_count().await.unwrap(), 0);
+    assert_eq!(outbox.state_of("a").await.unwrap(), Some(RecordState::Scheduled));
+
+    // A time in the past means now, so the record neither overtakes nor looks old.
+    add(&database, &outbox, &[placed("z").await, placed("d").await.at(UNIX_EPOCH - HOUR)]).await;
+    let is_due = async || outbox.counts().await.unwrap().waiting == 2;
+    eventually("the past record is due", LEASE, is_due).await;
+    assert!(outbox.counts().await.unwrap().oldest.unwrap() < HOUR);
+    let claimed = claim(&outbox, 10).await;
+    assert_eq!(ids(&claimed), ["z", "d"]);
+
+    outbox.mark_failed(&[failure(claimed[1].claim(), "no queue", HOUR)]).await.unwrap();
+    let counts = outbox.counts().await.unwrap();
+    assert_eq!((counts.scheduled, counts.waiting, counts.claimed), (3, 1, 1));
+}
+
+// promise: OB-33
+#[tokio::test]
+async fn cancel_is_in_time_only_before_first_claim() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let timeout = [placed("timeout").await.after(HOUR)];
+    add(&database, &outbox, &timeout).await;
+
+    let mut transaction = database.pool.begin().await.unwrap();
+    assert!(outbox.cancel(&mut transaction, "timeout").await.unwrap());
+    transaction.rollback().await.unwrap();
+    assert!(cancel(&database, &outbox, "timeout").await);
+    assert!(!cancel(&database, &outbox, "timeout").await);
+
+    let make_due = format!("UPDATE acemq_outbox SET created_at = {PAST}, locked_until = {PAST}");
+    add(&database, &outbox, &timeout).await;
+    database.execute(&make_due).await;
+    assert!(cancel(&database, &outbox, "timeout").await, "due, but no relay has seen it");
+
+    add(&database, &outbox, &timeout).await;
+    database.execute(&make_due).await;
+    let claims = [claim(&outbox, 1).await[0].claim().clone()];
+    assert!(!cancel(&database, &outbox, "timeout").await, "claimed");
+    outbox.give_back(&claims).await.unwrap();
+    assert!(!cancel(&database, &outbox, "timeout").await, "perhaps sent without a confirm");
+    let held = claim(&outbox, 1).await;
+    outbox.mark_failed(&[failure(held[0].claim(), "no queue", HOUR)]).await.unwrap();
+    assert!(!cancel(&database, &outbox, "timeout").await, "failed");
+    outbox.mark_published(&claims).await.unwrap();
+    assert!(!cancel(&database, &outbox, "timeout").await, "published");
+
+    add(&database, &outbox, &[placed("plain").await]).await;
+    assert!(!cancel(&database, &outbox, "plain").await, "not delayed");
+    assert_eq!(database.count("acemq_outbox").await, 2);
+}
+
+#[tokio::test]
+async fn repeated_delayed_record_keeps_first_time() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let (first, repeat) = (placed("a").await.after(HOUR), placed("a").await.after(Duration::ZERO));
+    add(&database, &outbox, &[first, repeat, placed("b").await.after(HOUR)]).await;
+    assert_eq!(outbox.counts().await.unwrap().scheduled, 2);
+}
+
+#[tokio::test]
+async fn statement_for_other_client_keeps_delay() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let statement = outbox.statement(&placed("a").await.after(HOUR)).await.unwrap();
+    let query = sqlx::query(sqlx::AssertSqlSafe(statement.sql));
+    let query = statement.values.into_iter().fold(query, |query, value| query.bind(value));
+    query.execute(&database.pool).await.unwrap();
+    assert_eq!(outbox.state_of("a").await.unwrap(), Some(RecordState::Scheduled));
+}
+
+#[tokio::test]
+async fn row_from_fast_clock_is_claimed_at_once() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    for order in [Relaxed, PerOrderingKey] {
+        database.execute("DELETE FROM acemq_outbox").await;
+        add(&database, &outbox, &[placed("ahead").await]).await;
+        database.execute(&format!("UPDATE acemq_outbox SET created_at = {FUTURE}")).await;
+        let claimed = outbox.claim(ClaimRequest::new(10, LEASE).order(order)).await.unwrap();
+        assert_eq!(ids(&claimed), ["ahead"], "{order:?}");
+    }
+}
