@@ -19,6 +19,7 @@
 
 mod builder;
 mod counters;
+mod fallback;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) mod fuzzing;
 mod handle;

@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 
 use super::{
     counters::Counters,
+    fallback::publish_to_rung,
     ladder::{DUE, Ladder, Rung, sleep_until},
     scheduled::{self, Scheduled},
 };
@@ -17,7 +18,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
     runtime::Backoff,
-    topology::{classic_fallback, declare_untyped_dead_letters},
+    topology::declare_untyped_dead_letters,
     transport::Outgoing,
     util::{BoxFuture, clock::epoch_millis},
 };
@@ -55,18 +56,11 @@ impl Processor for DueMover {
 
 impl DueMover {
     async fn hop(&self, received: &Received, rung: &Rung, job: &Job<'_>) -> Result<Verdict> {
-        let hop = || scheduled::hop(received, rung);
-        let missed = |sent: &Option<Result<()>>| matches!(sent, Some(Err(error)) if is_missing(error.kind()));
-        let mut sent = publish(job, hop()).await;
-        if missed(&sent) && self.declares && self.declare().await.is_ok() {
-            sent = publish(job, hop()).await;
-        }
-        if missed(&sent)
-            && let Some(classic) = classic_fallback(rung.queue)
-        {
-            sent = publish(job, Outgoing { routing_key: classic.into(), ..hop() }).await;
-        }
-        let Some(sent) = sent else { return Ok(Verdict::Returned) };
+        let hop = Arc::new(scheduled::hop(received, rung));
+        let publish = |copy| publish(job, copy).map(Option::transpose);
+        let redeclare = || async { self.declares && self.declare().await.is_ok() };
+        let sent = publish_to_rung(rung, hop, publish, redeclare).await;
+        let Some(sent) = sent.transpose() else { return Ok(Verdict::Returned) };
         match sent {
             Ok(()) => {
                 self.counters.hopped();
@@ -89,7 +83,7 @@ impl DueMover {
     ) -> Result<Verdict> {
         sleep_until(scheduled.due, self.client.clock()).await;
         let now = self.client.clock().time_of_day();
-        let Some(sent) = publish(job, scheduled.delivery(received, now)).await else {
+        let Some(sent) = publish(job, Arc::new(scheduled.delivery(received, now))).await else {
             return Ok(Verdict::Returned);
         };
         let error = match sent {
@@ -150,24 +144,19 @@ impl DueMover {
 
 /// Publishes a copy and waits for its confirm. The next message starts once this one is written,
 /// which keeps the order with many in flight. Returns `None` if the original has to be requeued.
-async fn publish(job: &Job<'_>, copy: Outgoing) -> Option<Result<()>> {
+async fn publish(job: &Job<'_>, copy: Arc<Outgoing>) -> Option<Result<()>> {
     // The redelivery will be forwarded instead.
     if !job.source.is_open() {
         return None;
     }
     let (lifecycle, mut budget) = (&job.cx.lifecycle, WaitBudget::default());
-    let written = job.cx.client.start_publish(Arc::new(copy), &mut budget);
+    let written = job.cx.client.start_publish(copy, &mut budget);
     let pending = match lifecycle.unless_closing(written).await? {
         Ok(pending) => pending,
         Err(error) => return Some(Err(error)),
     };
     job.source.release_slot();
     lifecycle.abort.run_until_cancelled(pending.confirmed()).await
-}
-
-/// Whether a delay queue, its binding or the exchange is missing.
-pub(super) fn is_missing(error: ErrorKind) -> bool {
-    matches!(error, ErrorKind::NotFound | ErrorKind::Unroutable)
 }
 
 /// Whether the broker is unavailable, so that the message is not at fault.

@@ -9,9 +9,9 @@ use std::{
 
 use super::{
     Scheduler,
+    fallback::publish_to_rung,
     handle::Inner,
     ladder::{Rung, sleep_until},
-    mover::is_missing,
     scheduled::{self, LATEST, PREFIX},
 };
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
     error::{Error, ErrorKind, Result},
     interceptor::Receipt,
     publish::{SendMessage, draft_options},
-    topology::classic_fallback,
     transport::{Outgoing, check_texts},
     util::{BoxFuture, clock::epoch_millis},
 };
@@ -88,21 +87,13 @@ impl<'a> ScheduleMessage<'a> {
 }
 
 impl Inner {
-    /// Publishes a message. If its delay queue is missing, declares it or uses the classic one.
+    /// Publishes a message to its delay queue or, without one, to its destination.
     async fn publish(&self, message: Arc<Outgoing>, rung: Option<&Rung>) -> Result<()> {
-        let mut sent = self.client.publish_for_user(Arc::clone(&message)).await;
-        let Some(rung) = rung else { return sent };
-        let missed = |sent: &Result<()>| sent.as_ref().is_err_and(|error| is_missing(error.kind()));
-        if missed(&sent) && self.redeclare().await {
-            sent = self.client.publish_for_user(Arc::clone(&message)).await;
+        let publish = |message| self.client.publish_for_user(message);
+        match rung {
+            Some(rung) => publish_to_rung(rung, message, publish, || self.redeclare()).await,
+            None => publish(message).await,
         }
-        if missed(&sent)
-            && let Some(classic) = classic_fallback(rung.queue)
-        {
-            let message = Outgoing { routing_key: classic.into(), ..Arc::unwrap_or_clone(message) };
-            sent = self.client.publish_for_user(Arc::new(message)).await;
-        }
-        sent
     }
 
     /// Returns whether the delay queues were declared.
