@@ -1,9 +1,6 @@
 //! Key storage and rotation.
 
-use std::{
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{fmt, sync::Arc};
 
 use aws_lc_rs::{
     aead::{AES_128_GCM, AES_192_GCM, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -16,7 +13,7 @@ use super::frame;
 use crate::{
     codec::INITIAL_CAPACITY,
     error::{Error, ErrorKind, Result},
-    util::counted,
+    util::{counted, sync::RwLock},
 };
 
 /// The tag length of all three AES-GCM key sizes.
@@ -80,7 +77,7 @@ impl Keyring {
     /// make its messages unreadable.
     pub fn add(&self, id: impl Into<String>, key: impl AsRef<[u8]>) -> Result<()> {
         let key = Key::new(id.into(), key.as_ref())?;
-        let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.write();
         if keys.find(&key.id).is_some() {
             let text = format!("cannot add the key '{}': the keyring already has this ID", key.id);
             return Err(Error::new(ErrorKind::Config, text));
@@ -94,7 +91,7 @@ impl Keyring {
     /// # Errors
     /// [`ErrorKind::Config`] if the ID is unknown.
     pub fn use_key(&self, id: &str) -> Result<()> {
-        let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.write();
         let Some(key) = keys.find(id) else {
             let text = format!("cannot encrypt with the key '{id}': {}", keys.describe_ids());
             return Err(Error::new(ErrorKind::Config, text));
@@ -112,7 +109,7 @@ impl Keyring {
     /// Returns all key IDs in insertion order.
     #[must_use]
     pub fn ids(&self) -> Vec<String> {
-        let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.0.read();
         keys.all.iter().map(|key| key.id.clone()).collect()
     }
 
@@ -127,11 +124,11 @@ impl Keyring {
     }
 
     pub(super) fn encryption_key(&self) -> Arc<Key> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).current)
+        Arc::clone(&self.0.read().current)
     }
 
     pub(super) fn decryption_key(&self, id: &str) -> Result<Arc<Key>> {
-        let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.0.read();
         keys.find(id).ok_or_else(|| {
             let id = id.escape_debug();
             frame::refused(&format!("unknown key '{id}'; {}", keys.describe_ids()))

@@ -1,12 +1,9 @@
 //! Bounds label cardinality, because routing keys and message types may contain ids.
 
-use std::{
-    borrow::Cow,
-    collections::HashMap,
-    sync::{OnceLock, PoisonError, RwLock},
-};
+use std::{borrow::Cow, collections::HashMap, sync::OnceLock};
 
 use super::generated::stem_of;
+use crate::util::sync::RwLock;
 
 /// The label value of the overflow series.
 pub(super) const OTHER: &str = "other";
@@ -39,10 +36,10 @@ impl<const N: usize, M: Clone> Bounded<N, M> {
             // `other` is set only once the map is full.
             known.get(&wanted).or_else(|| self.other.get()).cloned()
         };
-        if let Some(meter) = find(&self.known.read().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(meter) = find(&self.known.read()) {
             return meter;
         }
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         if let Some(meter) = find(&known) {
             return meter;
         }

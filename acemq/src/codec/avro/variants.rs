@@ -6,7 +6,6 @@ use std::{
     any::type_name,
     cell::{Cell, RefCell},
     collections::BTreeMap,
-    sync::{PoisonError, RwLock},
 };
 
 use serde::de::{
@@ -15,7 +14,7 @@ use serde::de::{
 };
 
 use super::union::{Match, Payload, RustEnum, Union};
-use crate::codec::probe::Target;
+use crate::{codec::probe::Target, util::sync::RwLock};
 
 /// Identifies an enum on a union. Visitors have no `TypeId`, so addresses of static data stand in
 /// for one; a type that has several addresses is merely learned more than once.
@@ -59,7 +58,7 @@ impl<'a> Variants<'a> {
     }
 
     pub(super) fn get(&self, key: Key, branch: usize) -> Option<Match> {
-        let cache = self.cache.read().unwrap_or_else(PoisonError::into_inner);
+        let cache = self.cache.read();
         cache.get(&key)?.get(branch).copied()
     }
 
@@ -79,7 +78,7 @@ impl<'a> Variants<'a> {
         let _ = visitor.visit_enum(Probe(payloads));
         if payloads.len() == known || payloads.len() >= rust.variants.len() {
             let matches = union.match_variants(RustEnum { payloads, ..rust });
-            self.cache.write().unwrap_or_else(PoisonError::into_inner).insert(key, matches);
+            self.cache.write().insert(key, matches);
         }
     }
 }
