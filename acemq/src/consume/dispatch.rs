@@ -160,15 +160,15 @@ impl Dispatcher {
         }
     }
 
-    /// Whether a batch of up to `size` should keep waiting. It does not while a later delivery
-    /// waits behind one of its keys, because a few keys would then fill the prefetch.
+    /// Whether a batch of up to `size` should keep waiting. It does not once as many deliveries
+    /// wait behind its keys as it holds, because a few keys would then fill the prefetch.
     pub(super) fn is_batch_filling(&self, size: usize) -> bool {
         let state = self.0.lock();
-        let is_held_up = |it: &Lane| !it.taken && it.halted.is_none() && !it.behind.is_empty();
+        let in_batch = state.lanes.values().filter(|lane| !lane.taken && lane.halted.is_none());
         !state.stopped
             && state.ready.len() < size
             && state.ready.front().is_some_and(|task| !task.runs_alone())
-            && !state.lanes.values().any(is_held_up)
+            && in_batch.map(|lane| lane.behind.len()).sum::<usize>() < state.ready.len()
     }
 
     /// How many tasks a batch of up to `size` would have now.

@@ -11,11 +11,13 @@ use std::{
 use acemq::{HandlerError, Message};
 use futures_util::future::try_join_all;
 use testkit::eventually;
+use tokio::sync::mpsc::unbounded_channel;
 
 use super::{Log, key_of, payload};
 use crate::{
-    consumer::fixture::{Fixture, SOON, settled},
+    consumer::fixture::{Fixture, SOON, next, settled},
     on_every_broker,
+    support::Broker,
 };
 
 /// Sends each key's messages back to back, so that an unordered consumer would overlap them.
@@ -102,4 +104,23 @@ on_every_broker! {
         assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
         fixture.mq.close().await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batch_keeps_filling_while_few_messages_wait_behind_its_keys() {
+    let broker = Broker::memory();
+    let fixture = Fixture::new(&broker).await;
+    let (sizes, mut seen) = unbounded_channel();
+    let handler = move |batch: Vec<Message<String>>| {
+        sizes.send(batch.len()).unwrap();
+        std::future::ready(Ok(()))
+    };
+    let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_key();
+    let _consumer = builder.batch(4, Duration::from_secs(3_600)).start(handler).await.unwrap();
+    for key in ["a", "b", "a", "c", "d"] {
+        fixture.mq.send_to_queue(&fixture.queue, "event").ordering_key(key).await.unwrap();
+        // The paused clock advances only when the consumer has seen the message.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(next(&mut seen).await, 4);
 }
