@@ -67,6 +67,14 @@ pub trait Event: Send + Sync + 'static {
     /// record is retried and then kept as stuck, so a subscriber that is deployed late loses
     /// nothing.
     const ALLOW_UNROUTABLE: bool = false;
+
+    /// The [ordering key](crate::SendMessage::ordering_key) of this event, such as its order's id.
+    /// Default: none. Calling `ordering_key` on a send or record replaces it.
+    ///
+    /// A key that is empty, exceeds 255 bytes or contains U+0000 fails the send or record.
+    fn ordering_key(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The exchange and message type of `E`, checked at compile time.

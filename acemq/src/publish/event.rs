@@ -24,6 +24,7 @@ impl Client {
         Json: Encode<E>,
     {
         SendMessage::new(self, target::<E>(self), Content::new(&Json, event))
+            .keyed(event.ordering_key())
     }
 
     /// Builds an outbox record of the message that [`send`](Self::send) would publish. Needs no
@@ -36,11 +37,32 @@ impl Client {
         Json: Encode<E>,
     {
         MakeRecord::new(self, target::<E>(self), Content::new(&Json, event))
+            .keyed(event.ordering_key())
     }
 
     /// Creates a publisher of an [`Event`], for batches, another codec or other publisher options.
     pub fn event_publisher<E: Event>(&self) -> Publisher<E> {
-        Publisher::new(self, target::<E>(self))
+        Publisher::new(self, target::<E>(self), E::ordering_key)
+    }
+}
+
+impl SendMessage<'_> {
+    /// Sets the ordering key, if the payload has one.
+    pub(super) fn keyed(self, key: Option<String>) -> Self {
+        match key {
+            Some(key) => self.ordering_key(key),
+            None => self,
+        }
+    }
+}
+
+impl MakeRecord<'_> {
+    /// Sets the ordering key, if the payload has one.
+    pub(super) fn keyed(self, key: Option<String>) -> Self {
+        match key {
+            Some(key) => self.ordering_key(key),
+            None => self,
+        }
     }
 }
 

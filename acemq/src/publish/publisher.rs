@@ -1,6 +1,6 @@
 //! The typed publisher.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -21,6 +21,9 @@ use crate::{
     error::Result,
     transport::Outgoing,
 };
+
+/// Returns a payload's ordering key.
+type KeyOf<T> = fn(&T) -> Option<String>;
 
 /// Publishes messages of type `T` to one exchange with one routing key. Returned by
 /// [`Client::publisher`]. Cheap to clone.
@@ -51,7 +54,7 @@ pub struct Publisher<T, C = Json> {
     client: Client,
     target: Arc<Target>,
     codec: Arc<C>,
-    payload: PhantomData<fn(&T)>,
+    key_of: KeyOf<T>,
 }
 
 impl Client {
@@ -62,7 +65,11 @@ impl Client {
         exchange: impl Into<String>,
         routing_key: impl Into<String>,
     ) -> Publisher<T> {
-        Publisher::new(self, Arc::new(Target::new(self, exchange.into(), routing_key.into())))
+        Publisher::new(
+            self,
+            Arc::new(Target::new(self, exchange.into(), routing_key.into())),
+            |_| None,
+        )
     }
 
     /// Publishes one JSON payload directly to a queue.
@@ -97,8 +104,8 @@ impl Client {
 }
 
 impl<T> Publisher<T> {
-    pub(super) fn new(client: &Client, target: Arc<Target>) -> Self {
-        Self { client: client.clone(), target, codec: Arc::new(Json), payload: PhantomData }
+    pub(super) fn new(client: &Client, target: Arc<Target>, key_of: KeyOf<T>) -> Self {
+        Self { client: client.clone(), target, codec: Arc::new(Json), key_of }
     }
 }
 
@@ -109,7 +116,7 @@ impl<T, C> Publisher<T, C> {
             client: self.client,
             target: self.target,
             codec: Arc::new(codec),
-            payload: PhantomData,
+            key_of: self.key_of,
         }
     }
 
@@ -212,6 +219,7 @@ impl<T, C> Publisher<T, C> {
             Arc::clone(&self.target),
             Content::new(&*self.codec, payload),
         )
+        .keyed((self.key_of)(payload))
     }
 
     /// Publishes a batch with pipelined confirms. Order is preserved unless the connection is lost.
@@ -248,6 +256,7 @@ impl<T, C> Publisher<T, C> {
         C: Encode<T>,
     {
         MakeRecord::new(&self.client, Arc::clone(&self.target), Content::new(&*self.codec, payload))
+            .keyed((self.key_of)(payload))
     }
 
     /// Prepares an encoded message, which is always confirmed and mandatory. `complete` edits it
@@ -287,7 +296,7 @@ impl<T, C> Clone for Publisher<T, C> {
             client: self.client.clone(),
             target: Arc::clone(&self.target),
             codec: Arc::clone(&self.codec),
-            payload: PhantomData,
+            key_of: self.key_of,
         }
     }
 }

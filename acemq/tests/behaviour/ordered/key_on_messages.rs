@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use acemq::{Envelope, ErrorKind, HandlerError, HeaderValue, Message, Queue, RetryPolicy};
+use acemq::{
+    Envelope, ErrorKind, Event, Exchange, HandlerError, HeaderValue, Message, Queue, RetryPolicy,
+    Topology,
+};
 
 use super::partitions_of;
 use crate::{
@@ -91,6 +94,38 @@ async fn follow_up_does_not_inherit_ordering_key() {
     assert!(!cause.record(&publisher, &payload).await.unwrap().headers().contains_key(HEADER));
     cause.send(&publisher, &payload).await.unwrap();
     assert!(!wire::take_one(&broker, &fixture.queue).await.headers.contains_key(HEADER));
+}
+
+#[derive(serde::Serialize)]
+struct Paid(&'static str);
+
+impl Event for Paid {
+    const EXCHANGE: &str = "orders";
+    const TYPE: &str = "order.paid";
+
+    fn ordering_key(&self) -> Option<String> {
+        Some(self.0.to_owned())
+    }
+}
+
+#[tokio::test]
+async fn event_names_its_ordering_key_for_every_send_and_record() {
+    let broker = Broker::memory();
+    let mq = broker.client().await;
+    let topology = Topology::new().exchange(Exchange::topic("orders")).queue(Queue::new("all"));
+    mq.declare(&topology.bind("all", "orders", "#")).await.unwrap();
+    let publisher = mq.event_publisher::<Paid>().codec(acemq::Json).version(2).clone();
+
+    mq.send(&Paid("o-1")).await.unwrap();
+    publisher.send_all([&Paid("o-2"), &Paid("o-3")]).await.unwrap();
+    mq.send(&Paid("o-4")).ordering_key("c-1").await.unwrap();
+    assert_eq!(mq.send(&Paid("")).await.unwrap_err().kind(), ErrorKind::Encode);
+    let sent = mq.peek("all").messages().await.unwrap();
+    let keys: Vec<_> = sent.iter().map(|it| it.envelope().ordering_key().unwrap()).collect();
+    assert_eq!(keys, ["o-1", "o-2", "o-3", "c-1"]);
+    for record in [mq.record(&Paid("o-5")).await, publisher.record(&Paid("o-5")).await] {
+        assert_eq!(record.unwrap().headers()[HEADER], HeaderValue::from("o-5"));
+    }
 }
 
 #[tokio::test]
