@@ -6,9 +6,12 @@ mod claim;
 mod inspection;
 mod local_leases;
 mod operations;
+mod recurring;
 mod row;
 pub(crate) mod sql;
 mod store;
+mod testing;
+mod timer_sql;
 pub(crate) mod variant;
 
 use std::{

@@ -51,6 +51,7 @@
 //! | keep messages in order | [`SendMessage::ordering_key`], [`ConsumerBuilder::ordered_by_key`], [`partition`] |
 //! | request/reply (RPC) | [`request`] |
 //! | delay messages | [`scheduler`] |
+//! | publish on a schedule | [`recurring`] |
 //! | consume RabbitMQ streams | [`streams`] |
 //! | run multi-step workflows | [`pipeline`], [`itinerary`] (routing slips), [`saga`] (compensation) |
 //! | serialize payloads | [`codec`], [`schema`]; [`claim_check`] for large ones |
@@ -87,7 +88,7 @@
 // A module imports only from lower layers. `tests.rs` reads this list and checks every import.
 //
 // layer 11: fuzzing
-// layer 10: maintenance partition pipeline replay request scheduler
+// layer 10: maintenance partition pipeline recurring replay request scheduler
 // layer  9: consume saga streams testing
 // layer  8: handler
 // layer  7: actuator publish
@@ -126,6 +127,7 @@ pub mod outbox;
 pub mod partition;
 pub mod pipeline;
 pub mod publish;
+pub mod recurring;
 pub mod replay;
 pub mod request;
 mod retry;
@@ -164,6 +166,7 @@ pub use self::{
     event::Event,
     outbox::{OutboxRecord, OutboxRelay},
     publish::{Publisher, Receipt},
+    recurring::Recurring,
     retry::RetryPolicy,
     saga::Saga,
     telemetry::describe_metrics,

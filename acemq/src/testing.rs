@@ -2,7 +2,8 @@
 //!
 //! Call a handler directly with [`Message::for_test`], or run it on the in-memory broker. Clients
 //! that connect to the same `memory://NAME` URL share one broker. Use [`MemoryBroker`] to wait for
-//! its consumers, read its queues and inject faults.
+//! its consumers and outboxes and to read its queues, and [`Faults`] to check that a flow survives
+//! duplicates, reordering, lost confirms and crashes.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -26,36 +27,55 @@
 //! # }
 //! ```
 
+mod faults;
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
+pub use self::faults::Faults;
 pub use crate::transport::{MemoryBroker, MemoryMessage};
 use crate::{
     codec::{AnyFormat, Decode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     handler::{Message, Received, payload_of},
-    transport::{Delivery, Properties},
-    util::clock::Clock,
+    outbox::{OutboxRecord, OutboxStore},
+    runtime::store_call,
+    transport::{Delivery, Outgoing, Properties},
+    util::{clock::Clock, counted},
 };
 
 impl MemoryBroker {
+    /// Makes [`wait_until_idle`](Self::wait_until_idle) also wait until a relay has published this
+    /// outbox's records. It does not wait for exhausted records, or delayed ones that are not due.
+    pub fn watch_outbox(&self, outbox: impl OutboxStore) {
+        let outbox = Arc::new(outbox);
+        self.outboxes().lock().push(Arc::new(move || {
+            let outbox = Arc::clone(&outbox);
+            Box::pin(async move {
+                let counts = store_call::bounded_as("count outbox records", || outbox.counts());
+                counts.await.map(|counts| counts.waiting + counts.claimed)
+            })
+        }));
+    }
+
     /// Waits until every message in a consumed queue is settled, including retries and scheduled
     /// messages in delay queues. With tokio's clock paused, those delays take no real time.
     ///
-    /// The broker cannot see records in an outbox. Call
-    /// [`OutboxRelay::drain`](crate::OutboxRelay::drain) first.
+    /// To wait for a flow that passes through an outbox, call [`watch_outbox`](Self::watch_outbox)
+    /// first.
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] after `timeout`, naming the queues that are still busy.
+    /// [`ErrorKind::Timeout`] after `timeout`, naming the queues and outboxes that are still busy,
+    /// or the error of an outbox that cannot be read.
     ///
     /// # Cancellation
     /// Dropping the future has no effect on the broker.
     pub async fn wait_until_idle(&self, timeout: Duration) -> Result<()> {
         let started = Instant::now();
         loop {
-            let (busy, elapsed) = (self.busy_queues(), started.elapsed());
+            let (busy, elapsed) = (self.busy().await?, started.elapsed());
             if busy.is_empty() {
                 return Ok(());
             }
@@ -69,6 +89,25 @@ impl MemoryBroker {
             // Growing steps keep a wait of virtual hours short.
             sleep((elapsed / 100).max(Duration::from_millis(1)).min(timeout - elapsed)).await;
         }
+    }
+
+    /// Describes the unfinished work.
+    ///
+    /// Outboxes and queues cannot be read at the same instant. A handler commits before its ack and
+    /// a relay publishes before its mark, so work that moves between the reads shows as a publish.
+    async fn busy(&self) -> Result<Vec<String>> {
+        let (publishes, mut busy) = (self.publish_count(), self.busy_queues());
+        let outboxes = self.outboxes().lock().clone();
+        for backlog in &outboxes {
+            let records = backlog().await?;
+            if records > 0 {
+                busy.push(format!("an outbox with {}", counted(records, "unpublished record")));
+            }
+        }
+        if busy.is_empty() && !outboxes.is_empty() && self.publish_count() != publishes {
+            busy.push("a publisher".to_owned());
+        }
+        Ok(busy)
     }
 
     /// Decodes a queue's ready messages by content type, head first, without removing them.
@@ -88,12 +127,34 @@ impl MemoryBroker {
         };
         let mut messages = Vec::new();
         for message in self.queue(queue).ok_or_else(missing)? {
-            let received = Received::read(message.delivery(), queue.into(), Clock::start());
-            messages
-                .push(Message::new(payload_of(&AnyFormat, &received).await?, Arc::new(received)));
+            messages.push(decode(message.delivery(), queue).await?);
         }
         Ok(messages)
     }
+}
+
+impl OutboxRecord {
+    /// Decodes the record by content type, as a consumer would receive it. Its queue is `test`.
+    ///
+    /// # Errors
+    /// The decode error.
+    pub async fn to_message<T>(&self) -> Result<Message<T>>
+    where
+        AnyFormat: Decode<T>,
+    {
+        let Outgoing { exchange, routing_key, properties, body, .. } = self.clone().into_outgoing();
+        let delivery =
+            Delivery { tag: 1, redelivered: false, exchange, routing_key, properties, body };
+        decode(delivery, "test").await
+    }
+}
+
+async fn decode<T>(delivery: Delivery, queue: &str) -> Result<Message<T>>
+where
+    AnyFormat: Decode<T>,
+{
+    let received = Received::read(delivery, queue.into(), Clock::start());
+    Ok(Message::new(payload_of(&AnyFormat, &received).await?, Arc::new(received)))
 }
 
 impl MemoryMessage {

@@ -41,7 +41,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         transaction: &mut impl OpenTransaction<DB>,
         id: &str,
     ) -> Result<bool> {
-        let connection = transaction.connection();
+        self.cancel_on(transaction.connection(), id).await
+    }
+
+    pub(super) async fn cancel_on(
+        &self,
+        connection: &mut DB::Connection,
+        id: &str,
+    ) -> Result<bool> {
         let sql = self.adding.sql_to_write_first(&mut *connection).await?;
         if !sql.may_hold(id) {
             return Ok(false);

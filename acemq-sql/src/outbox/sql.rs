@@ -5,7 +5,10 @@ use std::sync::Arc;
 use acemq::RelayOrder;
 use uuid::Uuid;
 
-use super::variant::{Lease, Published, Variant};
+use super::{
+    timer_sql::TimerSql,
+    variant::{Lease, Published, Variant},
+};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{IS_DELAYED, Insert},
@@ -201,6 +204,7 @@ pub(crate) struct OutboxSql {
     /// `$2` minimum age.
     pub(crate) purge: Option<Batch>,
     pub(crate) holders: Option<Arc<str>>,
+    pub(crate) timers: TimerSql,
 }
 
 impl OutboxSql {
@@ -370,6 +374,7 @@ impl OutboxSql {
             purgeable: old("$1")
                 .map(|(old, _)| format!("{prelude}SELECT count(*) FROM {t} WHERE {old}").into()),
             purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
+            timers: TimerSql::build(syntax, &terms.record, scheduled),
             // Relays claim the oldest rows, so only those are scanned.
             holders: (variant.lease == Lease::Fenced).then(|| {
                 format!(

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::join_all};
+use tokio::time::Instant;
 
 use super::{
     dispatch::{Halt, SpawnWorker, Task},
@@ -80,7 +81,8 @@ impl Shared {
     /// Handles deliveries until none is ready, or until one releases this worker's slot.
     async fn worker_loop(self: Arc<Self>) {
         self.dispatcher.worker_started();
-        let mut slice = std::time::Instant::now();
+        // On tokio's clock, so that a test with a paused clock schedules its workers repeatably.
+        let mut slice = Instant::now();
         while let Some((Task { delivery, settler, key, suspect, .. }, spawn)) =
             self.next_task().await
         {
@@ -121,7 +123,7 @@ impl Shared {
             }
             if slice.elapsed() >= TIME_SLICE {
                 tokio::task::yield_now().await;
-                slice = std::time::Instant::now();
+                slice = Instant::now();
             }
         }
     }

@@ -1,5 +1,6 @@
 //! In-memory outbox for tests.
 
+mod recurring;
 mod rows;
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
@@ -79,6 +80,16 @@ impl MemoryOutboxStore {
     pub fn max_attempts(mut self, max_attempts: u32) -> Self {
         self.max_attempts = max_attempts.max(1);
         self
+    }
+
+    /// Returns all records, including published ones, in the order in which they are due. See
+    /// [`OutboxRecord::to_message`] for their payloads.
+    #[must_use]
+    pub fn records(&self) -> Vec<OutboxRecord> {
+        let mut records: Vec<_> =
+            self.rows.lock().by_id.values().map(|row| row.record.clone()).collect();
+        records.sort_by(|a, b| (a.created_at(), a.id()).cmp(&(b.created_at(), b.id())));
+        records
     }
 
     /// Adds a record, as if its transaction had committed. A repeated record is ignored.

@@ -38,6 +38,7 @@ mod lock;
 mod memory;
 mod order;
 mod record;
+pub(crate) mod recurring;
 mod relay;
 mod signal;
 pub mod store;

@@ -167,6 +167,10 @@ impl<T, C> Publisher<T, C> {
         self.change(|target| target.options.confirmed = false)
     }
 
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(crate) fn default_message_type(&self) -> &str {
         &self.target.message_type
     }

@@ -59,11 +59,13 @@ pub enum ComponentKind {
     Maintenance,
     /// An application check added with [`Client::health_check`](crate::Client::health_check).
     Check,
+    /// A task that stores the occurrences of a recurring message.
+    Recurring,
 }
 
 impl ComponentKind {
     /// The name used in reports: `connection`, `consumer`, `consumer group`, `stream consumer`,
-    /// `requester`, `outbox relay`, `saga worker`, `maintenance` or `check`.
+    /// `requester`, `outbox relay`, `saga worker`, `maintenance`, `check` or `recurring message`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -76,6 +78,7 @@ impl ComponentKind {
             Self::SagaWorker => "saga worker",
             Self::Maintenance => "maintenance",
             Self::Check => "check",
+            Self::Recurring => "recurring message",
         }
     }
 }

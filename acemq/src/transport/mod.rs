@@ -37,7 +37,7 @@ pub(crate) use self::amqp::fuzzing;
 pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
-    memory::MemoryTransport,
+    memory::{FaultRates, MemoryTransport},
     message::{Delivery, Outgoing},
     topology::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec, QueueType},
 };

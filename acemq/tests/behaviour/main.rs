@@ -36,6 +36,7 @@ mod publish;
     feature = "yaml"
 ))]
 mod python;
+mod recurring;
 mod relay;
 mod replay;
 mod request;
@@ -43,6 +44,7 @@ mod scheduler;
 mod stream;
 #[path = "../support/mod.rs"]
 mod support;
+mod testing;
 mod topology;
 #[cfg(feature = "opentelemetry")]
 mod traces;

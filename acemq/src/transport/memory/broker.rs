@@ -15,9 +15,13 @@ use tokio::{
 
 use super::state::{Id, State};
 use crate::{
+    error::Result,
     transport::{ConfirmSender, LinkState, PublishFailure},
-    util::sync::Mutex,
+    util::{BoxFuture, sync::Mutex},
 };
+
+/// Counts the records of an outbox that are due and have attempts left.
+pub(crate) type Backlog = Arc<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 
 pub(super) struct Broker {
     name: String,
@@ -27,6 +31,7 @@ pub(super) struct Broker {
     /// Wakes the timer task.
     new_deadline: Arc<Notify>,
     timer: Mutex<Option<JoinHandle<()>>>,
+    pub(super) outboxes: Mutex<Vec<Backlog>>,
 }
 
 impl Broker {
@@ -37,6 +42,7 @@ impl Broker {
             notifying: Mutex::default(),
             new_deadline: Arc::default(),
             timer: Mutex::default(),
+            outboxes: Mutex::default(),
         })
     }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, task::Waker};
 use super::{
     arguments,
     death::Reason,
+    faults::Fault,
     ready::Stored,
     state::{Id, QueueName, State},
 };
@@ -140,6 +141,7 @@ impl State {
             .with_queue(name));
         }
         queue.taken = exclusive;
+        queue.crashed_consumers = queue.crashed_consumers.saturating_sub(1);
         queue.consumers.push(consumer);
         queue.waiting.push_back(consumer);
         Ok((queue.name.clone(), queue.id))
@@ -200,6 +202,15 @@ impl State {
             return false;
         }
         let Some(consumer) = self.consumers.get_mut(&id) else { return false };
+        // Redeliveries are exempt, so that crashes never exhaust a delivery limit.
+        if settlement == Settlement::Accept
+            && let Some(stored) = consumer.unsettled.get(&tag).filter(|it| !it.redelivered)
+            && self.faults.strikes(Fault::Crash, &consumer.queue, &stored.message)
+        {
+            let queue = consumer.queue.clone();
+            self.crash(id, &queue);
+            return false;
+        }
         let was_full = !consumer.has_room();
         let Some(stored) = consumer.unsettled.remove(&tag) else {
             self.lose(&[id], &format!("unknown delivery tag {tag}"));

@@ -16,6 +16,7 @@ mod consumer;
 mod death;
 mod declare;
 mod exchange;
+mod faults;
 mod headers;
 mod link;
 mod message;
@@ -32,6 +33,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
+pub(crate) use self::faults::FaultRates;
 use self::{broker::Broker, link::MemoryLink};
 pub use self::{message::MemoryMessage, testing::MemoryBroker};
 use super::{DialOptions, Link, Transport};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     death,
     exchange::Routes,
+    faults::Fault,
     message::MemoryMessage,
     state::{QueueName, State},
 };
@@ -46,7 +47,13 @@ impl State {
         let message = without_blind_copies(message);
         let mut is_taken = true;
         for queue in &*queues {
-            is_taken &= self.enqueue(queue, message.clone());
+            is_taken &= self.enqueue_with_faults(queue, &message);
+        }
+        if let Some(queue) = queues.iter().min()
+            && self.faults.strikes(Fault::LostConfirm, queue, &message)
+        {
+            let reason = "the memory broker injected a lost confirm".to_owned();
+            return Err(PublishFailure::Lost { written: true, reason });
         }
         if is_taken { Ok(()) } else { Err(PublishFailure::Rejected) }
     }

@@ -28,6 +28,8 @@ pub(super) struct Queue {
     pub(super) ready: Ready,
     /// Every consumer that has not been cancelled.
     pub(super) consumers: Vec<Id>,
+    /// The consumers that have not resubscribed after an injected crash.
+    pub(super) crashed_consumers: usize,
     /// Whether it has an exclusive consumer.
     pub(super) taken: bool,
     /// Consumers with free prefetch, in round-robin order.
@@ -81,6 +83,7 @@ impl Queue {
             rules,
             ready: Ready::default(),
             consumers: Vec::new(),
+            crashed_consumers: 0,
             taken: false,
             waiting: VecDeque::new(),
             refuses: false,

@@ -8,8 +8,8 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
-    broker::Effects, consumer::Consumer, death::Reason, exchange::Exchange, link::Attached,
-    message::MemoryMessage, overflow::Overflow, queue::Queue, ready::Stored,
+    broker::Effects, consumer::Consumer, death::Reason, exchange::Exchange, faults::Injector,
+    link::Attached, message::MemoryMessage, overflow::Overflow, queue::Queue, ready::Stored,
 };
 use crate::{
     transport::{ExchangeKind, Outgoing},
@@ -38,6 +38,9 @@ pub(super) struct State {
     /// The timers, at most one per queue.
     pub(super) deadlines: BTreeSet<(Instant, QueueName)>,
     pub(super) published: VecDeque<MemoryMessage>,
+    /// The number of publishes so far.
+    pub(super) publishes: u64,
+    pub(super) faults: Injector,
     pub(super) effects: Effects,
     last_id: u64,
 }
@@ -62,6 +65,8 @@ impl State {
             blocked: None,
             deadlines: BTreeSet::new(),
             published: VecDeque::new(),
+            publishes: 0,
+            faults: Injector::default(),
             effects: Effects::default(),
             last_id: 0,
         }
@@ -73,16 +78,19 @@ impl State {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let timer = self.deadlines.first().map(|(deadline, _)| *deadline);
+        let delayed = self.faults.delayed.keys().next().map(|(deadline, _)| *deadline);
+        timer.into_iter().chain(delayed).min()
     }
 
     /// Runs all due timers.
     pub(super) fn expire_due(&mut self) {
+        self.release_delayed();
         if self.deadlines.is_empty() {
             return;
         }
         let now = Instant::now();
-        while self.next_deadline().is_some_and(|deadline| deadline <= now) {
+        while self.deadlines.first().is_some_and(|(deadline, _)| *deadline <= now) {
             if let Some((_, queue)) = self.deadlines.pop_first() {
                 self.run_due_timers(&queue, now);
             }
@@ -184,5 +192,6 @@ impl State {
             self.published.pop_front();
         }
         self.published.push_back(message);
+        self.publishes += 1;
     }
 }

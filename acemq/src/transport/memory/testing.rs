@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{broker, broker::Broker, message::MemoryMessage};
-use crate::transport::QueueInfo;
+use super::{
+    broker,
+    broker::{Backlog, Broker},
+    faults::{FaultRates, Injector},
+    message::MemoryMessage,
+};
+use crate::{transport::QueueInfo, util::sync::Mutex};
 
 /// An in-process broker for tests, with message inspection and fault injection.
 ///
@@ -37,6 +42,25 @@ impl MemoryBroker {
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self { broker: broker(name) }
+    }
+
+    pub(crate) fn with_faults(rates: FaultRates, seed: u64) -> Self {
+        let new = Self::new();
+        new.broker.act(|state| state.faults = Injector::new(rates, seed));
+        new
+    }
+
+    pub(crate) fn injected_faults(&self) -> Vec<String> {
+        self.broker.act(|state| state.faults.log.clone())
+    }
+
+    /// The outboxes that belong to the flow under test.
+    pub(crate) fn outboxes(&self) -> &Mutex<Vec<Backlog>> {
+        &self.broker.outboxes
+    }
+
+    pub(crate) fn publish_count(&self) -> u64 {
+        self.broker.act(|state| state.publishes)
     }
 
     /// The connection URL.
@@ -92,9 +116,11 @@ impl MemoryBroker {
             let waiting = state.queues.values().filter(|queue| {
                 let is_delay =
                     queue.rules.ttl.is_some() && queue.rules.dead_letter_exchange.is_some();
-                queue.ready.first().is_some() && (is_delay || !queue.consumers.is_empty())
+                let is_consumed = !queue.consumers.is_empty() || queue.crashed_consumers > 0;
+                queue.ready.first().is_some() && (is_delay || is_consumed)
             });
             let names = unsettled.map(|it| &it.queue).chain(waiting.map(|it| &it.name));
+            let names = names.chain(state.faults.delayed.values().map(|(name, _)| name));
             names.map(|name| (**name).to_owned()).collect()
         });
         names.sort_unstable();

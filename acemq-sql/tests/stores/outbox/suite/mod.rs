@@ -13,10 +13,12 @@ mod order;
 mod ordering_keys;
 mod other_languages;
 mod purging;
+mod recurring;
 mod relaying;
 mod repeats;
 mod rows;
 mod tables;
+mod testing;
 mod traces;
 mod write_order;
 

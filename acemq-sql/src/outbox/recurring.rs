@@ -1,0 +1,59 @@
+//! The `RecurringStore` implementation.
+
+use std::time::SystemTime;
+
+use acemq::{Error, ErrorKind, OutboxRecord, Result, recurring::RecurringStore};
+
+use super::{SqlOutbox, sql::OutboxSql};
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    failure::failed,
+    statement::Statement,
+    transaction::Guarded,
+};
+
+const OPERATION: &str = "store a recurring message";
+
+impl<DB: SqlDatabase> RecurringStore for SqlOutbox<DB> {
+    async fn current_time(&self) -> Result<SystemTime> {
+        let now = |sql: &OutboxSql| Statement::new(&sql.timers.now);
+        let rows = self.table.fetch(OPERATION, now).await?;
+        rows.first().and_then(|row| DialectOf::<DB>::read_time(row, 0)).ok_or_else(|| {
+            let context = self.table.context(OPERATION);
+            Error::new(ErrorKind::Store, format!("{context}: the database returned no time"))
+        })
+    }
+
+    async fn ids_between(&self, first: &str, last: &str) -> Result<Vec<String>> {
+        if !self.adding.inspected(OPERATION).await?.may_hold(first) {
+            let text = format!(
+                "{}: column id holds UUIDs, but an occurrence has an id such as {first}; change \
+                 the column to text",
+                self.table.context(OPERATION)
+            );
+            return Err(Error::new(ErrorKind::Config, text));
+        }
+        let ids = |sql: &OutboxSql| Statement::new(&sql.timers.ids_between).text(first).text(last);
+        let rows = self.table.fetch(OPERATION, ids).await?;
+        Ok(rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect())
+    }
+
+    async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
+        let context = || self.table.context(OPERATION);
+        let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(context))?;
+        connection.begin().await.map_err(failed(context))?;
+        let replaced = async {
+            for id in ids {
+                self.cancel_on(&mut connection, id).await?;
+            }
+            self.insert(&mut connection, record.cloned().as_slice()).await
+        };
+        match replaced.await {
+            Ok(()) => connection.commit().await.map_err(failed(context)),
+            Err(error) => {
+                connection.recover().await;
+                Err(error)
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The statements of recurring messages and of the helpers for tests.
+
+use std::sync::Arc;
+
+use crate::syntax::Syntax;
+
+#[derive(Debug)]
+pub(crate) struct TimerSql {
+    /// Returns the database's time.
+    pub(super) now: Arc<str>,
+    /// `$1` first id, `$2` last id. A range uses the primary key under any collation, unlike `LIKE`.
+    pub(super) ids_between: Arc<str>,
+    /// Returns the id and due time of scheduled rows, earliest first, and the database's time.
+    pub(super) scheduled: Arc<str>,
+    /// `$1` id, `$2` delay in microseconds, which may be negative.
+    pub(super) reschedule: Arc<str>,
+    /// Returns all records. Runs in the caller's transaction.
+    pub(super) records: Arc<str>,
+}
+
+impl TimerSql {
+    /// `record` lists a record's columns, and `scheduled` is the condition for one that is not due.
+    pub(super) fn build<S: Syntax>(syntax: &S, record: &str, scheduled: &str) -> Self {
+        let (t, prelude, id) = (syntax.table(), syntax.prelude(), syntax.text("id"));
+        let (now, due) = (syntax.time(syntax.now()), syntax.after("$2"));
+        Self {
+            now: format!("{prelude}SELECT {now}").into(),
+            ids_between: format!("{prelude}SELECT {id} FROM {t} WHERE id BETWEEN $1 AND $2").into(),
+            scheduled: format!(
+                "{prelude}SELECT {id}, {}, {now} FROM {t} WHERE published_at IS NULL \
+                 AND {scheduled} ORDER BY created_at, id",
+                syntax.time("created_at")
+            )
+            .into(),
+            reschedule: format!(
+                "{prelude}{}UPDATE {t} SET created_at = {due}, locked_until = {due} \
+                 WHERE {} AND {scheduled}",
+                S::WRITE,
+                syntax.id_is()
+            )
+            .into(),
+            records: format!("SELECT {record} FROM {t}").into(),
+        }
+    }
+}

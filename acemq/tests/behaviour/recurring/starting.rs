@@ -1,0 +1,133 @@
+//! Validation, health and shutdown.
+
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::{Duration, SystemTime},
+};
+
+use acemq::{
+    Client, ComponentKind, ErrorKind, HealthStatus, MemoryOutboxStore, OutboxRecord, Recurring,
+    Result, recurring::RecurringStore, testing::MemoryBroker,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{HOUR, MINUTE, Tick};
+
+fn tick(at: SystemTime) -> Tick {
+    Tick { at, release: 1 }
+}
+
+async fn connect() -> Client {
+    acemq::connect(MemoryBroker::new().url()).await.unwrap()
+}
+
+async fn health(mq: &Client) -> Option<(HealthStatus, String)> {
+    let mut components = mq.health().await.components.into_iter();
+    let found = components.find(|it| it.kind == ComponentKind::Recurring)?;
+    Some((found.status, found.detail.unwrap_or_default()))
+}
+
+/// An outbox whose database can stop responding.
+#[derive(Clone, Default)]
+struct Unreliable {
+    outbox: MemoryOutboxStore,
+    is_silent: Arc<AtomicBool>,
+}
+
+impl RecurringStore for Unreliable {
+    async fn current_time(&self) -> Result<SystemTime> {
+        if self.is_silent.load(SeqCst) { pending().await } else { self.outbox.current_time().await }
+    }
+
+    async fn ids_between(&self, first: &str, last: &str) -> Result<Vec<String>> {
+        self.outbox.ids_between(first, last).await
+    }
+
+    async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
+        self.outbox.replace(ids, record).await
+    }
+}
+
+#[tokio::test]
+async fn invalid_name_or_interval_fails_at_start() {
+    let (mq, outbox) = (connect().await, MemoryOutboxStore::new());
+    let too_long = "n".repeat(44);
+    let cases = [
+        ("", HOUR, "1 to 43"),
+        (&too_long, HOUR, "1 to 43"),
+        ("a@b", HOUR, "ASCII letters"),
+        ("ticks", Duration::ZERO, "whole seconds"),
+        ("ticks", Duration::from_millis(1_500), "whole seconds"),
+        ("ticks", Duration::from_secs(u64::MAX), "100 years"),
+    ];
+    for (name, interval, fix) in cases {
+        let started = Recurring::every(name, interval).start(&mq, outbox.clone(), tick).await;
+        let error = started.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+        assert!(error.to_string().contains(fix), "{error}");
+    }
+    assert_eq!(outbox.records(), []);
+}
+
+#[tokio::test]
+async fn longest_name_fills_id_limit() {
+    let (mq, outbox) = (connect().await, MemoryOutboxStore::new());
+    let every = Recurring::every("n".repeat(43), HOUR);
+    let _recurring = every.start(&mq, outbox.clone(), tick).await.unwrap();
+    assert_eq!(outbox.records()[0].id().len(), 64);
+}
+
+#[tokio::test]
+async fn unsupported_publisher_or_closed_client_fails_at_start() {
+    let (mq, outbox) = (connect().await, MemoryOutboxStore::new());
+    let publisher = mq.event_publisher::<Tick>().transient();
+    let started = Recurring::every("ticks", HOUR).start_with(publisher, outbox.clone(), tick).await;
+    assert_eq!(started.unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!(health(&mq).await, None);
+
+    mq.close().await.unwrap();
+    let started = Recurring::every("ticks", HOUR).start(&mq, outbox, tick).await;
+    assert_eq!(started.unwrap_err().kind(), ErrorKind::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn store_outage_degrades_health_and_does_not_delay_close() {
+    let (mq, store) = (connect().await, Unreliable::default());
+    store.is_silent.store(true, SeqCst);
+    let _recurring = Recurring::every("ticks", HOUR).start(&mq, store.clone(), tick).await.unwrap();
+    let (status, detail) = health(&mq).await.unwrap();
+    assert_eq!(status, HealthStatus::Degraded);
+    assert!(detail.contains("no response within 30s"), "{detail}");
+    assert!(mq.is_live());
+
+    store.is_silent.store(false, SeqCst);
+    sleep(Duration::from_secs(1)).await;
+    let next = format!("the next occurrence is {}", store.outbox.records().pop().unwrap().id());
+    assert_eq!(health(&mq).await, Some((HealthStatus::Up, next)));
+
+    store.is_silent.store(true, SeqCst);
+    sleep(MINUTE).await;
+    let closing = Instant::now();
+    mq.close().await.unwrap();
+    assert!(closing.elapsed() < Duration::from_secs(1));
+    assert_eq!(health(&mq).await, None);
+
+    store.is_silent.store(false, SeqCst);
+    let stored = store.outbox.records();
+    sleep(2 * HOUR).await;
+    assert_eq!(store.outbox.records(), stored);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panicking_payload_fails_liveness() {
+    let (mq, has_started) = (connect().await, AtomicBool::new(false));
+    let once = move |at| if has_started.swap(true, SeqCst) { panic!("a bug") } else { tick(at) };
+    let every = Recurring::every("ticks", MINUTE);
+    let _recurring = every.start(&mq, MemoryOutboxStore::new(), once).await.unwrap();
+    sleep(2 * MINUTE).await;
+    assert!(!mq.is_live());
+}
