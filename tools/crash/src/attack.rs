@@ -27,6 +27,12 @@ const FRESH_CLAIM: Duration = Duration::from_millis(3);
 const OVERTIME: Duration = Duration::from_secs(60);
 /// The maximum number of workers killed at once.
 const MAX_KILLS: usize = 2;
+/// On average, one in this many rounds of kills also restarts a worker gracefully.
+const DEPLOY_ONE_IN: u8 = 3;
+/// Enough that an unordered relay lets a later record overtake one of them.
+const MIN_REJECTIONS: usize = 10;
+/// How often an ordered run must replace the active relay, and the active consumer.
+const MIN_TAKEOVERS: usize = 2;
 /// The interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 
@@ -38,6 +44,18 @@ pub(crate) struct Injected {
     pub(crate) database: u32,
     /// The planned faults that never happened.
     pub(crate) untried: Vec<String>,
+}
+
+/// The faults to inject.
+#[derive(Clone, Copy)]
+pub(crate) struct Faults {
+    pub(crate) scenario: Scenario,
+    /// The mean time between two kills.
+    pub(crate) mean_pause: Duration,
+    pub(crate) length: Duration,
+    /// In an ordered run, the broker must reject some publishes, and victims also restart
+    /// gracefully.
+    pub(crate) is_ordered: bool,
 }
 
 /// The deadlines of the fault phase.
@@ -55,24 +73,23 @@ impl Deadlines {
     }
 }
 
-/// Injects the scenario's faults for `length`, or longer until each has happened.
+/// Injects the scenario's faults for their length, or longer until each has happened.
 ///
 /// # Errors
 /// If a worker exits unexpectedly.
 pub(crate) async fn attack(
-    scenario: Scenario,
+    faults: Faults,
     fleet: &mut Fleet<'_>,
     servers: &mut Servers,
     run_log: &RunLog,
     random: &mut fastrand::Rng,
-    mean_pause: Duration,
-    length: Duration,
 ) -> Result<Injected> {
+    let Faults { scenario, length, .. } = faults;
     let earliest = Instant::now() + length;
     let deadlines = Deadlines { earliest, latest: earliest + OVERTIME };
     let (broker, database) = (random.fork(), random.fork());
     let (untried, broker, database) = tokio::try_join!(
-        kill(scenario.victims(), fleet, random, mean_pause, deadlines),
+        kill(faults, fleet, run_log, random, deadlines),
         interrupt(scenario.restarts_broker(), &mut servers.broker, broker, run_log, deadlines),
         interrupt(
             scenario.restarts_database(),
@@ -97,18 +114,33 @@ pub(crate) async fn attack(
 /// Kills victims at random intervals and replaces each worker that exits. Returns the untried
 /// faults.
 async fn kill(
-    victims: &[Role],
+    Faults { scenario, mean_pause, is_ordered, .. }: Faults,
     fleet: &mut Fleet<'_>,
+    run_log: &RunLog,
     random: &mut fastrand::Rng,
-    mean_pause: Duration,
     deadlines: Deadlines,
 ) -> Result<Vec<String>> {
+    let victims = scenario.victims();
     let mut next_progress = Instant::now() + PROGRESS;
-    while deadlines.continues(fleet.untried(victims).is_empty()) {
+    let untried_in = |fleet: &Fleet<'_>| match is_ordered {
+        true => untried_in_order(victims, run_log),
+        false => Ok(fleet.untried(victims)),
+    };
+    let mut untried = untried_in(fleet)?;
+    while deadlines.continues(untried.is_empty()) {
         sleep(mean_pause.mul_f64(0.5 + random.f64())).await;
         fleet.reap()?;
+        if is_ordered
+            && random.u8(..DEPLOY_ONE_IN) == 0
+            && let Some(role) = random.choice(victims)
+        {
+            fleet.replace(*role, random.usize(1..=role.replicas()))?;
+        }
         for _ in 0..random.usize(1..=MAX_KILLS) {
             fleet.kill_one(victims).await?;
+        }
+        if !untried.is_empty() {
+            untried = untried_in(fleet)?;
         }
         if Instant::now() > next_progress {
             next_progress += PROGRESS;
@@ -116,7 +148,28 @@ async fn kill(
             eprintln!("{} processes have exited, {left} s to go", fleet.ended().len());
         }
     }
-    Ok(fleet.untried(victims))
+    Ok(untried)
+}
+
+/// Lists the faults that an ordered run still lacks. Named points are not among them, because a
+/// process on standby reaches none.
+fn untried_in_order(victims: &[Role], run_log: &RunLog) -> Result<Vec<String>> {
+    let (mut rejections, mut leaders, mut successors) = (0, 0, 0);
+    for path in run_log.ledgers()? {
+        let lines = ledger::read(&path)?;
+        let count = |event: Event| lines.iter().filter(|line| line.event == event).count();
+        rejections += count(Event::Redirected);
+        leaders += usize::from(count(Event::Claimed) > 0);
+        successors += usize::from(count(Event::Redelivered) > 0);
+    }
+    let needed = |role: Role| if victims.contains(&role) { MIN_TAKEOVERS } else { 0 };
+    let faults = [
+        (rejections, MIN_REJECTIONS, "publishes were rejected"),
+        (leaders.saturating_sub(1), needed(Role::Relay), "relays took over"),
+        (successors, needed(Role::Consumer), "consumers took over unacknowledged messages"),
+    ];
+    let lacking = faults.into_iter().filter(|(count, needed, _)| count < needed);
+    Ok(lacking.map(|(count, needed, what)| format!("{count} of {needed} {what}")).collect())
 }
 
 /// The number of a server's outages, and whether one interrupted a batch.

@@ -131,6 +131,7 @@ async fn run_on(
         lease,
         transactional: false,
         batch: false,
+        ordered: None,
         rate: Some(settings.rate),
         faketime: Some(faketime),
     };

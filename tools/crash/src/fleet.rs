@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use crate::{
+    entities::OrderedRelay,
     role::{CrashPoint, Role},
     run_log::RunLog,
 };
@@ -38,6 +39,7 @@ pub(crate) struct WorkerSettings {
     pub(crate) lease: Duration,
     pub(crate) transactional: bool,
     pub(crate) batch: bool,
+    pub(crate) ordered: Option<OrderedRelay>,
     /// Orders per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,
     /// The path of libfaketime, if clocks will be shifted.
@@ -143,6 +145,9 @@ impl<'a> Fleet<'a> {
         }
         if self.common.transactional {
             command.arg("--transactional");
+        }
+        if let Some(relay) = self.common.ordered {
+            command.args(["--ordered", &relay.name()]);
         }
         if let Some(rate) = self.common.rate {
             command.args(["--rate", &rate.to_string()]);

@@ -2,6 +2,7 @@
 
 mod holds;
 mod rules;
+mod sequences;
 #[cfg(test)]
 mod tests;
 
@@ -9,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 
+use self::sequences::Sequences;
 pub(crate) use self::{
     holds::{Hold, Holds},
     rules::{Violation, allowed, broken, check, lease_violations},
 };
 use crate::{
+    entities::Stage,
     fleet::Process,
     ledger::{self, Event, Line},
     names::Names,
@@ -35,6 +38,10 @@ pub(crate) struct History {
     pub(crate) keys: BTreeMap<String, String>,
     /// The number of effects per order.
     pub(crate) effects: BTreeMap<String, usize>,
+    /// The order in which each entity's orders were committed. Empty unless the run is ordered.
+    pub(crate) committed: Sequences,
+    /// The order in which they took effect.
+    pub(crate) applied: Sequences,
     /// The number of copies per record in the audit queue.
     pub(crate) copies: BTreeMap<String, usize>,
     /// The depth of each queue that should be empty.
@@ -110,6 +117,15 @@ impl History {
                     self.keys.insert(id, next()?);
                 }
                 Table::Effects => *self.effects.entry(id).or_default() += 1,
+                Table::Counters => {}
+                Table::Sequences => {
+                    let (entity, stage) = (next()?, next()?);
+                    let is_applied = stage == Stage::Applied.name();
+                    let sequences =
+                        if is_applied { &mut self.applied } else { &mut self.committed };
+                    let number = next()?.parse().context("read an event's number")?;
+                    sequences.entry(entity).or_default().insert(number, id);
+                }
             }
         }
         Ok(())

@@ -55,6 +55,8 @@ pub(crate) enum Event {
     Renewed,
     /// The lease is about to be released.
     Releasing,
+    /// The relay is about to send this to a queue that rejects it.
+    Redirected,
     /// A failed attempt is about to be recorded.
     Failing,
     /// Marked as published, or confirmed as handled.
@@ -80,13 +82,14 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    const NAMES: [(Self, &'static str); 17] = [
+    const NAMES: [(Self, &'static str); 18] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
         (Self::Claimed, "claimed"),
         (Self::Renewed, "renewed"),
         (Self::Releasing, "giving-back"),
+        (Self::Redirected, "redirected"),
         (Self::Failing, "failing"),
         (Self::Done, "done"),
         (Self::Unsure, "unsure"),

@@ -9,6 +9,7 @@
 
 mod attack;
 mod chaos;
+mod entities;
 mod fleet;
 mod history;
 mod ledger;

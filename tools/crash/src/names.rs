@@ -9,6 +9,8 @@ pub(crate) struct Names {
     pub(crate) work: String,
     /// A queue with a copy of every published message. It is read only at the end.
     pub(crate) audit: String,
+    /// A queue that rejects every message.
+    pub(crate) full: String,
 }
 
 impl Names {
@@ -19,6 +21,7 @@ impl Names {
             exchange: format!("crash.{run}"),
             work: format!("crash.{run}.work"),
             audit: format!("crash.{run}.audit"),
+            full: format!("crash.{run}.full"),
         }
     }
 

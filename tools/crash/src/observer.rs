@@ -98,7 +98,8 @@ impl Observer {
     pub(crate) async fn remove(&self, names: &Names) -> Result<()> {
         let channel = self.connection.create_channel().await?;
         let dead_letter_queues = names.dead_letter_queues();
-        for queue in [&names.work, &names.audit].into_iter().chain(&dead_letter_queues) {
+        for queue in [&names.work, &names.audit, &names.full].into_iter().chain(&dead_letter_queues)
+        {
             channel.queue_delete((&**queue).into(), QueueDeleteOptions::default()).await?;
         }
         let options = ExchangeDeleteOptions::default();

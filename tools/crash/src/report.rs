@@ -1,6 +1,6 @@
 //! The result of a run, as text or JSON.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::{
     attack::Injected,
     fleet::Exit,
     history::{History, Hold, Holds, Violation},
-    ledger::Event,
+    ledger::{Event, Line},
     role::{RELAY_BATCH, Role},
 };
 
@@ -89,6 +89,21 @@ impl Report {
     /// Appends a figure.
     pub(crate) fn add(&mut self, name: impl Into<String>, number: usize) {
         self.numbers.push((name.into(), number.into()));
+    }
+
+    /// Appends the figures of an ordered run.
+    pub(crate) fn add_ordering(&mut self, history: &History) {
+        let has_claimed = |lines: &[Line]| lines.iter().any(|line| line.event == Event::Claimed);
+        let relays = history
+            .processes
+            .iter()
+            .filter(|(it, lines)| it.role == Role::Relay && has_claimed(lines));
+        self.add("events in sequence", history.applied.values().map(BTreeMap::len).sum());
+        self.add(
+            "publishes rejected",
+            history.outbox.values().filter(|row| row.attempts > 0).count(),
+        );
+        self.add("relays that claimed records", relays.count());
     }
 
     pub(crate) fn passed(&self) -> bool {

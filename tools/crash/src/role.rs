@@ -8,6 +8,7 @@ mod inspector;
 mod packer;
 mod payer;
 mod proxy;
+mod rejections;
 mod relay;
 mod reminder;
 mod transaction;
@@ -30,6 +31,7 @@ pub(crate) use self::{
     transaction::Fused,
 };
 use crate::{
+    entities::OrderedRelay,
     ledger::{Event, Ledger},
     names::Names,
     shop::Shop,
@@ -160,6 +162,9 @@ pub(crate) struct Task {
     /// Whether a consumer handles batches.
     #[arg(long)]
     pub(crate) batch: bool,
+    /// The relays' mode, if orders belong to entities.
+    #[arg(long)]
+    pub(crate) ordered: Option<OrderedRelay>,
     /// Orders per second, across all writers.
     #[arg(long)]
     pub(crate) rate: Option<u32>,
@@ -184,6 +189,7 @@ struct Worker {
     lease: Duration,
     transactional: bool,
     batch: bool,
+    is_ordered: bool,
     rate: Option<u32>,
     tables: Arc<dyn Tables>,
     ledger: Arc<Ledger>,
@@ -217,6 +223,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         lease,
         transactional: task.transactional,
         batch: task.batch,
+        is_ordered: task.ordered.is_some(),
         ledger,
         random,
         stop: stop_with_input(),
@@ -225,7 +232,10 @@ pub(crate) async fn work(task: Task) -> Result<()> {
     let shop = || Shop::open(&task.database, lease, Some(fuse));
     match task.role {
         Role::Writer => writer::run(worker).await,
-        Role::Relay => relay::run(worker.tables.outbox(), RelayOrder::Relaxed, worker).await,
+        Role::Relay => {
+            let order = task.ordered.map_or(RelayOrder::Relaxed, OrderedRelay::order);
+            relay::run(worker.tables.outbox(), order, worker).await
+        }
         Role::Consumer => consumer::run(worker).await,
         Role::Courier => {
             relay::run(SharedOutboxStore::new(shop()?.outbox), RelayOrder::PerKey, worker).await

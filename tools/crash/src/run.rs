@@ -2,13 +2,14 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use acemq::{Exchange, Queue, Topology};
+use acemq::{Exchange, Overflow, Queue, Topology};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use tokio::time::Instant;
 
 use crate::{
-    attack::attack,
+    attack::{Faults, attack},
+    entities::OrderedRelay,
     fleet::{Fleet, WorkerSettings},
     history::{self, History},
     names::Names,
@@ -53,6 +54,11 @@ pub(crate) struct Settings {
     /// Consumers handle their orders in batches.
     #[arg(long)]
     batch: bool,
+    /// Orders are events of a few entities, and must take effect in each entity's commit order.
+    /// The broker rejects some publishes. The value is the relays' mode.
+    #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "per-ordering-key", requires = "transactional")]
+    ordered: Option<OrderedRelay>,
     /// Keep the run's evidence in this new folder. Default: a temporary folder, which is removed if
     /// the run passes.
     #[arg(long, value_name = "FOLDER")]
@@ -112,7 +118,7 @@ async fn run_on(
     let lease = Duration::from_millis(settings.lease);
     let names = Names::of(run);
     let tables = tables::open(&servers.database_url(), run, lease)?;
-    prepare(servers, &*tables, &names).await?;
+    prepare(servers, &*tables, &names, settings.ordered.is_some()).await?;
 
     let started = Instant::now();
     let mut random = fastrand::Rng::with_seed(seed);
@@ -124,6 +130,7 @@ async fn run_on(
         lease,
         transactional: settings.transactional,
         batch: settings.batch,
+        ordered: settings.ordered,
         rate: None,
         faketime: None,
     };
@@ -131,9 +138,13 @@ async fn run_on(
     for role in Role::CORE {
         fleet.start_replicas(role, scenario.victims())?;
     }
-    let pause = Duration::from_millis(settings.every);
-    let length = Duration::from_secs(settings.seconds);
-    let done = attack(scenario, &mut fleet, servers, run_log, &mut random, pause, length).await?;
+    let faults = Faults {
+        scenario,
+        mean_pause: Duration::from_millis(settings.every),
+        length: Duration::from_secs(settings.seconds),
+        is_ordered: settings.ordered.is_some(),
+    };
+    let done = attack(faults, &mut fleet, servers, run_log, &mut random).await?;
     eprintln!("settling");
     let observer = Observer::connect(&servers.broker_url()).await?;
     settle(scenario, &mut fleet, &*tables, &observer, &names, run_log).await?;
@@ -144,8 +155,11 @@ async fn run_on(
     history.transactional = settings.transactional;
     let violations = history::check(&history, lease);
     let scenario = scenario.name();
-    let report =
+    let mut report =
         Report::of(Run { scenario, seed, took, lease, done, history: &history, violations });
+    if settings.ordered.is_some() {
+        report.add_ordering(&history);
+    }
     run_log.keep("report.json", [report.json()])?;
     if report.passed() {
         observer.remove(&names).await?;
@@ -155,15 +169,23 @@ async fn run_on(
 }
 
 /// Creates the tables, the exchange and the queues.
-async fn prepare(servers: &Servers, tables: &dyn Tables, names: &Names) -> Result<()> {
+async fn prepare(
+    servers: &Servers,
+    tables: &dyn Tables,
+    names: &Names,
+    is_ordered: bool,
+) -> Result<()> {
     tables.create().await.context("make the run's tables")?;
     let mq = acemq::connect(servers.broker_url()).client_name("crash").await?;
     // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while they
     // hold the same messages.
     let work = Queue::new(&names.work).dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT);
+    let work = if is_ordered { work.single_active_consumer() } else { work };
+    let full = Queue::new(&names.full).classic().max_length(0).overflow(Overflow::RejectPublish);
     let topology = Topology::new()
         .exchange(Exchange::topic(&names.exchange))
         .queue(work)
+        .queue(full)
         .queue(Queue::new(&names.audit))
         .bind(&names.work, &names.exchange, Names::ROUTING_KEY)
         .bind(&names.audit, &names.exchange, Names::ROUTING_KEY);

@@ -13,6 +13,8 @@ pub(crate) enum Scenario {
     Relays,
     /// Kills consumers. Every order must have its effect.
     Consumers,
+    /// Kills relays and consumers, while the writers run at full speed.
+    Failovers,
     /// Kills and stops the broker. Needs `--broker own` or `own4`.
     Broker,
     /// Kills and stops the database. Needs `--database own`.
@@ -32,6 +34,7 @@ impl Scenario {
             Self::Writers => &[Role::Writer],
             Self::Relays => &[Role::Relay],
             Self::Consumers => &[Role::Consumer],
+            Self::Failovers => &[Role::Relay, Role::Consumer],
             Self::Broker | Self::Database => &[],
             Self::Everything => &Role::CORE,
         }

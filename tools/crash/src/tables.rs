@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use acemq::{
-    ConsumerBuilder, Message, OutboxRecord, SharedIdempotencyStore, SharedOutboxStore,
+    ConsumerBuilder, HeaderValue, Message, OutboxRecord, SharedIdempotencyStore, SharedOutboxStore,
     StartConsumer,
 };
 use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox};
@@ -11,7 +11,10 @@ use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 
-use crate::role::{Batches, CrashPoint, Fuse, Fused, Order};
+use crate::{
+    entities::{Numbering, Stage},
+    role::{Batches, CrashPoint, Fuse, Fused, Order},
+};
 
 /// A row of text; nulls are empty.
 pub(crate) type Row = Vec<String>;
@@ -75,11 +78,21 @@ pub(crate) enum Table {
     Idempotency,
     /// The order's id and the consumer process that applied the effect.
     Effects,
+    /// The entity, the stage and its last number.
+    Counters,
+    /// The order's id, its entity, the stage and its number there.
+    Sequences,
 }
 
 impl Table {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Orders, Self::Outbox, Self::Idempotency, Self::Effects];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Orders,
+        Self::Outbox,
+        Self::Idempotency,
+        Self::Effects,
+        Self::Counters,
+        Self::Sequences,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -87,6 +100,8 @@ impl Table {
             Self::Outbox => "outbox",
             Self::Idempotency => "idempotency",
             Self::Effects => "effects",
+            Self::Counters => "counters",
+            Self::Sequences => "sequences",
         }
     }
 
@@ -100,6 +115,8 @@ impl Table {
             Self::Outbox => &["id", "published_at", "attempts", "last_error"],
             Self::Idempotency => &["message_id", "state"],
             Self::Effects => &["order_id", "life"],
+            Self::Counters => &["entity", "stage", "n"],
+            Self::Sequences => &["order_id", "entity", "stage", "n"],
         }
     }
 }
@@ -171,6 +188,7 @@ struct Sql<DB: SqlDatabase> {
     run: String,
     outbox: SqlOutbox<DB>,
     idempotency: SqlIdempotency<DB>,
+    numbering: Numbering,
 }
 
 impl<DB: Database> Sql<DB> {
@@ -187,6 +205,10 @@ impl<DB: Database> Sql<DB> {
             idempotency: SqlIdempotency::new(pool.clone())
                 .table(&Table::Idempotency.of(run))?
                 .lease(lease),
+            numbering: Numbering {
+                counters: Table::Counters.of(run),
+                sequences: Table::Sequences.of(run),
+            },
             pool,
             run: run.to_owned(),
         })
@@ -215,6 +237,9 @@ impl<DB: Database> Tables for Sql<DB> {
             self.execute(format!("CREATE TABLE {orders} (id VARCHAR(64) PRIMARY KEY)")).await?;
             let columns = "order_id VARCHAR(64) NOT NULL, life VARCHAR(64) NOT NULL";
             self.execute(format!("CREATE TABLE {effects} ({columns})")).await?;
+            for sql in self.numbering.create() {
+                self.execute(sql).await?;
+            }
             self.outbox.create_table_if_absent().await?;
             self.idempotency.create_table_if_absent().await?;
             Ok(())
@@ -248,9 +273,14 @@ impl<DB: Database> Tables for Sql<DB> {
             let ids = || records.iter().map(OutboxRecord::id);
             let orders = Table::Orders.of(&self.run);
             let mut transaction = self.pool.begin().await?;
-            for id in ids() {
+            for record in records {
+                let (id, key) = (record.id(), record.headers().get("x-acemq-ordering-key"));
                 let sql = format!("INSERT INTO {orders} (id) VALUES ('{id}')");
                 DB::execute(&mut transaction, sql).await?;
+                let Some(entity) = key.and_then(HeaderValue::as_str) else { continue };
+                for sql in self.numbering.append(Stage::Committed, entity, id) {
+                    DB::execute(&mut transaction, sql).await?;
+                }
             }
             match records {
                 [one] => self.outbox.add(&mut transaction, one).await?,
@@ -298,17 +328,22 @@ impl<DB: Database> Tables for Sql<DB> {
         batches: Option<Batches>,
     ) -> StartConsumer {
         let store = Fused::new(self.idempotency.clone(), Arc::clone(&fuse));
-        let effects = Table::Effects.of(&self.run);
+        let (effects, numbering) = (Table::Effects.of(&self.run), self.numbering.clone());
         let act = move |messages: Vec<Message<Order>>, mut transaction: HandlerTransaction<DB>| {
             let (fuse, effects, process) = (Arc::clone(&fuse), effects.clone(), process.clone());
+            let numbering = numbering.clone();
             async move {
                 for message in messages {
-                    let order = message.into_payload().order;
-                    fuse.reached(CrashPoint::InHandler, std::iter::once(&*order));
+                    let order = &*message.payload().order;
+                    fuse.reached(CrashPoint::InHandler, std::iter::once(order));
                     let insert = format!(
                         "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')"
                     );
                     DB::execute(&mut transaction, insert).await?;
+                    let Some(entity) = message.envelope().ordering_key() else { continue };
+                    for sql in numbering.append(Stage::Applied, entity, order) {
+                        DB::execute(&mut transaction, sql).await?;
+                    }
                 }
                 Ok(transaction)
             }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde_json::Value;
-use testkit::PostgresDatabase;
+use testkit::{BrokerVersion, PostgresDatabase, VirtualHost};
 
 /// The exit code of a run that was skipped because a server is not installed.
 const LEFT_OUT: i32 = 3;
@@ -147,6 +147,46 @@ fn killed_idempotent_batches_lose_no_message() {
         let Some(numbers) = crash("consumers", broker, database, &more) else { return };
         assert!(numbers.of("orders handled in batches") > 0);
     });
+}
+
+/// The pause between kills lets a successor start working on a busy machine.
+const ORDERED: [&str; 6] = ["--seconds", "2", "--every", "700", "--transactional", "--batch"];
+
+// promise: OR-9
+#[test]
+fn entity_events_apply_once_in_commit_order() {
+    on_postgres(|broker, database| {
+        let more = [&ORDERED[..], &["--ordered"]].concat();
+        let Some(numbers) = crash("failovers", broker, database, &more) else { return };
+        assert_eq!(numbers.of("events in sequence"), numbers.of("orders"));
+        assert!(numbers.of("relays that claimed records") > 1);
+        for name in ["publishes rejected", "consumers killed", "orders handled in batches"] {
+            assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
+        }
+    });
+}
+
+#[tokio::test]
+async fn relaxed_relay_breaks_commit_order_rule() {
+    // A failed run leaves its queues behind.
+    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let Some(database) = PostgresDatabase::create().await else { return };
+    let (broker, database) = (host.url(), database.url());
+    let folder = std::env::temp_dir().join(testkit::unique("crash"));
+    let output = Command::new(env!("CARGO_BIN_EXE_crash"))
+        .args(["failovers", "--broker", &broker, "--database", database])
+        .args(ORDERED)
+        .args(["--ordered=relaxed", "--json", "--keep"])
+        .arg(&folder)
+        .stdin(Stdio::null())
+        .output()
+        .expect("run the program");
+    std::fs::remove_dir_all(folder).expect("remove the evidence");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).expect("JSON on stdout");
+    let wrong = report["wrong"].as_array().expect("a list of violations");
+    let rules: Vec<&Value> = wrong.iter().map(|violation| &violation["rule"]).collect();
+    assert_eq!(rules, ["each entity's events take effect once and in commit order"]);
 }
 
 // promise: OB-1, OB-24

@@ -213,6 +213,7 @@ impl<'a> Hold<'a> {
             | Event::Dying
             | Event::Doubled
             | Event::Delayed
+            | Event::Redirected
             | Event::Redelivered => {}
         }
     }

@@ -1,12 +1,16 @@
 //! The invariants of every run.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::Serialize;
 
 use super::{
     History,
     holds::{End, Hold, Holds, lapses},
+    sequences::differences,
 };
 use crate::{
     ledger::{Event, Line},
@@ -49,6 +53,10 @@ pub(crate) fn check(history: &History, lease: Duration) -> Vec<Violation> {
         ("every order has its effect", without_effect(history)),
         ("nothing else has an effect", phantom_effects(history)),
         ("an effect is doubled only where its handler was cut off", effects(history, &consumers)),
+        (
+            "each entity's events take effect once and in commit order",
+            differences(&history.committed, &history.applied),
+        ),
         ("every order is confirmed as handled", unconfirmed(history)),
         ("nothing is left in the queues or set aside", left_over(history)),
     ];
@@ -98,8 +106,15 @@ fn unpublished(history: &History) -> Vec<String> {
     rows.map(|(id, _)| id.clone()).collect()
 }
 
+/// Only a publish that the harness redirected may use an attempt.
 fn failed(history: &History) -> Vec<String> {
-    let rows = history.outbox.iter().filter(|(_, row)| row.attempts > 0);
+    let mut redirected: BTreeMap<&String, u64> = BTreeMap::new();
+    let lines = history.processes.iter().flat_map(|(_, lines)| lines);
+    for id in lines.filter(|line| line.event == Event::Redirected).flat_map(|line| &line.ids) {
+        *redirected.entry(id).or_default() += 1;
+    }
+    let explained = |id: &String| redirected.get(id).copied().unwrap_or_default();
+    let rows = history.outbox.iter().filter(|(id, row)| row.attempts > explained(id));
     rows.map(|(id, row)| format!("{id}: {}", row.last_error)).collect()
 }
 

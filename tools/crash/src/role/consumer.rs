@@ -7,7 +7,7 @@ use std::{
 };
 
 use acemq::{
-    Claim, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, RetryPolicy,
+    Claim, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, OnFailure, RetryPolicy,
     SharedIdempotencyStore, consume::BatchBuilder,
 };
 use anyhow::Result;
@@ -26,6 +26,8 @@ const BATCH_WAIT: Duration = Duration::from_millis(20);
 const MAX_WORK_MILLIS: u64 = 8;
 /// Enough that a database outage dead-letters nothing.
 const ATTEMPTS: u32 = 1_000;
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
     let store = recording(worker.tables.idempotency(), &worker);
@@ -41,12 +43,14 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
             let consumer = mq
                 .consumer::<Order>(&*worker.names.work)
                 .prefetch(PREFETCH)
-                .concurrency(CONCURRENCY)
-                .retry(RetryPolicy::exponential(
-                    ATTEMPTS,
-                    Duration::from_millis(20),
-                    Duration::from_millis(500),
-                ));
+                .concurrency(CONCURRENCY);
+            let consumer = if worker.is_ordered {
+                consumer
+                    .ordered_by_key()
+                    .on_failure(OnFailure::retry_in_place(ATTEMPTS, MAX_RETRY_DELAY))
+            } else {
+                consumer.retry(RetryPolicy::exponential(ATTEMPTS, MIN_RETRY_DELAY, MAX_RETRY_DELAY))
+            };
             let batches = worker.batch.then(|| Batches(Arc::clone(&worker.ledger)));
             let starting = if worker.transactional {
                 let (process, fuse) = (worker.process.clone(), Arc::clone(&worker.fuse));

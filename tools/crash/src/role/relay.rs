@@ -1,6 +1,9 @@
 //! An outbox relay, with a store wrapper that writes the ledger.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use acemq::{
     ClaimRequest, ClaimedRecord, FailedRecord, OutboxRelay, OutboxSignal, OutboxStore, RecordClaim,
@@ -8,7 +11,7 @@ use acemq::{
 };
 use anyhow::Result;
 
-use super::{CrashPoint, Fuse, Worker};
+use super::{CrashPoint, Fuse, Worker, rejections::Rejections};
 use crate::ledger::{Event, Ledger, Moment};
 
 /// Small, so that several relays work concurrently.
@@ -23,7 +26,10 @@ pub(super) async fn run(
     worker: Worker,
 ) -> Result<()> {
     let Some(mq) = worker.connect().await else { return Ok(()) };
-    let store = Recording { inner: outbox, ledger: worker.ledger, fuse: worker.fuse };
+    let rejections =
+        Rejections { full_queue: worker.names.full, random: Mutex::new(worker.random) };
+    let rejections = worker.is_ordered.then_some(rejections);
+    let store = Recording { inner: outbox, ledger: worker.ledger, fuse: worker.fuse, rejections };
     let relay = OutboxRelay::builder(&mq, store)
         .batch(BATCH)
         .order(order)
@@ -41,6 +47,7 @@ struct Recording {
     inner: SharedOutboxStore,
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
+    rejections: Option<Rejections>,
 }
 
 fn ids(claims: &[RecordClaim]) -> impl Iterator<Item = &str> {
@@ -59,7 +66,8 @@ impl Recording {
             self.ledger.record_since(from, Event::Claimed, ids());
             self.fuse.reached(CrashPoint::AfterClaim, ids());
         }
-        Ok(claimed)
+        let Some(rejections) = &self.rejections else { return Ok(claimed) };
+        Ok(claimed.into_iter().map(|record| rejections.apply(record, &self.ledger)).collect())
     }
 }
 

@@ -6,7 +6,7 @@ use acemq::{Envelope, OutboxRecord};
 use anyhow::Result;
 
 use super::{CrashPoint, Order, Role, Worker};
-use crate::{ledger::Event, names::Names, tables::Intent};
+use crate::{entities, ledger::Event, names::Names, tables::Intent};
 
 /// The maximum delay between two transactions, in milliseconds.
 const MAX_DELAY_MILLIS: u64 = 12;
@@ -21,10 +21,12 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
     let mut made = 0;
     while !worker.stop.is_cancelled() {
         let count = worker.random.usize(1..=MAX_ORDERS);
+        let entities = worker.is_ordered.then(|| entities::pick(count, &mut worker.random));
         let records: Vec<OutboxRecord> = (0..count)
-            .map(|_| {
+            .map(|index| {
                 made += 1;
-                record(&worker.names, &format!("{}-{made:05}", worker.process))
+                let entity = entities.as_ref().map(|entities| &*entities[index]);
+                record(&worker.names, &format!("{}-{made:05}", worker.process), entity)
             })
             .collect::<Result<_>>()?;
         let intent = match worker.random.u8(..ROLLBACK_ONE_IN) {
@@ -61,8 +63,11 @@ async fn place(worker: &Worker, records: &[OutboxRecord], intent: Intent) {
     }
 }
 
-fn record(names: &Names, id: &str) -> Result<OutboxRecord> {
-    let envelope = Envelope::new(Names::ROUTING_KEY).with_id(id);
+fn record(names: &Names, id: &str, entity: Option<&str>) -> Result<OutboxRecord> {
+    let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(id);
+    if let Some(entity) = entity {
+        envelope = envelope.with_ordering_key(entity)?;
+    }
     let (exchange, key) = (&*names.exchange, Names::ROUTING_KEY);
     Ok(OutboxRecord::new(exchange, key, "application/json", Order::body(id)?, &envelope)?)
 }

@@ -1,0 +1,98 @@
+//! The entities of an ordered run, and the SQL that numbers their events.
+//!
+//! Each entity has a counter row per [`Stage`]. A transaction increments it and stores the value
+//! with the order's id. The row stays locked until the commit, so the values are the commit order.
+
+use acemq::RelayOrder;
+use clap::ValueEnum;
+
+/// Few, so that writers often wait for each other's rows.
+const COUNT: u32 = 16;
+
+/// The relays' mode in an ordered run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum OrderedRelay {
+    /// Keeps each entity's records in order.
+    PerOrderingKey,
+    /// Lets records overtake a rejected one, so the run must fail.
+    Relaxed,
+}
+
+impl OrderedRelay {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    pub(crate) fn order(self) -> RelayOrder {
+        match self {
+            Self::PerOrderingKey => RelayOrder::PerOrderingKey,
+            Self::Relaxed => RelayOrder::Relaxed,
+        }
+    }
+}
+
+/// Where an entity's events are numbered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// In the writer's transaction.
+    Committed,
+    /// In the handler's transaction.
+    Applied,
+}
+
+impl Stage {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Committed => "committed",
+            Self::Applied => "applied",
+        }
+    }
+}
+
+/// Picks `count` entities, possibly repeated. They are sorted, so that writers do not deadlock.
+pub(crate) fn pick(count: usize, random: &mut fastrand::Rng) -> Vec<String> {
+    let mut entities: Vec<String> = (0..count).map(|_| name(random.u32(..COUNT))).collect();
+    entities.sort();
+    entities
+}
+
+fn name(number: u32) -> String {
+    format!("entity-{number:02}")
+}
+
+/// The statements on a run's two tables.
+#[derive(Clone)]
+pub(crate) struct Numbering {
+    pub(crate) counters: String,
+    pub(crate) sequences: String,
+}
+
+impl Numbering {
+    pub(crate) fn create(&self) -> [String; 3] {
+        let Self { counters, sequences } = self;
+        let columns = "entity VARCHAR(64) NOT NULL, stage VARCHAR(16) NOT NULL, n INTEGER NOT NULL";
+        let rows = |number| {
+            [Stage::Committed, Stage::Applied]
+                .map(|stage| format!("('{}', '{}', 0)", name(number), stage.name()))
+        };
+        let rows: Vec<String> = (0..COUNT).flat_map(rows).collect();
+        [
+            format!("CREATE TABLE {counters} ({columns}, PRIMARY KEY (entity, stage))"),
+            format!("CREATE TABLE {sequences} ({columns}, order_id VARCHAR(64) NOT NULL)"),
+            format!("INSERT INTO {counters} (entity, stage, n) VALUES {}", rows.join(", ")),
+        ]
+    }
+
+    /// Gives an order the entity's next number.
+    pub(crate) fn append(&self, stage: Stage, entity: &str, order: &str) -> [String; 2] {
+        let Self { counters, sequences } = self;
+        let row = format!("entity = '{entity}' AND stage = '{}'", stage.name());
+        [
+            format!("UPDATE {counters} SET n = n + 1 WHERE {row}"),
+            format!(
+                "INSERT INTO {sequences} (entity, stage, n, order_id) \
+                 SELECT entity, stage, n, '{order}' FROM {counters} WHERE {row}"
+            ),
+        ]
+    }
+}

@@ -1,0 +1,37 @@
+//! Makes the broker reject some of a relay's publishes.
+
+use std::sync::{Mutex, PoisonError};
+
+use acemq::{ClaimedRecord, OutboxRecord, StoredRecord};
+
+use crate::ledger::{Event, Ledger};
+
+/// On average, one in this many first attempts is rejected.
+const ONE_IN: u8 = 40;
+
+/// Redirects records to a queue that rejects every message. Only a first attempt is redirected, so
+/// the record's retry succeeds.
+pub(super) struct Rejections {
+    pub(super) full_queue: String,
+    pub(super) random: Mutex<fastrand::Rng>,
+}
+
+impl Rejections {
+    pub(super) fn apply(&self, claimed: ClaimedRecord, ledger: &Ledger) -> ClaimedRecord {
+        let dice = self.random.lock().unwrap_or_else(PoisonError::into_inner).u8(..ONE_IN);
+        let (Ok(record), 0, 0) = (claimed.content(), claimed.attempts(), dice) else {
+            return claimed;
+        };
+        ledger.record(Event::Redirected, [record.id()]);
+        let redirected = OutboxRecord::from_stored(StoredRecord {
+            id: record.id().to_owned(),
+            exchange_name: String::new(),
+            routing_key: self.full_queue.clone(),
+            body: record.body().to_vec(),
+            content_type: record.content_type().to_owned(),
+            headers: record.headers_json(),
+            created_at: record.created_at(),
+        });
+        ClaimedRecord::new(claimed.claim().clone(), 0, redirected)
+    }
+}
