@@ -129,11 +129,21 @@ example!(exactly_once, "guide_idempotency", 1, |mq| {
 });
 
 example!(ordering, "guide_ordering", 1, |mq| {
-    mq.send_to_queue("orders", "placed").header("customer", "c-1").await?;
-    acknowledges(&start(&mq).await?, 1).await;
+    let (pool, outbox) = database().await?;
+    let tables = "ALTER TABLE orders ADD state; CREATE TABLE shipments (order_id, state); \
+        INSERT INTO shipments VALUES ('o-1', 'new')";
+    sqlx::raw_sql(tables).execute(&pool).await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    let consumer = consume(&mq, inbox).await?;
+    let _relay = relay(&mq, outbox.clone());
+    pay(&mq, &pool, &outbox, "o-1").await?;
+    acknowledges(&consumer, 1).await;
+    let state: String = sqlx::query_scalar("SELECT state FROM shipments").fetch_one(&pool).await?;
+    ensure!(state == "paid");
 });
 
-example!(partitions, "guide_ordering", 2, |mq| {
+example!(partitions, "guide_ordering", 3, |mq| {
     let consumer = start(&mq).await?;
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
 });
