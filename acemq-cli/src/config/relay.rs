@@ -17,6 +17,8 @@ use crate::{
 pub(crate) enum Order {
     /// Oldest first, but a failing record does not block others; fastest
     Relaxed,
+    /// In order per ordering key; one active relay per table
+    PerOrderingKey,
     /// In order per exchange and routing key; one active relay per table
     PerKey,
     /// In order across the table; one active relay per table
@@ -27,6 +29,7 @@ impl From<Order> for RelayOrder {
     fn from(order: Order) -> Self {
         match order {
             Order::Relaxed => Self::Relaxed,
+            Order::PerOrderingKey => Self::PerOrderingKey,
             Order::PerKey => Self::PerKey,
             Order::Strict => Self::Strict,
         }
@@ -61,7 +64,7 @@ pub(crate) struct RelayConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct OutboxConfig {
-    /// The name in the log and in health. Defaults to the table's.
+    /// The name in the log, health and metrics. Defaults to the table's.
     pub(crate) name: Option<String>,
     pub(crate) database: Option<Secret>,
     pub(crate) database_file: Option<PathBuf>,

@@ -22,7 +22,8 @@ pub(crate) struct RelaySettings {
         hide_env_values = true
     )]
     pub(crate) order: Option<Order>,
-    /// Records claimed, published and marked per batch [default: 100]
+    /// Records claimed, published and marked per batch [default: 100, growing to 1000 under a
+    /// backlog]
     #[arg(long, value_name = "RECORDS", env = "ACEMQ_RELAY_BATCH", hide_env_values = true, value_parser = batch)]
     pub(crate) batch: Option<usize>,
     /// Polling interval while the outbox is empty [default: 1s]
@@ -78,11 +79,12 @@ mod tests {
         let config: Config = toml::from_str(
             "[relay]\norder = 'per-key'\nbatch = 50\npoll = '200ms'\npurge-age = '7d'\nlisten = 9464\n\
              [[relay.outbox]]\ndatabase = 'sqlite:a.db'\n\
-             [[relay.outbox]]\ndatabase-file = 'b'\ntable = 'shop.outgoing'\norder = 'strict'\n",
+             [[relay.outbox]]\ndatabase-file = 'b'\ntable = 'shop.outgoing'\norder = 'per-ordering-key'\n",
         )
         .unwrap();
         let outboxes = &config.relay.outbox;
         assert_eq!((outboxes.len(), outboxes[0].table.clone()), (2, None));
+        assert_eq!(outboxes[1].order.map(Into::into), Some(acemq::RelayOrder::PerOrderingKey));
         let table = outboxes[1].table.clone().unwrap();
         assert_eq!(
             (table.to_string(), table.schema),
