@@ -8,6 +8,7 @@ mod local_leases;
 mod operations;
 mod recurring;
 mod row;
+mod sample;
 pub(crate) mod sql;
 mod store;
 mod testing;

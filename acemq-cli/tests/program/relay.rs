@@ -1,6 +1,7 @@
 //! `acemq relay`: outboxes of other writers, unavailable servers and signals.
 
 mod deployments;
+mod gauges;
 mod running;
 
 use std::{

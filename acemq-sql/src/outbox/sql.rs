@@ -59,6 +59,8 @@ pub struct Terms {
     pub(crate) scheduled: String,
     /// A further condition, with its `AND`, that ends a scan before the scheduled rows.
     pub(crate) horizon: String,
+    /// The opposite condition, if the table can have scheduled rows.
+    pub(crate) past_horizon: Option<String>,
     pub(crate) oldest_first: String,
     /// The body's length in bytes.
     pub(crate) size: String,
@@ -84,17 +86,19 @@ impl Terms {
         // A writer whose clock is ahead also adds rows with a future time, which are due at once. So
         // the scan ends at the present only if the last row is scheduled.
         let has_times = layout.column("created_at").is_some_and(|column| !column.nullable);
-        let horizon = match is_own && has_times {
-            true => format!(
-                " AND created_at <= (SELECT CASE WHEN {scheduled} THEN {now} ELSE created_at END \
+        // Without the alias, PostgreSQL would name the result `created_at` and sort every row by it.
+        let end = (is_own && has_times).then(|| {
+            format!(
+                "(SELECT CASE WHEN {scheduled} THEN {now} ELSE created_at END AS horizon \
                  FROM {t} WHERE {unpublished} ORDER BY {}created_at DESC LIMIT 1)",
                 leading.replace(',', " DESC,")
-            ),
-            false => String::new(),
-        };
+            )
+        });
+        let range = |operator| end.as_ref().map(|end| format!(" AND created_at {operator} {end}"));
         Self {
             scheduled,
-            horizon,
+            horizon: range("<=").unwrap_or_default(),
+            past_horizon: range(">"),
             lease: variant.lease,
             unpublished,
             waiting: format!("{unpublished} AND attempts < {max_attempts}"),
@@ -184,6 +188,9 @@ pub(crate) struct OutboxSql {
     /// Returns the waiting, claimed and exhausted counts, the age of the oldest such record, and the
     /// scheduled count.
     pub(crate) counts: Arc<str>,
+    /// `$1` the most rows per scan. Returns the backlog, its age, and the exhausted and scheduled
+    /// counts.
+    pub(crate) sample: Arc<str>,
     /// `$1` limit.
     pub(crate) stuck: Arc<str>,
     /// Returns the ids of all exhausted rows.
@@ -344,6 +351,7 @@ impl OutboxSql {
                 count(scheduled),
             )
             .into(),
+            sample: super::sample::statement(syntax, &terms, max_attempts, has_millis).into(),
             stuck: format!(
                 "{prelude}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
                  AND {exhausted}{horizon} {oldest_first} LIMIT $1",

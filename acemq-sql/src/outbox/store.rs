@@ -9,7 +9,7 @@ use std::{
 
 use acemq::{
     ClaimRequest, ClaimedRecord, Discard, FailedRecord, OutboxCounts, OutboxSignal, OutboxStore,
-    RecordClaim, RelayLock, Result, StuckRecord,
+    RecordClaim, RelayLock, Result, StuckRecord, outbox::OutboxSample,
 };
 
 use super::{
@@ -159,6 +159,10 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         let mut counts = OutboxCounts::new(count(0), count(1), count(2), oldest);
         counts.scheduled = count(4);
         Ok(counts)
+    }
+
+    async fn sample(&self, limit: u64) -> Result<OutboxSample> {
+        self.sample_rows(limit).await
     }
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {

@@ -62,6 +62,8 @@ pub(crate) struct SagaSql {
     pub(crate) list: Arc<str>,
     /// `$1` saga, `$2` status. Returns the most recently updated instance.
     pub(crate) latest: Arc<str>,
+    /// `$1` saga, `$2` status, `$3` the most rows to read.
+    pub(crate) count: Arc<str>,
     /// `$1` status. Returns the names of the sagas that have such instances.
     pub(crate) names: Arc<str>,
     /// `$1` saga, `$2` steps, `$3` limit.
@@ -127,6 +129,13 @@ impl SagaSql {
             .into(),
             latest: format!(
                 "{select} saga = $1 AND status = $2 ORDER BY s.updated_at DESC LIMIT 1"
+            )
+            .into(),
+            // The index has no saga column, so only a limit on all sagas bounds the scan.
+            count: format!(
+                "{}SELECT count(*) FROM (SELECT saga FROM {t} WHERE status = $2 \
+                 ORDER BY updated_at LIMIT $3) AS head WHERE saga = $1",
+                S::SCAN
             )
             .into(),
             names: format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", syntax.text("saga"))

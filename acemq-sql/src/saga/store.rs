@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use acemq::{
     ClaimedSaga, Error, ErrorKind, JoinsTransaction, NewSaga, Result, SagaClaim, SagaQuery,
-    SagaStore, SagaWrite, StoredSaga,
+    SagaStatus, SagaStore, SagaWrite, StoredSaga,
 };
 
 use super::{Prepared, SqlSagaStore, claimed, next, read};
@@ -161,6 +161,16 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
             .await
             .map_err(failed(|| self.table.context("list instances with different steps")))?;
         Ok(rows.iter().filter_map(|row| read::<DB>(row).ok()).map(|(stored, _)| stored).collect())
+    }
+
+    async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let count = |prepared: &Prepared| {
+            Statement::new(&prepared.sql.count).text(saga).text(status.as_str()).integer(limit)
+        };
+        let rows = self.table.fetch("count sagas", count).await?;
+        let count = rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0));
+        Ok(count.unwrap_or_default().unsigned_abs())
     }
 
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {

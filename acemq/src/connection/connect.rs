@@ -18,7 +18,7 @@ use crate::security::{Access, CredentialsProvider, Tls};
 use crate::{
     error::{Error, ErrorKind, Result},
     interceptor::{ConsumeInterceptor, PublishInterceptor},
-    telemetry::Meters,
+    telemetry::{ConnectionMeter, Meters},
     transport::{DialOptions, MemoryTransport, Transport},
     util::{
         BoxFuture,
@@ -287,14 +287,15 @@ impl Connect {
         let transport = self.transport()?;
         let clock = Clock::start();
         let event_sender = Arc::new(EventSender::new(clock));
-        let supervisor = |role| {
+        let supervisor = |role: ConnectionRole| {
             let dial = DialOptions {
                 connection_name: format!("{} ({role})", self.options.client_name),
                 step_timeout: self.options.connect_timeout,
                 body_max: self.options.largest_body,
                 publishes: role == ConnectionRole::Publishing,
             };
-            ConnectionSupervisor::new((role, &event_sender), Arc::clone(&transport), dial)
+            let meter = ConnectionMeter::new(&self.options.client_name, &role.to_string());
+            ConnectionSupervisor::new((role, &event_sender), Arc::clone(&transport), dial, meter)
         };
         let mut publish_interceptors = self.publish_interceptors;
         publish_interceptors.sort_by_key(|interceptor| interceptor.order());

@@ -2,6 +2,8 @@
 
 use tokio::sync::watch;
 
+use crate::telemetry::ConnectionLabel;
+
 /// The state of one of a client's two broker connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -24,6 +26,19 @@ pub enum ConnectionState {
     },
     /// Closed by [`Client::close`](crate::Client::close).
     Closed,
+}
+
+impl ConnectionState {
+    /// The state under which metrics count the connection.
+    pub(super) fn label(&self) -> Option<ConnectionLabel> {
+        match self {
+            Self::Idle => Some(ConnectionLabel::Idle),
+            Self::Connected => Some(ConnectionLabel::Connected),
+            Self::Blocked(_) => Some(ConnectionLabel::Blocked),
+            Self::Lost(_) | Self::Recovering { .. } => Some(ConnectionLabel::Recovering),
+            Self::Closed => None,
+        }
+    }
 }
 
 /// Watches a connection's state. Returned by [`Client::publishing`](crate::Client::publishing) and

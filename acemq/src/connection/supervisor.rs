@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    telemetry::ConnectionMeter,
     transport::{DialOptions, Link, LinkState, Transport},
     util::sync::Mutex,
 };
@@ -37,6 +38,7 @@ struct Shared {
     options: DialOptions,
     link: watch::Sender<Option<Arc<dyn Link>>>,
     state: watch::Sender<ConnectionState>,
+    meter: ConnectionMeter,
     /// Separate from `link`, so that a [`StateWatch`] does not keep a connection open.
     address: watch::Sender<Option<String>>,
     topology: RecordedTopology,
@@ -50,6 +52,7 @@ impl ConnectionSupervisor {
         (role, event_sender): (ConnectionRole, &Arc<EventSender>),
         transport: Arc<dyn Transport>,
         options: DialOptions,
+        meter: ConnectionMeter,
     ) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -59,6 +62,7 @@ impl ConnectionSupervisor {
                 options,
                 link: watch::Sender::new(None),
                 state: watch::Sender::new(ConnectionState::Idle),
+                meter,
                 address: watch::Sender::new(None),
                 topology: RecordedTopology::default(),
                 startup: CancellationToken::new(),
@@ -252,6 +256,7 @@ impl Shared {
             let changed = *state != new;
             if changed {
                 self.event_sender.send(self.role, &new, address);
+                self.meter.set(new.label());
                 *state = new;
             }
             changed

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     error::Result,
+    telemetry::ConnectionMeter,
     topology::Queue,
     transport::{DialOptions, Link, MemoryBroker, MemoryTransport, Transport},
     util::{BoxFuture, clock::Clock},
@@ -142,6 +143,7 @@ async fn flapping_connection_reconnects_with_backoff() {
             body_max: None,
             publishes: true,
         },
+        ConnectionMeter::new("test", "publishing"),
     );
     supervisor.connect().await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
+    sample::OutboxSample,
     store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
     traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
 };
@@ -20,6 +21,7 @@ erased_trait! {
         async fn renew(&self, claims: &'a [RecordClaim], lease: Duration) -> Result<()>;
         async fn pending_count(&self) -> Result<u64>;
         async fn counts(&self) -> Result<OutboxCounts>;
+        async fn sample(&self, limit: u64) -> Result<OutboxSample>;
         async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>>;
         async fn retry(&self, id: &'a str) -> Result<bool>;
         async fn retry_all(&self) -> Result<u64>;
@@ -86,6 +88,10 @@ impl OutboxStore for SharedOutboxStore {
 
     async fn counts(&self) -> Result<OutboxCounts> {
         self.0.counts().await
+    }
+
+    async fn sample(&self, limit: u64) -> Result<OutboxSample> {
+        self.0.sample(limit).await
     }
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {

@@ -40,6 +40,7 @@ mod order;
 mod record;
 pub(crate) mod recurring;
 mod relay;
+mod sample;
 mod signal;
 pub mod store;
 mod traits;
@@ -54,5 +55,6 @@ pub use self::{
     order::RelayOrder,
     record::OutboxRecord,
     relay::{OutboxRelay, OutboxRelayBuilder, RelayState},
+    sample::OutboxSample,
     traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
 };

@@ -9,6 +9,7 @@
 
 mod batch;
 mod engine;
+mod gauges;
 mod marks;
 mod outcome;
 mod status;
@@ -76,8 +77,9 @@ pub struct OutboxRelayBuilder {
 }
 
 impl OutboxRelayBuilder {
-    /// Sets the name shown by [`Client::health`](crate::Client::health). Default `outbox`. With
-    /// several relays, use each one's table name.
+    /// Sets the name shown by [`Client::health`](crate::Client::health) and in metrics. Default
+    /// `outbox`. With several relays, use each one's table name, or they overwrite each other's
+    /// gauges.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = name.into().into();
         self

@@ -5,8 +5,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::store::{
-    ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock,
+use super::{
+    sample::OutboxSample,
+    store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
 };
 use crate::error::{Error, ErrorKind, Result};
 
@@ -177,6 +178,21 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// Counts unpublished records by state.
     fn counts(&self) -> impl Future<Output = Result<OutboxCounts>> + Send {
         async { Err(unsupported("count the records")) }
+    }
+
+    /// Counts records for a relay's gauges. To bound its cost, a store may look at only the oldest
+    /// `limit` due records and `limit` scheduled ones.
+    ///
+    /// The default calls [`counts`](Self::counts), so the age of a backlog may be that of a stuck
+    /// record.
+    fn sample(&self, _limit: u64) -> impl Future<Output = Result<OutboxSample>> + Send {
+        async {
+            let OutboxCounts { waiting, claimed, exhausted, oldest, scheduled } =
+                self.counts().await?;
+            let backlog = waiting + claimed;
+            let oldest = oldest.filter(|_| backlog > 0);
+            Ok(OutboxSample { backlog, oldest, stuck: exhausted, scheduled })
+        }
     }
 
     /// Lists up to `limit` exhausted records, oldest first.

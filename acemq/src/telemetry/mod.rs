@@ -12,6 +12,7 @@
 //! ```
 
 mod bounded;
+mod connection;
 mod consume;
 mod event;
 mod gauged;
@@ -22,6 +23,7 @@ mod names;
 mod otel;
 mod outcome;
 mod recorder;
+mod sampled;
 mod schedule;
 mod span;
 #[cfg(feature = "opentelemetry")]
@@ -29,11 +31,13 @@ mod trace_context;
 
 pub use self::names::describe_metrics;
 pub(crate) use self::{
+    connection::{ConnectionLabel, ConnectionMeter},
     consume::ConsumeMeter,
     event::SpanEvent,
     gauged::Gauged,
     meters::{Meters, OutboxMeter, PipelineMeter, PublishMeter, RequestMeter},
     outcome::{ConsumeOutcome, OutboxOutcome, Outcome, PublishOutcome, RequestOutcome, RunOutcome},
+    sampled::{SAMPLE_LIMIT, SampledGauges},
     schedule::{ScheduleMeter, ScheduleOutcome},
     span::{Cause, MessageSpan, Operation},
 };

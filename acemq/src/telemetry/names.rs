@@ -2,6 +2,7 @@
 
 use metrics::{Unit, with_recorder};
 
+pub(super) const CONNECTIONS: &str = "acemq.connections";
 pub(super) const PUBLISH_DURATION: &str = "acemq.publish.duration";
 pub(super) const PUBLISH_TOTAL: &str = "acemq.publish.total";
 pub(super) const CONSUME_DURATION: &str = "acemq.consume.duration";
@@ -22,6 +23,13 @@ pub(super) const PIPELINE_RUN_DURATION: &str = "acemq.pipeline.run.duration";
 pub(super) const PIPELINE_RUN_TOTAL: &str = "acemq.pipeline.run.total";
 pub(super) const OUTBOX_TOTAL: &str = "acemq.outbox.total";
 pub(super) const OUTBOX_LAG: &str = "acemq.outbox.lag";
+pub(super) const OUTBOX_BACKLOG: &str = "acemq.outbox.backlog";
+pub(super) const OUTBOX_OLDEST_AGE: &str = "acemq.outbox.oldest.age";
+pub(super) const OUTBOX_STUCK: &str = "acemq.outbox.stuck";
+pub(super) const OUTBOX_SCHEDULED: &str = "acemq.outbox.scheduled";
+pub(super) const OUTBOX_STORE_UP: &str = "acemq.outbox.store.up";
+pub(super) const SAGA_INSTANCES: &str = "acemq.saga.instances";
+pub(super) const SAGA_STORE_UP: &str = "acemq.saga.store.up";
 pub(super) const SCHEDULE_TOTAL: &str = "acemq.schedule.total";
 pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
 
@@ -64,6 +72,13 @@ pub fn describe_metrics() {
         ),
         (CONSUME_HALTED, "halted keys and partitions"),
         (CONSUME_STALLED, "handlers without a timeout that have run for over a minute"),
+        (CONNECTIONS, "broker connections, by state"),
+        (OUTBOX_BACKLOG, "outbox records that are due and have attempts left"),
+        (OUTBOX_STUCK, "outbox records with no attempts left"),
+        (OUTBOX_SCHEDULED, "delayed outbox records that are not due yet"),
+        (OUTBOX_STORE_UP, "1 if the last sample of the outbox succeeded, otherwise 0"),
+        (SAGA_INSTANCES, "unfinished and unresolved saga instances, by status"),
+        (SAGA_STORE_UP, "1 if the last sample of the saga store succeeded, otherwise 0"),
     ];
     with_recorder(|recorder| {
         for (name, text) in counters {
@@ -75,6 +90,11 @@ pub fn describe_metrics() {
         for (name, text) in seconds {
             recorder.describe_histogram(name.into(), Some(Unit::Seconds), text.into());
         }
+        recorder.describe_gauge(
+            OUTBOX_OLDEST_AGE.into(),
+            Some(Unit::Seconds),
+            "age of the oldest record of the outbox backlog".into(),
+        );
         recorder.describe_histogram(
             CONSUME_ATTEMPTS.into(),
             Some(Unit::Count),

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use metrics::{Key, Label, Level, Metadata, Recorder, SharedString, with_recorder};
+use metrics::{Gauge, Key, Label, Level, Metadata, Recorder, SharedString, with_recorder};
 
 use super::Outcome;
 
@@ -68,11 +68,32 @@ pub(super) fn lower(key: &Key) {
     report(|recorder| recorder.register_gauge(key, &METADATA).decrement(1.0));
 }
 
+pub(super) fn set(key: &Key, value: f64) {
+    report(|recorder| recorder.register_gauge(key, &METADATA).set(value));
+}
+
+/// Registers a gauge with the current recorder.
+pub(super) fn gauge(key: &Key) -> Gauge {
+    let mut gauge = Gauge::noop();
+    report(|recorder| gauge = recorder.register_gauge(key, &METADATA));
+    gauge
+}
+
+/// Whether a recorder is installed. `metrics` has no such query, but the recorder that it falls
+/// back to has no fields in which to keep a value.
+pub(super) fn is_recording() -> bool {
+    with_recorder(|recorder| size_of_val(recorder) > 0)
+}
+
 pub(super) fn label(name: &'static str, value: &str) -> Label {
     Label::new(name, SharedString::from_shared(Arc::from(value)))
 }
 
 fn report(to: impl FnOnce(&dyn Recorder)) {
-    // A recorder's panic must not lose a message. The panic hook has already reported it.
-    let _ = catch_unwind(AssertUnwindSafe(|| with_recorder(to)));
+    guarded(|| with_recorder(to));
+}
+
+/// A recorder's panic must not lose a message. The panic hook has already reported it.
+pub(super) fn guarded(call: impl FnOnce()) {
+    let _ = catch_unwind(AssertUnwindSafe(call));
 }

@@ -76,6 +76,9 @@ impl Relay {
         let sources = self.sources(context)?;
         let wait = (self.wait || context.config.relay.wait) && !self.once;
         let settings = self.settings.or(&context.config);
+        // Installed before connecting, so that the connections are counted from their first state.
+        let listen = settings.listen.filter(|_| !self.once);
+        let prometheus = listen.map(|_| Prometheus::install()).transpose()?;
         let opening = async {
             let mut outboxes = Vec::with_capacity(sources.len());
             for source in sources {
@@ -90,7 +93,10 @@ impl Relay {
         let client = client?;
         let done = match self.once {
             true => once(&client, &outboxes, &settings, context, &log).await,
-            false => run_until_signal(&client, &outboxes, &settings, context, &log).await,
+            false => {
+                let served = listen.zip(prometheus);
+                run_until_signal(&client, &outboxes, &settings, served, context, &log).await
+            }
         };
         for outbox in outboxes {
             outbox.close().await;
@@ -147,7 +153,8 @@ async fn connect(
         Err(error) if wait && error.is_transient() => {
             let text = format!("cannot be reached, will retry: {error}");
             log.event("broker", "unreachable", Tone::Bad, &text, json!({}));
-            Ok(settings()?.lazy()?)
+            // Unlike a lazy client, this one keeps connecting while the outbox is empty.
+            Ok(settings()?.wait_for_broker(Duration::ZERO).await?)
         }
         Err(error) => {
             let timed_out = error.kind() == ErrorKind::Timeout;
@@ -167,11 +174,12 @@ async fn run_until_signal(
     client: &Client,
     outboxes: &[Outbox],
     settings: &RelaySettings,
+    served: Option<(SocketAddr, Prometheus)>,
     context: &Context,
     log: &Log,
 ) -> Result {
-    let actuator = match settings.listen {
-        Some(address) => Some(serve(client, address, log).await?),
+    let actuator = match served {
+        Some((address, prometheus)) => Some(serve(client, address, prometheus, log).await?),
         None => None,
     };
     // Set up before the first claim, so that any later signal causes a graceful shutdown.
@@ -206,11 +214,16 @@ async fn run_until_signal(
     })
 }
 
-/// Records metrics from now on, and serves them with health and info.
-async fn serve(client: &Client, address: SocketAddr, log: &Log) -> Result<Actuator> {
+/// Serves metrics, health and info.
+async fn serve(
+    client: &Client,
+    address: SocketAddr,
+    prometheus: Prometheus,
+    log: &Log,
+) -> Result<Actuator> {
     let actuator = Actuator::builder(client)
         .application("acemq relay", env!("CARGO_PKG_VERSION"))
-        .metrics(Prometheus::install()?)
+        .metrics(prometheus)
         .serve_at(address)
         .await
         .map_err(|error| Failure::from(error).help("choose another address with --listen"))?;

@@ -43,7 +43,7 @@ pub(super) struct Source {
     pub(super) order: Option<Order>,
 }
 
-/// Assigns unique outbox names for the log and for health.
+/// Assigns unique outbox names for the log, health and metrics.
 #[derive(Debug, Default)]
 pub(super) struct Names(HashMap<String, u32>);
 

@@ -10,7 +10,7 @@ use crate::{
     support::{Finish as _, Run as _},
 };
 
-fn address(running: &mut Child) -> SocketAddr {
+pub(super) fn address(running: &mut Child) -> SocketAddr {
     serde_json::from_value(until(running, "serving")["address"].take()).expect("an address")
 }
 

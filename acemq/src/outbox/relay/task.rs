@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     batch::Batch,
     engine::Relay,
+    gauges,
     marks::call_store,
     status::{FailureBackoff, MAX_STUCK, RelayState},
 };
@@ -30,7 +31,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Caps the backoff after a store error, to recover quickly from a database failover.
 const MAX_STORE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Runs the relay and its store's listener until the relay closes.
+/// Runs the relay, its store's listener and its gauges until the relay closes.
 pub(super) async fn run(relay: &Relay) {
     let listening = async {
         // The relay keeps polling if the listener returns or panics.
@@ -40,6 +41,7 @@ pub(super) async fn run(relay: &Relay) {
     tokio::select! {
         () = RelayTask::new(relay).run() => {}
         () = listening => {}
+        () = gauges::sample(relay) => {}
     }
 }
 

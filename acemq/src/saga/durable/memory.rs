@@ -246,6 +246,12 @@ impl SagaStore for MemorySagaStore {
         Ok(others.take(most).map(|row| row.snapshot(now)).collect())
     }
 
+    async fn count(&self, saga: &str, status: SagaStatus, _limit: u64) -> Result<u64> {
+        let rows = self.rows.lock();
+        let found = rows.values().filter(|row| row.saga.saga == saga && row.saga.status == status);
+        Ok(found.count() as u64)
+    }
+
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {
         let now = self.clock.now();
         let mut rows = self.rows.lock();

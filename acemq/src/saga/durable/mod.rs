@@ -10,6 +10,7 @@ mod context;
 mod engine;
 #[cfg(all(any(test, fuzzing), feature = "management"))]
 pub(crate) mod fuzzing;
+mod gauges;
 mod instance;
 mod instances;
 mod journal;

@@ -15,6 +15,7 @@ use tracing::Instrument as _;
 
 use super::{
     engine::Engine,
+    gauges,
     journal::NextAction,
     key,
     lease::{Fencing, LeasedInstance, RetryBudget},
@@ -53,8 +54,14 @@ impl<S: SagaStore> Poller<S> {
     pub(super) fn spawn(shared: &Arc<Shared>, engine: Arc<Engine<S>>) {
         let (in_task, on_exit) = (Arc::clone(shared), Arc::clone(shared));
         let task = async move {
-            let poller = Self::new(Arc::clone(&in_task), engine);
-            if in_task.lifecycle.until_deadline(poller.run()).await.is_none() {
+            let poller = Self::new(Arc::clone(&in_task), Arc::clone(&engine));
+            let work = async {
+                tokio::select! {
+                    () = poller.run() => {}
+                    () = gauges::sample(&engine.store, &engine.saga) => {}
+                }
+            };
+            if in_task.lifecycle.until_deadline(work).await.is_none() {
                 tracing::warn!(saga = %in_task.saga, "saga worker exceeded the drain timeout");
             }
         };

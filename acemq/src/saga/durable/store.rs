@@ -86,6 +86,21 @@ pub trait SagaStore: Send + Sync + 'static {
         most: usize,
     ) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send;
 
+    /// Counts a saga's instances with this status, for a worker's gauges. To bound its cost, a
+    /// store may look at only `limit` instances with the status, of whichever saga.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] by default, which leaves the gauges unknown.
+    fn count(
+        &self,
+        _saga: &str,
+        _status: SagaStatus,
+        _limit: u64,
+    ) -> impl Future<Output = Result<u64>> + Send {
+        let text = "cannot count the saga's instances: not supported by this saga store";
+        async move { Err(Error::new(ErrorKind::Unsupported, text)) }
+    }
+
     /// Deletes instances completed or compensated more than `older_than` ago and returns the count.
     /// Active and unresolved instances are kept. No other method deletes rows.
     fn purge_finished(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {

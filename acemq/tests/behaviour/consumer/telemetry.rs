@@ -74,7 +74,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         };
         values.insert(name.trim_end().to_owned(), value);
     }
-    values.retain(|name, _| !name.starts_with("acemq.publish"));
+    values.retain(|name, _| !name.starts_with("acemq.publish") && !name.contains("connections"));
     // Five messages, one retry, and the deferrals of the last message.
     let deliveries = 6.0 + in_progress as f64;
     let mut expected = BTreeMap::new();

@@ -17,6 +17,7 @@ mod recurring;
 mod relaying;
 mod repeats;
 mod rows;
+mod sampling;
 mod tables;
 mod testing;
 mod traces;

@@ -79,6 +79,9 @@ async fn foreign_row_maps_to_message_of_its_library() {
         let created = SystemTime::UNIX_EPOCH + Duration::from_secs(CREATED);
         let age = outbox.counts().await.unwrap().oldest.unwrap();
         assert!(age.abs_diff(created.elapsed().unwrap()) < LEASE, "{language}: {age:?}");
+        let sample = outbox.sample(100).await.unwrap();
+        assert_eq!((sample.backlog, sample.stuck, sample.scheduled), (1, 0, 0), "{language}");
+        assert!(sample.oldest.unwrap().abs_diff(age) < LEASE, "{language}: {sample:?}");
 
         let claimed = claim(&outbox, 10).await;
         let record = claimed[0].content().unwrap();

@@ -2,6 +2,7 @@
 
 mod beginning;
 mod claiming;
+mod counting;
 mod faults;
 mod killing;
 mod messages;
