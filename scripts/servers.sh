@@ -16,6 +16,8 @@ source "$scripts/debian.sh"
 source "$scripts/mysql.sh"
 # shellcheck source=scripts/node.sh
 source "$scripts/node.sh"
+# shellcheck source=scripts/promtool.sh
+source "$scripts/promtool.sh"
 # shellcheck source=scripts/python.sh
 source "$scripts/python.sh"
 # shellcheck source=scripts/rabbitmq4.sh
@@ -137,6 +139,7 @@ start_servers() {
     prepare_python
     prepare_node
     prepare_mysql
+    prepare_promtool
     if can_install; then install_packages_for pgbouncer; fi
     if runs_checks && can_install; then install_packages_for chromium; fi
     require_servers
@@ -189,6 +192,7 @@ require_servers() {
     fi
     [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
     [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
+    [ -z "${ACEMQ_TEST_PROMTOOL:-}" ] || require+=,promtool
     if runs_checks; then require+=,chromium; fi
     if prepare_chaos; then require+=,namespaces; fi
     if rabbitmq4_is_installed; then
@@ -246,6 +250,9 @@ print_plan() {
     fi
     if [ "$tier" != lints ] && mysql_is_missing; then
         say "will install" "MySQL $mysql_version from conda-forge into $cache (250 MB)"
+    fi
+    if [ "$tier" != lints ] && promtool_is_missing && can_install; then
+        say "will install" "promtool from the distribution into $cache, without a server"
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
     [ "$tier" = default ] || say "will install" "ruff, eslint and typescript into $cache, if missing"

@@ -24,6 +24,8 @@ mod lifecycle;
 mod maintenance;
 #[cfg(feature = "management")]
 mod management;
+#[cfg(all(feature = "actuator", feature = "yaml"))]
+mod monitoring;
 mod ordered;
 mod pipeline;
 mod publish;

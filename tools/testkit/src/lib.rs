@@ -54,7 +54,9 @@ pub use proxy::{Direction, Proxy};
 pub use rustix::process::Signal;
 #[cfg(feature = "s3")]
 pub use s3::S3Server;
-pub use shared::{amqp_url, amqp4_url, brokers, mariadb_url, node_modules, postgres_url, python};
+pub use shared::{
+    amqp_url, amqp4_url, brokers, mariadb_url, node_modules, postgres_url, promtool, python,
+};
 
 /// The CPU time of this thread. Unlike wall time, it does not depend on the machine's load.
 pub fn thread_time() -> Duration {

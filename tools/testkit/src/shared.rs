@@ -30,6 +30,9 @@ const MARIADB: Server =
 const NODE: Server =
     Server { name: "node", title: "Node.js with amqplib", remedy: "set ACEMQ_TEST_NODE_MODULES" };
 
+const PROMTOOL: Server =
+    Server { name: "promtool", title: "promtool", remedy: "set ACEMQ_TEST_PROMTOOL" };
+
 const PYTHON: Server =
     Server { name: "python", title: "Python with its libraries", remedy: "set ACEMQ_TEST_PYTHON" };
 
@@ -98,6 +101,15 @@ pub fn python() -> Option<String> {
 /// When `ACEMQ_TEST_NODE_MODULES` is not set and `ACEMQ_TEST_REQUIRE` lists `node`.
 pub fn node_modules() -> Option<String> {
     variable("ACEMQ_TEST_NODE_MODULES").or_else(|| missing(&NODE))
+}
+
+/// The path of Prometheus's `promtool`, or `None` if the test is skipped.
+///
+/// # Panics
+///
+/// When `ACEMQ_TEST_PROMTOOL` is not set and `ACEMQ_TEST_REQUIRE` lists `promtool`.
+pub fn promtool() -> Option<String> {
+    variable("ACEMQ_TEST_PROMTOOL").or_else(|| missing(&PROMTOOL))
 }
 
 /// Whether tests may start servers. `./test --quick` forbids it.

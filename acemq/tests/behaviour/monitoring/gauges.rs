@@ -1,0 +1,232 @@
+//! The gauges of connections, outboxes and sagas.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{
+    ClaimedRecord, ConnectionState, Envelope, Error, ErrorKind, FailedRecord, HandlerError,
+    MemoryOutboxStore, MemorySagaStore, NewSaga, OutboxRecord, OutboxRelay, OutboxStore, Queue,
+    RecordClaim, RelayOrder, RelayState, Result, Saga, SagaNext, SagaStatus, SagaStore, SagaWrite,
+    StepContext, outbox::OutboxSample, testing::MemoryBroker,
+};
+use tokio::{sync::watch, time::sleep};
+
+use super::scrape::Scraper;
+use crate::support::stores::Minimal;
+
+const MOMENT: Duration = Duration::from_millis(1);
+const INTERVAL: Duration = Duration::from_secs(15);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+fn record(queue: &str) -> OutboxRecord {
+    OutboxRecord::new("", queue, "text/plain", "o-1", &Envelope::new("order.placed")).unwrap()
+}
+
+/// The gauges of an outbox as text, in which NaN equals NaN.
+fn outbox_gauges(metrics: &Scraper, outbox: &str) -> String {
+    let gauge = |name| format!("{name} {:.0}", metrics.value(&format!("outbox_{name}"), &[outbox]));
+    ["store_up", "backlog", "oldest_age", "stuck", "scheduled"].map(gauge).join(", ")
+}
+
+const EMPTY: &str = "store_up 1, backlog 0, oldest_age 0, stuck 0, scheduled 0";
+const DOWN: &str = "store_up 0, backlog NaN, oldest_age NaN, stuck NaN, scheduled NaN";
+const UNKNOWN: &str = "store_up NaN, backlog NaN, oldest_age NaN, stuck NaN, scheduled NaN";
+
+#[derive(Clone, Copy)]
+enum Fault {
+    Fails,
+    Hangs,
+    Panics,
+}
+
+/// An empty outbox whose samples are counted and can fail.
+#[derive(Clone, Default)]
+struct Sampled {
+    fault: watch::Sender<Option<Fault>>,
+    samples: Arc<AtomicU32>,
+}
+
+impl OutboxStore for Sampled {
+    async fn claim_batch(&self, _: usize, _: Duration) -> Result<Vec<ClaimedRecord>> {
+        Ok(Vec::new())
+    }
+
+    async fn mark_published(&self, _: &[RecordClaim]) -> Result<()> {
+        Ok(())
+    }
+
+    async fn mark_failed(&self, _: &[FailedRecord]) -> Result<()> {
+        Ok(())
+    }
+
+    async fn sample(&self, _: u64) -> Result<OutboxSample> {
+        self.samples.fetch_add(1, Ordering::SeqCst);
+        let fault = *self.fault.borrow();
+        match fault {
+            None => Ok(OutboxSample::default()),
+            Some(Fault::Fails) => Err(Error::new(ErrorKind::Store, "the database is down")),
+            Some(Fault::Hangs) => std::future::pending().await,
+            Some(Fault::Panics) => panic!("on purpose"),
+        }
+    }
+}
+
+// promise: TE-10
+#[tokio::test(start_paused = true)]
+async fn outbox_gauges_follow_backlog_while_nothing_is_confirmed() {
+    let metrics = Scraper::of_this_thread();
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let outbox = MemoryOutboxStore::new().max_attempts(1);
+    broker.block("low on disk");
+    for queue in ["orders", "orders", "nobody"] {
+        outbox.add(&record(queue));
+    }
+    outbox.add(&record("orders").after(HOUR));
+    let _relay = OutboxRelay::builder(&mq, outbox).name("shop").start();
+    sleep(4 * INTERVAL + MOMENT).await;
+    let behind = "store_up 1, backlog 3, oldest_age 60, stuck 0, scheduled 1";
+    assert_eq!(outbox_gauges(&metrics, "shop"), behind);
+
+    broker.unblock();
+    sleep(4 * INTERVAL).await;
+    let drained = "store_up 1, backlog 0, oldest_age 0, stuck 1, scheduled 1";
+    assert_eq!(outbox_gauges(&metrics, "shop"), drained);
+}
+
+// promise: TE-10
+#[tokio::test(start_paused = true)]
+async fn standby_relay_reports_outbox_gauges() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    let _leader = outbox.lead(Duration::ZERO).await.unwrap();
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::Strict).start();
+    sleep(MOMENT).await;
+    assert_eq!(outbox_gauges(&metrics, "outbox"), EMPTY);
+
+    outbox.add(&record("orders"));
+    sleep(INTERVAL).await;
+    assert_eq!(relay.state(), RelayState::StandingBy);
+    assert_eq!(metrics.value("outbox_backlog", &[]), 1.0);
+}
+
+// promise: TE-11
+#[tokio::test(start_paused = true)]
+async fn failed_sample_or_closed_relay_leaves_no_stale_gauge() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let store = Sampled::default();
+    let relay = OutboxRelay::builder(&mq, store.clone()).start();
+    sleep(MOMENT).await;
+    for fault in [Fault::Fails, Fault::Hangs, Fault::Panics] {
+        for (fault, gauges) in [(Some(fault), DOWN), (None, EMPTY)] {
+            store.fault.send_replace(fault);
+            sleep(3 * INTERVAL).await;
+            assert_eq!(outbox_gauges(&metrics, "outbox"), gauges);
+        }
+    }
+    relay.close().await.unwrap();
+    assert_eq!(outbox_gauges(&metrics, "outbox"), DOWN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn store_without_counts_is_not_reported_as_down() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let relay = OutboxRelay::builder(&mq, Minimal::default()).start();
+    sleep(2 * INTERVAL).await;
+    relay.close().await.unwrap();
+    assert_eq!(outbox_gauges(&metrics, "outbox"), UNKNOWN);
+}
+
+// promise: TE-12
+#[tokio::test(start_paused = true)]
+async fn store_is_sampled_only_with_recorder() {
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let store = Sampled::default();
+    let _relay = OutboxRelay::builder(&mq, store.clone()).start();
+    sleep(4 * INTERVAL + MOMENT).await;
+    assert_eq!(store.samples.load(Ordering::SeqCst), 0);
+
+    let metrics = Scraper::of_this_thread();
+    sleep(4 * INTERVAL).await;
+    assert_eq!(store.samples.load(Ordering::SeqCst), 4);
+    assert_eq!(outbox_gauges(&metrics, "outbox"), EMPTY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn saga_worker_reports_instances_by_status() {
+    let metrics = Scraper::of_this_thread();
+    let store = MemorySagaStore::new();
+    let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
+    let saga = Saga::durable("order", store.clone()).step("pay", step).build().unwrap();
+    let worker = saga.worker().start();
+    let gauges = || {
+        let statuses = ["running", "waiting", "compensating", "unresolved"];
+        statuses.map(|status| metrics.value("saga_instances", &["order", status]))
+    };
+    sleep(MOMENT).await;
+    assert_eq!((metrics.value("saga_store_up", &["order"]), gauges()), (1.0, [0.0; 4]));
+
+    let instances = [
+        ("order", SagaStatus::Waiting),
+        ("order", SagaStatus::Waiting),
+        ("order", SagaStatus::Unresolved),
+        ("order", SagaStatus::Completed),
+        ("refund", SagaStatus::Unresolved),
+    ];
+    for (id, (saga, status)) in instances.into_iter().enumerate() {
+        let new = NewSaga::new(format!("{saga}/{id}"), saga, "steps", "{}");
+        let claim = store.insert(&new, HOUR).await.unwrap().unwrap().claim;
+        store.write(&claim, &SagaWrite::new(status, "{}", SagaNext::Never)).await.unwrap();
+    }
+    sleep(INTERVAL).await;
+    assert_eq!(gauges(), [0.0, 2.0, 0.0, 1.0]);
+
+    worker.close().await.unwrap();
+    assert_eq!(metrics.value("saga_store_up", &["order"]), 0.0);
+    assert!(gauges().iter().all(|gauge| gauge.is_nan()));
+}
+
+/// The numbers of idle, connected, blocked and recovering connections that publish.
+fn connections(metrics: &Scraper) -> [f64; 4] {
+    let states = ["idle", "connected", "blocked", "recovering"];
+    states.map(|state| metrics.value("connections", &["acemq", "publishing", state]))
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_gauge_counts_clients_of_one_name_by_state() {
+    let metrics = Scraper::of_this_thread();
+    let broker = MemoryBroker::new();
+    let lazy = acemq::connect_lazy(broker.url()).unwrap();
+    assert_eq!(connections(&metrics), [1.0, 0.0, 0.0, 0.0]);
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    assert_eq!(connections(&metrics), [1.0, 1.0, 0.0, 0.0]);
+    drop(lazy);
+
+    broker.block("low on disk");
+    mq.send_to_queue("orders", "o-1").without_confirm().await.unwrap();
+    mq.publishing().wait_for(|_| mq.is_blocked()).await;
+    assert_eq!(connections(&metrics), [0.0, 0.0, 1.0, 0.0]);
+
+    broker.restart();
+    mq.publishing().wait_for(|state| *state == ConnectionState::Connected).await;
+    assert_eq!(connections(&metrics), [0.0, 1.0, 0.0, 0.0]);
+    mq.close().await.unwrap();
+    assert_eq!(connections(&metrics), [0.0; 4]);
+}
+
+#[tokio::test]
+async fn late_recorder_gets_no_negative_connection_count() {
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let metrics = Scraper::of_this_thread();
+    mq.close().await.unwrap();
+    assert_eq!(connections(&metrics), [0.0; 4]);
+}

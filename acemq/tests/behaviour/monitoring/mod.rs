@@ -1,0 +1,5 @@
+//! The gauges that show trouble, and the alert rules and dashboard in `deploy/` that use them.
+
+mod deploy;
+mod gauges;
+mod scrape;

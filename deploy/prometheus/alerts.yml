@@ -1,0 +1,137 @@
+# Alerts for services that use acemq, and for `acemq relay`.
+#
+# Each rule groups by namespace and job, so the replicas of a service raise one alert. Every replica
+# reports the whole outbox or saga table, so those gauges take max instead of sum.
+groups:
+  - name: acemq-broker
+    rules:
+      - alert: AcemqBrokerUnreachable
+        expr: sum by (namespace, job) (acemq_connections{state="recovering"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} cannot connect to RabbitMQ. Its log has the reason."
+
+      - alert: AcemqBrokerBlocked
+        expr: sum by (namespace, job) (acemq_connections{state="blocked"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "A memory or disk alarm of RabbitMQ blocks the publishes of {{ $labels.job }}."
+
+  - name: acemq-outbox
+    rules:
+      - alert: AcemqOutboxBehind
+        expr: max by (namespace, job, outbox) (acemq_outbox_oldest_age) > 60
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Records have waited in {{ $labels.outbox }} for minutes. Run acemq outbox status."
+
+      - alert: AcemqOutboxStuck
+        expr: max by (namespace, job, outbox) (acemq_outbox_stuck) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Records in {{ $labels.outbox }} have no attempts left. Run acemq outbox stuck."
+
+      - alert: AcemqOutboxUnreadable
+        expr: max by (namespace, job, outbox) (acemq_outbox_store_up) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No relay can read {{ $labels.outbox }}. Check the database."
+
+      # After you remove or rename a relay, silence this alert for a day.
+      - alert: AcemqRelayMissing
+        expr: |
+          count by (namespace, job, outbox) (count_over_time(acemq_outbox_store_up[1d]))
+          unless count by (namespace, job, outbox) (acemq_outbox_store_up)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No relay reports {{ $labels.outbox }} any more. Check that one is running."
+
+  - name: acemq-sagas
+    rules:
+      - alert: AcemqSagaUnresolved
+        expr: max by (namespace, job, saga) (acemq_saga_instances{status="unresolved"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Instances of {{ $labels.saga }} need an operator. Run acemq saga list."
+
+      - alert: AcemqSagaStoreUnreadable
+        expr: max by (namespace, job, saga) (acemq_saga_store_up) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No worker can read the instances of {{ $labels.saga }}. Check the database."
+
+  # A counter first appears with the value 1, which increase() misses. So the rules for rare events
+  # also match a series that is new.
+  - name: acemq-consumers
+    rules:
+      - alert: AcemqDeadLetters
+        expr: |
+          sum by (namespace, job, queue) (
+            increase(acemq_messages_dead_lettered_total[15m]) > 0
+            or (acemq_messages_dead_lettered_total
+              unless last_over_time(acemq_messages_dead_lettered_total[1h] offset 15m))
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages of {{ $labels.queue }} were dead-lettered or parked. Run acemq dlq list."
+
+      - alert: AcemqDeadLetteringFails
+        expr: |
+          sum by (namespace, job, queue, target) (
+            increase(acemq_messages_set_aside_failed[15m]) > 0
+            or (acemq_messages_set_aside_failed
+              unless last_over_time(acemq_messages_set_aside_failed[1h] offset 15m))
+          )
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.target }} is missing or full, so failed messages stay in {{ $labels.queue }}."
+
+      - alert: AcemqConsumerWaitingForStore
+        expr: sum by (namespace, job, queue) (acemq_consume_waiting_for_store) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The idempotency or checkpoint store of {{ $labels.queue }} is unavailable."
+
+      - alert: AcemqHandlerStalled
+        expr: sum by (namespace, job, queue) (acemq_consume_stalled) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A handler of {{ $labels.queue }} may be hanging. Set handler_timeout."
+
+      - alert: AcemqConsumerHalted
+        expr: sum by (namespace, job, queue) (acemq_consume_halted) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A key or partition of {{ $labels.queue }} has halted and waits to be resumed."
+
+  - name: acemq-scheduler
+    rules:
+      - alert: AcemqScheduledUnroutable
+        expr: |
+          sum by (namespace, job) (
+            increase(acemq_schedule_total{outcome="undelivered"}[15m]) > 0
+            or (acemq_schedule_total{outcome="undelivered"}
+              unless last_over_time(acemq_schedule_total{outcome="undelivered"}[1h] offset 15m))
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: "Delayed messages are due but reach no queue. Check their exchange and bindings."
+
+      - alert: AcemqSchedulerBehind
+        expr: |
+          histogram_quantile(0.9, sum by (namespace, job, le) (rate(acemq_schedule_lag_bucket[5m]))) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} delivers delayed messages over 10 seconds late."

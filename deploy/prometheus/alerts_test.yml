@@ -1,0 +1,134 @@
+# promtool test rules alerts_test.yml
+#
+# Each test lists all alerts that fire, so an unexpected one fails it. Series have a value a minute.
+rule_files: [alerts.yml]
+
+tests:
+  - name: healthy replicas with scheduled records, a short reconnect and a rolling deploy
+    interval: 1m
+    input_series:
+      - { series: 'acemq_connections{job="j",instance="a",state="connected"}', values: 2x5 0 2x23 }
+      - { series: 'acemq_connections{job="j",instance="a",state="recovering"}', values: 0x5 2 0x23 }
+      - { series: 'acemq_connections{job="j",instance="b",state="idle"}', values: 1x9 stale }
+      - { series: 'acemq_outbox_store_up{job="j",instance="a",outbox="o"}', values: 1x30 }
+      - { series: 'acemq_outbox_store_up{job="j",instance="b",outbox="o"}', values: 1x8 0 stale }
+      - { series: 'acemq_outbox_store_up{job="j",instance="c",outbox="o"}', values: _x9 1x21 }
+      # These ages would exceed the threshold if replicas were added up.
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="a",outbox="o"}', values: 40x30 }
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="b",outbox="o"}', values: 40x8 NaN stale }
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="c",outbox="o"}', values: _x9 40x21 }
+      - { series: 'acemq_outbox_backlog{job="j",instance="a",outbox="o"}', values: 900x30 }
+      - { series: 'acemq_outbox_scheduled{job="j",instance="a",outbox="o"}', values: 100000x30 }
+      - { series: 'acemq_outbox_stuck{job="j",instance="a",outbox="o"}', values: 0x30 }
+      - { series: 'acemq_saga_store_up{job="j",instance="a",saga="s"}', values: 1x30 }
+      - { series: 'acemq_saga_instances{job="j",instance="a",saga="s",status="waiting"}', values: 70x30 }
+      - { series: 'acemq_saga_instances{job="j",instance="a",saga="s",status="unresolved"}', values: 0x30 }
+      - { series: 'acemq_schedule_total{job="j",instance="a",outcome="delivered"}', values: 1+60x30 }
+      - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="1"}', values: 1+60x30 }
+      - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="+Inf"}', values: 1+60x30 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: [] }
+
+  - name: broker outage
+    interval: 1m
+    input_series:
+      - { series: 'acemq_connections{job="j",instance="a",state="recovering"}', values: 2x9 0x5 }
+      - { series: 'acemq_connections{job="j",instance="b",state="recovering"}', values: 2x9 0x5 }
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="a",outbox="o"}', values: 3600+60x9 0x5 }
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="b",outbox="o"}', values: 3600+60x9 0x5 }
+    promql_expr_test:
+      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="AcemqBrokerUnreachable"}', value: 1 }
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="AcemqBrokerUnreachable"}', value: 1 }
+          - { labels: '{alertname="AcemqOutboxBehind"}', value: 1 }
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
+
+  - name: a stuck record, while one replica cannot read the table
+    interval: 1m
+    input_series:
+      - { series: 'acemq_outbox_store_up{job="j",instance="a",outbox="o"}', values: 0x2 }
+      - { series: 'acemq_outbox_store_up{job="j",instance="b",outbox="o"}', values: 1x2 }
+      - { series: 'acemq_outbox_stuck{job="j",instance="a",outbox="o"}', values: NaN NaN NaN }
+      - { series: 'acemq_outbox_stuck{job="j",instance="b",outbox="o"}', values: 0 1 1 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="AcemqOutboxStuck"}', value: 1 }
+    alert_rule_test:
+      - alertname: AcemqOutboxStuck
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { job: j, outbox: o, severity: warning }
+            exp_annotations:
+              summary: Records in o have no attempts left. Run acemq outbox stuck.
+
+  - name: database outage
+    interval: 1m
+    input_series:
+      - { series: 'acemq_outbox_store_up{job="j",instance="a",outbox="o"}', values: 1 0 0 0 }
+      - { series: 'acemq_outbox_oldest_age{job="j",instance="a",outbox="o"}', values: 0 NaN NaN NaN }
+      - { series: 'acemq_saga_store_up{job="j",instance="a",saga="s"}', values: 1 0 0 0 }
+      - { series: 'acemq_consume_waiting_for_store{job="j",instance="a",queue="q"}', values: 0 4x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="AcemqConsumerWaitingForStore"}', value: 1 }
+          - { labels: '{alertname="AcemqOutboxUnreadable"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaStoreUnreadable"}', value: 1 }
+
+  - name: the last relay stops
+    interval: 1m
+    input_series:
+      - { series: 'acemq_outbox_store_up{job="j",instance="a",outbox="o"}', values: 1 1 stale }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 6m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="AcemqRelayMissing"}', value: 1 }
+
+  - name: the first and a later rare event fire, but a missed scrape does not
+    interval: 1m
+    input_series:
+      - series: 'acemq_messages_dead_lettered_total{job="j",instance="a",queue="q"}'
+        values: &rare _ 1x18 stale 1x19 2x5
+      - series: 'acemq_messages_set_aside_failed{job="j",instance="a",queue="q",target="q.dlq"}'
+        values: *rare
+      - series: 'acemq_schedule_total{job="j",instance="a",outcome="undelivered"}'
+        values: *rare
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: &all_three
+          - { labels: '{alertname="AcemqDeadLetters"}', value: 1 }
+          - { labels: '{alertname="AcemqDeadLetteringFails"}', value: 1 }
+          - { labels: '{alertname="AcemqScheduledUnroutable"}', value: 1 }
+      - { expr: 'count_over_time(ALERTS[20m])', eval_time: 40m, exp_samples: [] }
+      - { expr: *firing, eval_time: 42m, exp_samples: *all_three }
+
+  - name: an alarm, an unresolved saga, a stalled handler, a halted key and a late scheduler
+    interval: 1m
+    input_series:
+      - { series: 'acemq_connections{job="j",instance="a",state="blocked"}', values: 1x10 }
+      - { series: 'acemq_saga_instances{job="j",instance="a",saga="s",status="unresolved"}', values: 1x10 }
+      - { series: 'acemq_consume_stalled{job="j",instance="a",queue="q"}', values: 1x10 }
+      - { series: 'acemq_consume_halted{job="j",instance="a",queue="q"}', values: 1x10 }
+      - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="10"}', values: 0x10 }
+      - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="30"}', values: 1+60x10 }
+      - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="+Inf"}', values: 1+60x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="AcemqBrokerBlocked"}', value: 1 }
+          - { labels: '{alertname="AcemqConsumerHalted"}', value: 1 }
+          - { labels: '{alertname="AcemqHandlerStalled"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaUnresolved"}', value: 1 }
+          - { labels: '{alertname="AcemqSchedulerBehind"}', value: 1 }
