@@ -4,11 +4,14 @@ mod batch_memory;
 mod console_memory;
 mod consumer_memory;
 mod idle;
+mod ordered_memory;
 mod program;
 mod recovery;
 mod relay_memory;
 mod replay;
+mod scheduled_claim;
 mod scheduler_memory;
+mod snapshot;
 mod topology;
 
 use std::{fmt::Display, fs, process::Stdio};
@@ -69,6 +72,25 @@ pub(crate) fn all() -> Vec<Row> {
         row("process/batch", batch_memory::ABOUT, batch_memory::FIGURES, batch_memory::run)
             .rounds(3)
             .messages(100_000),
+        row(
+            "claim/scheduled",
+            scheduled_claim::ABOUT,
+            scheduled_claim::FIGURES,
+            scheduled_claim::run,
+        )
+        .rounds(9)
+        .messages(1_000_000),
+        row("relay/snapshot", snapshot::ABOUT, snapshot::FIGURES, snapshot::run)
+            .rounds(2)
+            .messages(10_000),
+        row(
+            "relay/ordered/memory",
+            ordered_memory::ABOUT,
+            ordered_memory::FIGURES,
+            ordered_memory::run,
+        )
+        .rounds(1)
+        .messages(150_000),
         row("process/idle", idle::ABOUT, idle::FIGURES, idle::run).rounds(1),
         row("recovery/restart", recovery::ABOUT, recovery::FIGURES, recovery::run).messages(20),
         row(
@@ -124,6 +146,9 @@ async fn in_child<T: DeserializeOwned>(bench: &Bench, arguments: &[&str]) -> Res
 pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, Result<()>>> {
     Some(match options {
         Options { drain: Some(table), .. } => Box::pin(relay_memory::drain(options, table)),
+        Options { drain_ordered: Some(table), .. } => {
+            Box::pin(ordered_memory::drain(options, table))
+        }
         Options { schedule: Some(queue), .. } => {
             Box::pin(scheduler_memory::schedule(options, queue))
         }

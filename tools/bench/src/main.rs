@@ -4,6 +4,7 @@
 
 mod bench;
 mod countdown;
+mod events;
 mod figures;
 mod finding;
 mod options;

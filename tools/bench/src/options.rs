@@ -49,6 +49,10 @@ pub(crate) struct Options {
     /// The child process of `relay/memory`: drains a PostgreSQL table and prints its memory use.
     #[arg(long, value_name = "TABLE", hide = true)]
     pub(crate) drain: Option<String>,
+    /// The child process of `relay/ordered/memory`: drains a table in order and prints its peak
+    /// memory.
+    #[arg(long, value_name = "TABLE", hide = true)]
+    pub(crate) drain_ordered: Option<String>,
     /// The child process of `scheduler/memory`: schedules messages and prints their memory use.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) schedule: Option<String>,

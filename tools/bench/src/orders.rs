@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub(crate) const BATCH: u16 = 100;
-const BATCH_WAIT: Duration = Duration::from_millis(10);
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(10);
 
 type Builder = ConsumerBuilder<Bytes, RawBytes>;
 type Transaction = HandlerTransaction<Postgres>;

@@ -1,8 +1,10 @@
 //! The outbox tables of the rows.
 
-use acemq::Client;
+use std::time::Duration;
+
+use acemq::{Client, OutboxRecord, OutboxRelayBuilder, OutboxStore as _};
 use acemq_sql::{SqlDatabase, SqlOutbox};
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use sqlx::{
     AssertSqlSafe, MySql, MySqlPool, Pool, Postgres, Sqlite,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqliteSynchronous},
@@ -13,12 +15,26 @@ use crate::bench::{Bench, body, publisher, table_name};
 
 /// The number of records per `add_all` call, which bounds memory use.
 const ADD_CHUNK: usize = 5_000;
+/// The interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The creation time of the `n`th generated record.
+const CREATED_AT: &str = "now() - INTERVAL '2 hours' + n * INTERVAL '1 microsecond'";
 
 /// An outbox in a private table.
 pub(crate) struct Outbox<DB: SqlDatabase> {
     pub(crate) pool: Pool<DB>,
     pub(crate) table: String,
     pub(crate) store: SqlOutbox<DB>,
+}
+
+/// Runs a relay until it has published `records` records.
+pub(crate) async fn drain(relay: OutboxRelayBuilder, records: usize) -> Result<()> {
+    let relay = relay.start();
+    while relay.published() < records as u64 {
+        ensure!(relay.failed() == 0, "{} records failed", relay.failed());
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(relay.close().await?)
 }
 
 /// Measures on an outbox in PostgreSQL.
@@ -98,18 +114,29 @@ impl<DB: SqlDatabase> Outbox<DB> {
     /// Adds `records` records for a queue, in one transaction.
     pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()> {
         let (publisher, body) = (publisher(mq, queue.to_owned()), body());
+        self.fill_with(records, async |_| publisher.record(&body).await).await
+    }
+
+    /// Like [`fill`](Self::fill), with each record built from its index.
+    pub(crate) async fn fill_with(
+        &self,
+        records: usize,
+        record: impl AsyncFn(usize) -> acemq::Result<OutboxRecord>,
+    ) -> Result<()> {
         let mut transaction = self.pool.begin().await?;
-        let mut left = records;
-        while left > 0 {
-            let chunk = left.min(ADD_CHUNK);
-            let mut records = Vec::with_capacity(chunk);
-            for _ in 0..chunk {
-                records.push(publisher.record(&body).await?);
+        for first in (0..records).step_by(ADD_CHUNK) {
+            let mut chunk = Vec::new();
+            for index in first..records.min(first + ADD_CHUNK) {
+                chunk.push(record(index).await?);
             }
-            self.store.add_all(&mut transaction, &records).await?;
-            left -= chunk;
+            self.store.add_all(&mut transaction, &chunk).await?;
         }
         Ok(transaction.commit().await?)
+    }
+
+    pub(crate) async fn check_drained(&self) -> Result<()> {
+        ensure!(self.store.pending_count().await? == 0, "the outbox is not empty");
+        Ok(())
     }
 }
 
@@ -121,17 +148,25 @@ impl Outbox<Postgres> {
 
     /// Adds records that were published an hour ago, with bodies of `size` bytes.
     pub(crate) async fn fill_published(&self, records: usize, size: usize) -> Result<()> {
-        self.generate(records, size, "now() - INTERVAL '1 hour'", "0").await
+        let values = format!("{CREATED_AT}, now() - INTERVAL '1 hour'");
+        self.generate(records, size, "created_at, published_at", &values).await
     }
 
     /// Adds pending records that route to no queue.
     pub(crate) async fn fill_pending(&self, records: usize) -> Result<()> {
-        self.generate(records, body().len(), "NULL", "0").await
+        self.generate(records, body().len(), "created_at", CREATED_AT).await
     }
 
     /// Adds records that are older than all others and have used up their attempts.
     pub(crate) async fn fill_exhausted(&self, records: usize) -> Result<()> {
-        self.generate(records, body().len(), "NULL", "10").await
+        self.generate(records, body().len(), "created_at, attempts", &format!("{CREATED_AT}, 10"))
+            .await
+    }
+
+    /// Adds delayed records with empty bodies, as `after(…)` stores them. They are due tomorrow.
+    pub(crate) async fn fill_scheduled(&self, records: usize) -> Result<()> {
+        let due = "now() + INTERVAL '1 day' + n * INTERVAL '1 millisecond'";
+        self.generate(records, 0, "created_at, locked_until", &format!("{due}, {due}")).await
     }
 
     /// Generates records on the server. Their ids span the UUID range, so later inserts land all
@@ -140,16 +175,15 @@ impl Outbox<Postgres> {
         &self,
         records: usize,
         size: usize,
-        published_at: &str,
-        attempts: &str,
+        columns: &str,
+        values: &str,
     ) -> Result<()> {
         let sql = format!(
             "INSERT INTO {} (id, exchange_name, routing_key, body, body_encoding, content_type, \
-             headers, created_at, published_at, attempts) \
+             headers, {columns}) \
              SELECT lpad(to_hex(n * (4294967295 / $1)), 8, '0') || $2, \
              '', 'nowhere', repeat('.', {size}), 'utf-8', \
-             'text/plain', '{{}}', now() - INTERVAL '2 hours' + n * INTERVAL '1 microsecond', \
-             {published_at}, {attempts} FROM generate_series(1, $1) AS n",
+             'text/plain', '{{}}', {values} FROM generate_series(1, $1) AS n",
             self.table
         );
         let records = i64::try_from(records)?;
@@ -179,7 +213,7 @@ impl Outbox<Postgres> {
     }
 
     /// Puts the table in the state that autovacuum would leave.
-    async fn vacuum(&self) -> Result<()> {
+    pub(crate) async fn vacuum(&self) -> Result<()> {
         let sql = format!("VACUUM ANALYZE {}", self.table);
         sqlx::raw_sql(AssertSqlSafe(sql)).execute(&self.pool).await?;
         Ok(())

@@ -3,6 +3,7 @@
 //! `tools/peers/README.md` has the rules and the protocol.
 
 mod contestants;
+mod exactly_once;
 mod fixture;
 mod process;
 mod results;
@@ -18,9 +19,12 @@ use contest::Kind;
 pub(crate) use self::{
     contestants::BuiltIn,
     results::PeerResult,
-    section::{COLUMNS, cells, section},
+    section::{cells, columns, section},
 };
-use self::{contestants::CONTESTANTS, runner::Runner};
+use self::{
+    contestants::{CONTESTANTS, EXACTLY_ONCE},
+    runner::Runner,
+};
 use crate::{bench::Bench, finding::Finding, row::Row};
 
 const SERIAL: &str = "serial publishing; each message is persistent, mandatory and confirmed";
@@ -35,6 +39,12 @@ const RETRY: &str = "consuming with prefetch 200; each message fails once and wa
 const ADD: &str = "serial PostgreSQL transactions, each with an order and an outbox record";
 const RELAY: &str = "draining an outbox in PostgreSQL in batches of 1,000; a record is settled when \
     its message, persistent and mandatory, is confirmed";
+const THROUGHPUT: &str = "8 writers commit orders, each with an event, until every event's effect \
+    is committed exactly once; acemq uses an outbox, a default relay and a quorum queue, while \
+    River needs no broker";
+const LATENCY: &str = "as `peers/exactly-once/throughput`, with one writer at 200 orders a second; \
+    the time from the order's insert to the effect's insert by PostgreSQL's clock, which includes \
+    one commit";
 
 pub(crate) fn all() -> Vec<Row> {
     let row = |name: &str, about: &str, kind, window| {
@@ -48,13 +58,15 @@ pub(crate) fn all() -> Vec<Row> {
         row("peers/retry", RETRY, Kind::Retry, 200).messages(3_000),
         row("peers/outbox/add", ADD, Kind::Add, 1).messages(500),
         row("peers/outbox/relay", RELAY, Kind::Relay, 1_000).messages(10_000),
+        row("peers/exactly-once/throughput", THROUGHPUT, Kind::ExactlyOnce, 8).messages(1_200),
+        row("peers/exactly-once/latency", LATENCY, Kind::Latency, 1).messages(250),
     ]
 }
 
 /// Runs every contestant once per round, in rotating order. The first round is a warm-up.
 async fn compete(bench: &Bench, kind: Kind, window: u16) -> Result<Vec<Finding>> {
     let mut runners = Vec::new();
-    for contestant in CONTESTANTS {
+    for contestant in CONTESTANTS.iter().chain(EXACTLY_ONCE) {
         runners.extend(Runner::open(contestant, kind).await);
     }
     for round in 0..=bench.rounds {

@@ -98,7 +98,7 @@ impl fmt::Display for Entry {
                 growth.points.iter().try_for_each(|it| line(&cells::point(it)))
             }
             Finding::Peers(results) => {
-                line(&[peers::COLUMNS.replace(" |", ";")])?;
+                line(&[peers::columns(results).replace(" |", ";")])?;
                 results.iter().try_for_each(|it| line(&peers::cells(it)))
             }
             Finding::Figure(figure) => line(&cells::figure(figure)),

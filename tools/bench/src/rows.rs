@@ -12,6 +12,7 @@ mod growth;
 mod idempotency;
 mod memory;
 mod ordered;
+mod ordering_key;
 mod pipeline;
 mod program_relay;
 mod publish_pipelined;
@@ -48,6 +49,7 @@ pub(crate) fn all() -> Vec<Row> {
         coalesced::rows(),
         transactional::rows(),
         batch::rows(),
+        ordering_key::rows(),
         claim_check::rows(),
         codec::rows(),
         telemetry::rows(),

@@ -8,6 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use anyhow::{Result, ensure};
@@ -16,10 +17,21 @@ use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, SetOnce},
     task::spawn_blocking,
+    time::{MissedTickBehavior, interval},
 };
 
 /// The application's own statement in the transaction of [`Kind::Add`].
 pub const PLACE_ORDER: &str = "INSERT INTO orders (item) VALUES ('a book')";
+/// The first statement of a transaction of [`Kind::ExactlyOnce`] or [`Kind::Latency`].
+pub const PLACE_ORDER_RETURNING_ID: &str =
+    "INSERT INTO orders (item) VALUES ('a book') RETURNING id";
+/// The effect of an order's event. It has no unique key, so a duplicate would be visible.
+pub const APPLY_EFFECT: &str = "INSERT INTO effects (order_id) VALUES ($1)";
+/// The size of the pool that the writers and handlers of those jobs share.
+pub const CONNECTIONS: u32 = 20;
+
+/// The interval between the orders of [`Kind::Latency`].
+const ORDER_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The kind of job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -37,6 +49,10 @@ pub enum Kind {
     Add,
     /// Publish the records of the outbox to the queue.
     Relay,
+    /// Commit orders, each with an event, and apply each event's effect exactly once.
+    ExactlyOnce,
+    /// The same at 200 orders a second.
+    Latency,
 }
 
 /// The workload of one reading.
@@ -48,13 +64,13 @@ pub struct Job {
     pub broker: String,
     /// The URL of the database, with the job's tables in its search path.
     pub postgres: String,
-    /// An existing durable classic queue.
+    /// An existing durable queue.
     pub queue: String,
     /// The body of every message. It is a JSON string, because some libraries send only JSON.
     pub body: String,
     /// The number of messages.
     pub messages: usize,
-    /// The number of messages in flight: unconfirmed, prefetched or in one batch.
+    /// The number of messages in flight: unconfirmed, uncommitted, prefetched or in one batch.
     pub window: u16,
     /// The retry delay in the broker.
     pub retry_millis: u64,
@@ -68,6 +84,23 @@ impl Job {
     {
         let sends = stream::repeat_with(send).take(self.messages);
         sends.buffer_unordered(self.window.into()).try_collect().await
+    }
+
+    /// Like [`for_each_message`](Self::for_each_message), but paced for [`Kind::Latency`].
+    pub async fn for_each_order<F>(&self, place: impl Fn() -> F) -> Result<()>
+    where
+        F: Future<Output = Result<()>>,
+    {
+        if self.kind != Kind::Latency {
+            return self.for_each_message(place).await;
+        }
+        let mut ticks = interval(ORDER_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for _ in 0..self.messages {
+            ticks.tick().await;
+            place().await?;
+        }
+        Ok(())
     }
 
     /// The string whose JSON encoding is the body.

@@ -34,7 +34,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
             outbox.fill(&bench.mq, &queue, bench.messages).await?;
             let figures = in_child(bench, &["--drain", &outbox.table]).await?;
             wait_for_depth(&bench.mq, &queue, bench.messages).await?;
-            ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
+            outbox.check_drained().await?;
             delete(&bench.mq, &queue).await?;
             rounds.push(figures);
         }

@@ -6,10 +6,13 @@ use std::{env, fs, path::Path};
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
-use contest::Kind::{self, Add, Consume, Publish, Relay, Request, Retry};
+use contest::Kind::{self, Add, Consume, ExactlyOnce, Latency, Publish, Relay, Request, Retry};
 use tokio::process::Command;
 
-use super::{with_acemq, with_lapin};
+use super::{
+    exactly_once::{self, Settings},
+    with_acemq, with_lapin,
+};
 use crate::raw::Content;
 
 /// The baseline: the raw clients, writing the same headers as acemq.
@@ -29,6 +32,8 @@ pub(super) struct Contestant {
 enum Program {
     BuiltIn(BuiltIn),
     Rust,
+    /// With its arguments.
+    River(&'static [&'static str]),
     Python(&'static str),
     Node(&'static str),
 }
@@ -39,6 +44,9 @@ pub(crate) enum BuiltIn {
     Raw,
     Bare,
     Acemq,
+    AcemqConcurrent,
+    AcemqBatches,
+    AcemqDefaults,
 }
 
 /// A job that a contestant does.
@@ -72,7 +80,10 @@ const EVERY_JOB: &[Capability] = &[
     supports(Relay),
 ];
 const CHANNEL_EACH: &str = "opens a channel and declares the queue for each message; encodes JSON";
+const RIVER_DEFAULTS: &str =
+    "needs no broker; 200 workers, fetch cooldown 100 ms, poll interval 1 s";
 
+/// The libraries for RabbitMQ.
 pub(super) const CONTESTANTS: &[Contestant] = &[
     Contestant {
         name: RAW,
@@ -174,12 +185,65 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
     },
 ];
 
+/// The contestants from an order's commit to its exactly-once effect.
+pub(super) const EXACTLY_ONCE: &[Contestant] = &[
+    Contestant {
+        name: ACEMQ,
+        program: Program::BuiltIn(BuiltIn::AcemqConcurrent),
+        packages: &["acemq", "acemq-sql"],
+        capabilities: &[
+            supports(ExactlyOnce).remark("8 handlers, one transaction per event"),
+            supports(Latency).remark("8 handlers; the writer calls `wake()` after its commit"),
+        ],
+    },
+    Contestant {
+        name: "acemq with batches",
+        program: Program::BuiltIn(BuiltIn::AcemqBatches),
+        packages: &["acemq", "acemq-sql"],
+        capabilities: &[
+            supports(ExactlyOnce).remark("2 handlers, up to 100 events per transaction")
+        ],
+    },
+    Contestant {
+        name: "acemq with defaults",
+        program: Program::BuiltIn(BuiltIn::AcemqDefaults),
+        packages: &["acemq", "acemq-sql"],
+        capabilities: &[
+            supports(ExactlyOnce).remark("one handler"),
+            supports(Latency).remark("one handler"),
+        ],
+    },
+    Contestant {
+        name: "River",
+        program: Program::River(&[]),
+        packages: &["riverqueue"],
+        capabilities: &[
+            supports(ExactlyOnce)
+                .remark("needs no broker; 200 workers, fetch cooldown 2 ms, poll interval 20 ms"),
+            supports(Latency)
+                .remark("needs no broker; 200 workers, fetch cooldown 1 ms, poll interval 20 ms"),
+        ],
+    },
+    Contestant {
+        name: "River with defaults",
+        program: Program::River(&["--defaults"]),
+        packages: &["riverqueue"],
+        capabilities: &[
+            supports(ExactlyOnce).remark(RIVER_DEFAULTS),
+            supports(Latency).remark(RIVER_DEFAULTS),
+        ],
+    },
+];
+
 impl BuiltIn {
     pub(crate) async fn serve(self) -> Result<()> {
         match self {
             Self::Raw => contest::serve(|job| with_lapin::work(job, Content::SameAsAcemq)).await,
             Self::Bare => contest::serve(|job| with_lapin::work(job, Content::Bare)).await,
             Self::Acemq => contest::serve(with_acemq::work).await,
+            Self::AcemqConcurrent => exactly_once::serve(Settings::Concurrent).await,
+            Self::AcemqBatches => exactly_once::serve(Settings::Batches).await,
+            Self::AcemqDefaults => exactly_once::serve(Settings::Defaults).await,
         }
     }
 }
@@ -190,7 +254,8 @@ impl Contestant {
     pub(super) fn content(&self, kind: Kind) -> Content {
         match self.program {
             _ if kind == Consume => Content::Bare,
-            Program::BuiltIn(BuiltIn::Raw | BuiltIn::Acemq) => Content::SameAsAcemq,
+            Program::BuiltIn(BuiltIn::Bare) => Content::Bare,
+            Program::BuiltIn(_) => Content::SameAsAcemq,
             _ => Content::Bare,
         }
     }
@@ -207,6 +272,10 @@ impl Contestant {
                 command.args(["--contestant", role.get_name()]);
             }
             Program::Rust => command = Command::new(peers.join("release").join(self.name)),
+            Program::River(arguments) => {
+                command = Command::new(peers.join("release/river"));
+                command.args(arguments);
+            }
             Program::Python(script) => {
                 command = Command::new(peers.join("python/bin/python"));
                 command.arg("-B").arg(Path::new(TOOLS).join("peers/python").join(script));
@@ -223,7 +292,9 @@ impl Contestant {
     pub(super) async fn versions(&self) -> Result<String> {
         let mut versions = self.pinned()?;
         let prefix = match self.program {
-            Program::BuiltIn(_) | Program::Rust => return Ok(versions.join(", ")),
+            Program::BuiltIn(_) | Program::Rust | Program::River(_) => {
+                return Ok(versions.join(", "));
+            }
             Program::Python(_) => "",
             Program::Node(_) => "Node ",
         };
@@ -237,7 +308,9 @@ impl Contestant {
         // The pin file, and the text before a package's name and between its name and version.
         let (file, before, after) = match self.program {
             Program::BuiltIn(_) => ("bench/Cargo.lock", "name = \"", "\"\nversion = \""),
-            Program::Rust => ("peers/rust/Cargo.lock", "name = \"", "\"\nversion = \""),
+            Program::Rust | Program::River(_) => {
+                ("peers/rust/Cargo.lock", "name = \"", "\"\nversion = \"")
+            }
             Program::Python(_) => ("peers/python/requirements.txt", "\n", "=="),
             Program::Node(_) => ("peers/node/package.json", "\"", "\": \""),
         };
@@ -257,7 +330,11 @@ mod tests {
 
     #[test]
     fn every_package_has_one_pinned_version() {
-        for pinned in CONTESTANTS.iter().flat_map(|contestant| contestant.pinned().unwrap()) {
+        for pinned in CONTESTANTS
+            .iter()
+            .chain(EXACTLY_ONCE)
+            .flat_map(|contestant| contestant.pinned().unwrap())
+        {
             let (_, version) = pinned.split_once(' ').unwrap();
             assert!(version.split('.').all(|part| part.parse::<u32>().is_ok()), "{pinned}");
         }

@@ -38,11 +38,15 @@ impl<'a> Fixture<'a> {
         content: Content,
     ) -> Result<Self> {
         let name = format!("acemq_bench_{}", uuid::Uuid::new_v4().simple());
-        let tables = match kind {
-            Kind::Add | Kind::Relay => Some(Tables::create(&bench.postgres, &name, content).await?),
-            _ => None,
-        };
-        bench.mq.declare_queue(&Queue::new(&name).classic()).await?;
+        let (mut tables, mut queue) = (None, Queue::new(&name));
+        if has_effects(kind) || matches!(kind, Kind::Add | Kind::Relay) {
+            tables = Some(Tables::create(&bench.postgres, &name, content).await?);
+        }
+        match &tables {
+            Some(tables) if has_effects(kind) => tables.create_effects().await?,
+            _ => queue = queue.classic(),
+        }
+        bench.mq.declare_queue(&queue).await?;
         let job = Job {
             kind,
             broker: bench.broker.clone(),
@@ -67,9 +71,14 @@ impl<'a> Fixture<'a> {
         }
     }
 
-    /// This wait is timed too: a relay has only been started, and a publisher without confirms
-    /// finishes before the broker does.
+    /// This wait is timed too: a relay has only been started, effects follow their orders, and a
+    /// publisher without confirms finishes before the broker does.
     pub(super) async fn wait_until_delivered(&self) -> Result<()> {
+        if let Some(tables) = self.effects() {
+            let missing =
+                async || Ok((self.job.messages as u64).saturating_sub(tables.effects().await?));
+            return wait_for_zero("orders have no effect", missing).await;
+        }
         if !self.publishes() {
             return Ok(());
         }
@@ -91,6 +100,9 @@ impl<'a> Fixture<'a> {
             let found = [tables.orders().await?, tables.pending().await?];
             ensure!(found == [job.messages as u64; 2], "orders and records are {found:?}");
         }
+        if let Some(tables) = self.effects() {
+            tables.verify_effects(job.messages).await?;
+        }
         if self.publishes() {
             wait_for_depth(mq, &job.queue, job.messages).await?;
             return self.sample().await.map(Some);
@@ -107,12 +119,25 @@ impl<'a> Fixture<'a> {
         Ok(None)
     }
 
+    /// The p50 and p99 in milliseconds, if the job measures latency.
+    pub(super) async fn latency(&self) -> Result<Option<[f64; 2]>> {
+        match (self.job.kind, &self.tables) {
+            (Kind::Latency, Some(tables)) => tables.latency().await.map(Some),
+            _ => Ok(None),
+        }
+    }
+
     pub(super) async fn remove(self) -> Result<()> {
         for queue in self.queues() {
             self.bench.mq.delete_queue(&queue).await?;
         }
         let Some(tables) = self.tables else { return Ok(()) };
         tables.remove().await
+    }
+
+    /// The tables, if the job has effects.
+    fn effects(&self) -> Option<&Tables> {
+        self.tables.as_ref().filter(|_| has_effects(self.job.kind))
     }
 
     fn publishes(&self) -> bool {
@@ -133,6 +158,10 @@ impl<'a> Fixture<'a> {
         ensure!(*message.properties.delivery_mode() == Some(PERSISTENT), "a message is transient");
         names(&message.properties)
     }
+}
+
+fn has_effects(kind: Kind) -> bool {
+    matches!(kind, Kind::ExactlyOnce | Kind::Latency)
 }
 
 /// Waits for a count to reach zero. Fails if it stops falling.

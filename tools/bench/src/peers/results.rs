@@ -24,13 +24,15 @@ pub(crate) struct PeerResult {
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Score {
     pub(super) messages_per_second: Estimate,
-    /// The ratios of its throughput to each baseline's, per round.
-    pub(super) over_raw: Estimate,
+    /// The ratios of its throughput to each baseline's, per round. Not every row has raw.
+    pub(super) over_raw: Option<Estimate>,
     pub(super) over_acemq: Estimate,
     pub(super) cpu_ms_per_thousand: f64,
     /// From the first sample. Later ones include memory that the allocator kept from earlier
     /// connections.
     pub(super) peak_megabytes: f64,
+    /// The p50 and p99 in milliseconds, in a latency row.
+    pub(super) latency: Option<[Estimate; 2]>,
     samples: Vec<Sample>,
 }
 
@@ -41,6 +43,8 @@ pub(super) struct Sample {
     pub(super) cpu_seconds: f64,
     /// Since the process started.
     pub(super) peak_megabytes: f64,
+    /// The p50 and p99 in milliseconds, in a latency row.
+    pub(super) latency: Option<[f64; 2]>,
 }
 
 impl PeerResult {
@@ -48,7 +52,7 @@ impl PeerResult {
     pub(super) fn of_all(runners: &[Runner], messages: usize) -> Result<Vec<Self>> {
         let samples_of = |name| {
             let runner = runners.iter().find(|runner| runner.contestant.name == name);
-            let runner = runner.with_context(|| format!("{name} is not in the row"))?;
+            let Some(runner) = runner else { return Ok([].as_slice()) };
             runner.process.as_ref().map_err(|failure| anyhow!("{name} failed: {failure:#}"))?;
             anyhow::Ok(runner.samples.as_slice())
         };
@@ -82,12 +86,16 @@ impl Score {
         };
         let rates = samples.iter().map(|sample| messages / sample.seconds).collect();
         let cpu = Estimate::of(samples.iter().map(|sample| sample.cpu_seconds).collect());
+        let quantile = |index: usize| {
+            Estimate::of(samples.iter().filter_map(|it| Some(it.latency?[index])).collect())
+        };
         Some(Self {
             messages_per_second: Estimate::of(rates)?,
-            over_raw: over(raw)?,
+            over_raw: over(raw),
             over_acemq: over(acemq)?,
             cpu_ms_per_thousand: cpu?.median * 1e6 / messages,
             peak_megabytes: first.peak_megabytes,
+            latency: quantile(0).zip(quantile(1)).map(Into::into),
             samples: samples.to_vec(),
         })
     }
@@ -100,11 +108,16 @@ mod tests {
     #[test]
     fn ratios_are_per_round_and_skip_warm_up() {
         let samples = |all: [f64; 3]| {
-            all.map(|seconds| Sample { seconds, cpu_seconds: 0.5, peak_megabytes: 1.0 })
+            all.map(|seconds| Sample {
+                seconds,
+                cpu_seconds: 0.5,
+                peak_megabytes: 1.0,
+                latency: None,
+            })
         };
         let (raw, acemq) = (samples([1.0, 1.0, 2.0]), samples([1.0, 2.0, 4.0]));
         let score = Score::of(&samples([99.0, 4.0, 8.0]), &raw, &acemq, 2_000).unwrap();
-        assert_eq!((score.over_raw.low, score.over_raw.high), (0.25, 0.25));
+        assert_eq!(score.over_raw.map(|ratio| (ratio.low, ratio.high)), Some((0.25, 0.25)));
         assert_eq!((score.over_acemq.median, score.messages_per_second.low), (0.5, 250.0));
         assert_eq!(score.cpu_ms_per_thousand, 250.0);
     }

@@ -75,6 +75,7 @@ async fn measure(process: &mut Process, fixture: &Fixture<'_>) -> Result<(Sample
         seconds: started.elapsed().as_secs_f64(),
         cpu_seconds: process.cpu_time()?.seconds_since(&before),
         peak_megabytes: process.peak_megabytes()?,
+        latency: fixture.latency().await?,
     };
     process.exchange("close", "closed").await?;
     Ok((sample, fixture.verify().await?))

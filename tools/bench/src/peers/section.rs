@@ -1,8 +1,13 @@
 //! The peers in the report.
 
+use std::collections::HashSet;
+
 use anyhow::Result;
 
-use super::{PeerResult, contestants::CONTESTANTS};
+use super::{
+    PeerResult,
+    contestants::{ACEMQ, CONTESTANTS, RAW},
+};
 use crate::{
     finding::Finding,
     plot::{self, Group, number},
@@ -10,14 +15,18 @@ use crate::{
     stats::Estimate,
 };
 
-const INTRODUCTION: &str = "Each contestant is a process that runs once per round, on classic \
-    queues and with bodies of 256 bytes. `raw` is handwritten lapin and sqlx code that writes \
-    acemq's headers. The peers write few or none, so their baseline is `raw without headers`. \
-    Ratios compare throughput, and the confidence interval of a median is in brackets. A \
-    contestant that lacks a guarantee does less work than the others. `tools/peers/README.md` has \
-    the rules, and explains why a library is missing from a row.";
-pub(crate) const COLUMNS: &str = "contestant | messages a second | over raw | over acemq | CPU per 1,000 | \
+const INTRODUCTION: &str = "Each contestant is a process that runs once per round, with bodies of \
+    256 bytes. The `peers/exactly-once/` rows compare acemq on a quorum queue with River, a job \
+    queue in PostgreSQL that needs no broker. The other rows use classic queues. There, `raw` is \
+    handwritten lapin and sqlx code that writes acemq's headers. The peers write few or none, so \
+    their baseline is `raw without headers`. Ratios compare throughput, and the confidence \
+    interval of a median is in brackets. A contestant that lacks a guarantee does less work than \
+    the others. `tools/peers/README.md` has the rules, and explains why a library is missing from \
+    a row.";
+const COLUMNS: &str = "contestant | messages a second | over raw | over acemq | CPU per 1,000 | \
     peak memory | lacks | remark";
+const LATENCY_COLUMNS: &str =
+    "contestant | p50 | p99 | CPU per 1,000 | peak memory | lacks | remark";
 
 pub(crate) fn section(page: &mut Page, report: &Report) -> Result<()> {
     let rows = report.findings(|finding| match finding {
@@ -30,45 +39,67 @@ pub(crate) fn section(page: &mut Page, report: &Report) -> Result<()> {
     page.block("## Against peers");
     page.block(INTRODUCTION);
     let all = rows.iter().flat_map(|(_, results)| results.iter());
-    let introduced = CONTESTANTS.iter().filter_map(|contestant| {
-        let mut own = all.clone().filter(|result| result.name == contestant.name);
-        let writes = own.clone().find_map(|result| result.writes.as_deref());
-        let PeerResult { name, versions, .. } = own.next()?;
-        Some(vec![name.clone(), versions.clone(), writes.unwrap_or("not seen").to_owned()])
+    let mut seen = HashSet::new();
+    let introduced = all.clone().filter(|result| seen.insert(&result.name)).map(|first| {
+        let mut own = all.clone().filter(|result| result.name == first.name);
+        let writes = own.find_map(|result| result.writes.as_deref()).unwrap_or("not sampled");
+        vec![first.name.clone(), first.versions.clone(), writes.to_owned()]
     });
     page.table("contestant | versions | properties and `headers` that it writes", introduced);
     for (row, results) in &rows {
         page.block(&format!("### {row}"));
-        page.plot(row, bars(row, results)?);
-        page.table(COLUMNS, results.iter().map(cells));
+        if !has_latency(results) {
+            page.plot(row, bars(row, results)?);
+        }
+        page.table(columns(results), results.iter().map(cells));
         let absent = CONTESTANTS.iter().map(|contestant| contestant.name);
-        let absent: Vec<_> =
-            absent.filter(|name| results.iter().all(|found| found.name != *name)).collect();
-        if !absent.is_empty() {
+        let absent: Vec<_> = absent.filter(|name| !includes(results, name)).collect();
+        // The libraries for RabbitMQ compete only in the rows that have raw.
+        if includes(results, RAW) && !absent.is_empty() {
             page.block(&format!("Without this job: {}.", absent.join(", ")));
         }
     }
     Ok(())
 }
 
+fn includes(results: &[PeerResult], name: &str) -> bool {
+    results.iter().any(|result| result.name == name)
+}
+
+fn has_latency(results: &[PeerResult]) -> bool {
+    results.iter().flat_map(|result| &result.score).any(|score| score.latency.is_some())
+}
+
+pub(crate) fn columns(results: &[PeerResult]) -> &'static str {
+    if has_latency(results) { LATENCY_COLUMNS } else { COLUMNS }
+}
+
 pub(crate) fn cells(result: &PeerResult) -> Vec<String> {
     let PeerResult { name, lacks, remark, score, .. } = result;
+    let score = match score {
+        Ok(score) => score,
+        Err(reason) => return vec![name.clone(), format!("**failed**: {reason}")],
+    };
     let spread = |Estimate { median, low, high, .. }, show: fn(f64) -> String| {
         format!("**{}** ({} to {})", show(median), show(low), show(high))
     };
     let ratio = |estimate| spread(estimate, |ratio| format!("{ratio:.2}"));
-    let amount = |value, unit| format!("{} {unit}", number(value));
-    let numbers = match score {
-        Ok(score) => [
+    let mut cells = vec![name.clone()];
+    match score.latency {
+        Some(quantiles) => cells.extend(quantiles.map(|quantile| spread(quantile, number) + " ms")),
+        None => cells.extend([
             spread(score.messages_per_second, number),
-            ratio(score.over_raw),
+            score.over_raw.map(ratio).unwrap_or_default(),
             ratio(score.over_acemq),
-            amount(score.cpu_ms_per_thousand, "ms"),
-            amount(score.peak_megabytes, "MB"),
-        ],
-        Err(reason) => [&format!("**failed**: {reason}"), "", "", "", ""].map(str::to_owned),
-    };
-    [name.clone()].into_iter().chain(numbers).chain([lacks.clone(), remark.clone()]).collect()
+        ]),
+    }
+    cells.extend([
+        format!("{} ms", number(score.cpu_ms_per_thousand)),
+        format!("{} MB", number(score.peak_megabytes)),
+        lacks.clone(),
+        remark.clone(),
+    ]);
+    cells
 }
 
 fn bars(row: &str, results: &[PeerResult]) -> Result<String> {
@@ -78,10 +109,11 @@ fn bars(row: &str, results: &[PeerResult]) -> Result<String> {
         Ok(_) => format!("{name} (fewer guarantees)"),
     };
     let labels: Vec<_> = results.iter().map(label).collect();
-    let groups = results.iter().zip(&labels).map(|(result, label)| Group {
-        label,
-        bars: vec![result.score.as_ref().ok().map(|score| score.over_raw.into())],
+    let groups = results.iter().zip(&labels).map(|(result, label)| {
+        let ratio = result.score.as_ref().map(|score| score.over_raw.unwrap_or(score.over_acemq));
+        Group { label, bars: vec![ratio.ok().map(Into::into)] }
     });
-    let series = ["throughput over raw's (longer is faster)"];
-    plot::grouped_bars(row, &series, &groups.collect::<Vec<_>>())
+    let baseline = if includes(results, RAW) { RAW } else { ACEMQ };
+    let series = format!("throughput over {baseline}'s (longer is faster)");
+    plot::grouped_bars(row, &[&series], &groups.collect::<Vec<_>>())
 }

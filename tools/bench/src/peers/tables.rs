@@ -3,7 +3,7 @@
 
 use acemq::Client;
 use acemq_sql::SqlOutbox;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use contest::Job;
 use sqlx::{AssertSqlSafe, PgPool, Postgres};
@@ -42,6 +42,37 @@ impl Tables {
             }
         }
         Ok(tables)
+    }
+
+    /// Adds the table of effects, and timestamps for the latency.
+    pub(super) async fn create_effects(&self) -> Result<()> {
+        let time = "TIMESTAMPTZ NOT NULL DEFAULT clock_timestamp()";
+        self.run(format!("ALTER TABLE orders ADD placed_at {time}")).await?;
+        self.run(format!("CREATE TABLE effects (order_id BIGINT NOT NULL, applied_at {time})"))
+            .await
+    }
+
+    pub(super) async fn effects(&self) -> Result<u64> {
+        self.count("effects").await
+    }
+
+    /// Checks that each of `orders` orders has exactly one effect.
+    pub(super) async fn verify_effects(&self, orders: usize) -> Result<()> {
+        let applied = self.count("orders WHERE id IN (SELECT order_id FROM effects)").await?;
+        let found = [self.orders().await?, applied, self.effects().await?];
+        ensure!(found == [orders as u64; 3], "orders, applied orders and effects are {found:?}");
+        Ok(())
+    }
+
+    /// The p50 and p99 from an order to its effect, in milliseconds. The first fifth of the orders
+    /// is a warm-up, in which each connection prepares its statements.
+    pub(super) async fn latency(&self) -> Result<[f64; 2]> {
+        let select = "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY millis), \
+            percentile_cont(0.99) WITHIN GROUP (ORDER BY millis) \
+            FROM (SELECT extract(epoch FROM applied_at - placed_at)::float8 * 1000 AS millis \
+            FROM orders JOIN effects ON order_id = id \
+            WHERE id > (SELECT count(*) / 5 FROM orders)) AS latencies";
+        Ok(sqlx::query_as::<_, (f64, f64)>(select).fetch_one(&self.pool).await?.into())
     }
 
     pub(super) async fn fill(&self, mq: &Client, job: &Job) -> Result<()> {

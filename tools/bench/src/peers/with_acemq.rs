@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use acemq::{Client, ConsumerBuilder, HandlerError, Message, OutboxRelay, RawBytes, RetryPolicy};
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use contest::{Job, Kind, PLACE_ORDER, measured};
 use sqlx::PgPool;
@@ -24,6 +24,7 @@ pub(super) async fn work(job: Job) -> Result<()> {
         Kind::Request => request(&mq, &job, body).await?,
         Kind::Add => add(&mq, &job, body).await?,
         Kind::Relay => relay(&mq, &job).await?,
+        other => bail!("{other:?} is not supported"),
     }
     Ok(mq.close().await?)
 }

@@ -2,7 +2,7 @@
 
 use std::{future::pending, sync::Arc};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use contest::{Job, Kind, PLACE_ORDER, measured};
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use lapin::{
@@ -39,6 +39,7 @@ pub(super) async fn work(job: Job, content: Content) -> Result<()> {
         }
         Kind::Add => add(&job).await?,
         Kind::Relay => relay(&raw, &job).await?,
+        other => bail!("{other:?} is not supported"),
     }
     raw.close().await
 }

@@ -19,7 +19,10 @@ const ABOUT: &str = "a consumer of bytes with prefetch 200 and 200 counting hand
     lapin with prefetch 200 and one unawaited ack per message; from subscribing until the broker \
     has every ack; both consume messages that acemq published";
 const IN_ORDER: &str = "as `consume`, with one handler at a time, which keeps the order";
+const DEFAULTS: &str = "as `consume/quorum`, with default settings (prefetch 20, one handler), \
+    against lapin with the same prefetch";
 
+const DEFAULT_PREFETCH: u16 = 20;
 pub(super) const PREFETCH: u16 = 200;
 pub(super) const MANY_HANDLERS: usize = 200;
 const ONE_HANDLER: usize = 1;
@@ -35,7 +38,11 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare(format!("consume/in-order/{kind}"), IN_ORDER, Measure::FOR_INFORMATION, pairs)
             .messages(4_000)
     });
-    [concurrent, in_order].into_iter().flatten().collect()
+    let defaults =
+        Row::compare("consume/defaults", DEFAULTS, Measure::throughput_at_least(1.10), defaults)
+            .rounds(17)
+            .messages(3_000);
+    [concurrent, in_order].into_iter().flatten().chain([defaults]).collect()
 }
 
 async fn run(bench: &Bench, kind: QueueKind, handlers: usize) -> Result<Vec<Pair>> {
@@ -55,6 +62,24 @@ async fn run(bench: &Bench, kind: QueueKind, handlers: usize) -> Result<Vec<Pair
     .await
 }
 
+async fn defaults(bench: &Bench) -> Result<Vec<Pair>> {
+    let (mq, messages) = (&bench.mq, bench.messages);
+    alternate(
+        bench.rounds,
+        async || {
+            let channel = bench.raw.consuming().await?;
+            let work = |queue| raw::consume(channel, queue, messages, DEFAULT_PREFETCH);
+            bench.time_consuming(mq, QueueKind::Quorum, work).await
+        },
+        async || {
+            let work =
+                |queue: String| handle_all(default_consumer(mq, &queue), messages, body().len());
+            bench.time_consuming(mq, QueueKind::Quorum, work).await
+        },
+    )
+    .await
+}
+
 pub(super) async fn consume(
     mq: Client,
     queue: String,
@@ -69,11 +94,12 @@ pub(crate) fn consumer(
     queue: &str,
     handlers: usize,
 ) -> ConsumerBuilder<Bytes, RawBytes> {
-    mq.consumer::<Bytes>(queue)
-        .codec(RawBytes::default())
-        .prefetch(PREFETCH)
-        .concurrency(handlers)
-        .declare(false)
+    default_consumer(mq, queue).prefetch(PREFETCH).concurrency(handlers)
+}
+
+/// A consumer of bytes from an existing queue.
+pub(super) fn default_consumer(mq: &Client, queue: &str) -> ConsumerBuilder<Bytes, RawBytes> {
+    mq.consumer::<Bytes>(queue).codec(RawBytes::default()).declare(false)
 }
 
 /// Consumes `messages` payloads of `size` bytes.

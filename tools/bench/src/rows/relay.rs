@@ -2,11 +2,11 @@
 
 pub(super) mod baseline;
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::identity, sync::Arc, time::Duration};
 
-use acemq::{Client, OutboxRelay, OutboxStore};
+use acemq::{OutboxRelay, OutboxRelayBuilder};
 use acemq_sql::SqlDatabase;
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use lapin::Channel;
 use sqlx::{MySql, Pool, Postgres, Sqlite};
 
@@ -18,7 +18,7 @@ use crate::{
         body, declare, wait_for_depth,
     },
     finding::Measure,
-    outbox::{self, Outbox},
+    outbox::{self, Outbox, drain},
     pairs::{Pair, Reading, Side, alternate, alternate_sides, timed},
     raw::{self, Content},
     row::Row,
@@ -34,11 +34,15 @@ const RAW: &str = "a running relay with batches of 1,000, against lapin publishi
     many of the same messages with 1,000 confirms in flight and no database at all";
 const PUBLISHED: &str = "a running relay with batches of 1,000 and 1,000,000 published \
     records in its table, against the same with none";
+const DEFAULTS_OVER_TUNED: &str = "a relay with default settings, against the same with batches of \
+    1,000; PostgreSQL, a quorum queue";
+const DEFAULTS: &str = "a relay with default settings, against the baseline of \
+    `relay/by-hand/quorum`, which has batches of 1,000";
 
 pub(super) const BATCH: usize = 1_000;
 /// The raw client's confirms in flight.
 const IN_FLIGHT: usize = 1_000;
-/// The interval between progress checks.
+/// The poll interval of the tuned relay.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The one-by-one reference gets this many times fewer records.
 const ONE_BY_ONE_DIVISOR: usize = 40;
@@ -69,6 +73,21 @@ pub(super) fn rows() -> Vec<Row> {
         .messages(6_000)
     });
     let others = [
+        Row::compare(
+            "relay/defaults/batch-1000",
+            DEFAULTS_OVER_TUNED,
+            at_least(0.85),
+            defaults_against_tuned,
+        )
+        .rounds(9)
+        .messages(10_000),
+        Row::compare(
+            "relay/defaults/by-hand",
+            DEFAULTS,
+            Measure::FOR_INFORMATION,
+            defaults_against_baseline,
+        )
+        .messages(10_000),
         Row::compare("relay/by-hand/mysql", BASELINE, at_least(0.90), mysql_baseline)
             .rounds(17)
             .messages(12_000),
@@ -150,6 +169,30 @@ pub(super) async fn in_batches(
     }
 }
 
+async fn defaults_against_tuned(bench: &Bench) -> Result<Vec<Pair>> {
+    outbox::in_postgres(bench, async |outbox| {
+        alternate(
+            bench.rounds,
+            async || time_configured(bench, Quorum, outbox, |relay| relay.batch(BATCH)).await,
+            async || time_configured(bench, Quorum, outbox, identity).await,
+        )
+        .await
+    })
+    .await
+}
+
+async fn defaults_against_baseline(bench: &Bench) -> Result<Vec<Pair>> {
+    outbox::in_postgres(bench, async |outbox| {
+        alternate(
+            bench.rounds,
+            async || in_batches(bench, Quorum, outbox, Side::Reference).await,
+            async || time_configured(bench, Quorum, outbox, identity).await,
+        )
+        .await
+    })
+    .await
+}
+
 async fn against_raw(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
     outbox::in_postgres(bench, async |outbox| {
         alternate(
@@ -185,16 +228,23 @@ async fn with_published_rows(bench: &Bench) -> Result<Vec<Pair>> {
     .await
 }
 
-/// Times acemq's relay.
+/// Times acemq's relay with batches of 1,000.
 async fn time_relay<DB: SqlDatabase>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
 ) -> Result<Reading> {
-    reading(bench, kind, outbox, bench.messages, || {
-        drain(bench.mq.clone(), outbox.store.clone(), bench.messages)
-    })
-    .await
+    time_configured(bench, kind, outbox, |relay| relay.batch(BATCH).poll(POLL_INTERVAL)).await
+}
+
+async fn time_configured<DB: SqlDatabase>(
+    bench: &Bench,
+    kind: QueueKind,
+    outbox: &Outbox<DB>,
+    configure: impl FnOnce(OutboxRelayBuilder) -> OutboxRelayBuilder,
+) -> Result<Reading> {
+    let relay = configure(OutboxRelay::builder(&bench.mq, outbox.store.clone()));
+    reading(bench, kind, outbox, bench.messages, || drain(relay, bench.messages)).await
 }
 
 /// Times a handwritten relay.
@@ -203,14 +253,14 @@ async fn time_baseline<DB: SqlDatabase, W>(
     kind: QueueKind,
     outbox: &Outbox<DB>,
     messages: usize,
-    drain: impl Fn(Arc<Channel>, Pool<DB>, String, usize) -> W,
+    relay: impl Fn(Arc<Channel>, Pool<DB>, String, usize) -> W,
 ) -> Result<Reading>
 where
     W: Future<Output = Result<()>> + Send + 'static,
 {
     reading(bench, kind, outbox, messages, || {
         let channel = Arc::clone(&bench.raw.publishing);
-        drain(channel, outbox.pool.clone(), outbox.table.clone(), messages)
+        relay(channel, outbox.pool.clone(), outbox.table.clone(), messages)
     })
     .await
 }
@@ -221,25 +271,16 @@ async fn reading<DB: SqlDatabase, W>(
     kind: QueueKind,
     outbox: &Outbox<DB>,
     messages: usize,
-    drain: impl FnOnce() -> W,
+    relay: impl FnOnce() -> W,
 ) -> Result<Reading>
 where
     W: Future<Output = Result<()>> + Send + 'static,
 {
     let queue = declare(&bench.mq, kind).await?;
     outbox.fill(&bench.mq, &queue, messages).await?;
-    let took = timed(drain()).await?;
+    let took = timed(relay()).await?;
     wait_for_depth(&bench.mq, &queue, messages).await?;
-    ensure!(outbox.store.pending_count().await? == 0, "the outbox is not empty");
+    outbox.check_drained().await?;
     bench.mq.delete_queue(&queue).await?;
     Ok(took)
-}
-
-async fn drain(mq: Client, store: impl OutboxStore, messages: usize) -> Result<()> {
-    let relay = OutboxRelay::builder(&mq, store).batch(BATCH).poll(POLL_INTERVAL).start();
-    while relay.published() < messages as u64 {
-        ensure!(relay.failed() == 0, "{} records failed", relay.failed());
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(relay.close().await?)
 }

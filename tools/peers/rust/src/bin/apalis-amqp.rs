@@ -26,7 +26,7 @@ async fn work(job: Job) -> Result<()> {
     match job.kind {
         Kind::Publish => publish(backend, &job).await?,
         Kind::Consume => consume(backend, &job).await?,
-        other => bail!("{other:?} is not offered"),
+        other => bail!("{other:?} is not supported"),
     }
     // Fails if a channel that the library dropped is still closing; the driver checks the work.
     pool.get().await?.close(200, "OK".into()).await.ok();

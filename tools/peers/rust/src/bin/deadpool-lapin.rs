@@ -28,7 +28,7 @@ async fn work(job: Job) -> Result<()> {
             measured(job.for_each_message(|| publish(&channel, &job))).await?;
         }
         Kind::Consume => consume(&channel, &job).await?,
-        other => bail!("{other:?} is not offered"),
+        other => bail!("{other:?} is not supported"),
     }
     channel.close(200, "OK".into()).await?;
     Ok(connection.close(200, "OK".into()).await?)

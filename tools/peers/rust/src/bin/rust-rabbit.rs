@@ -17,7 +17,7 @@ async fn work(job: Job) -> Result<()> {
     match job.kind {
         Kind::Publish => publish(Arc::clone(&connection), &job).await?,
         Kind::Consume | Kind::Retry => consume(Arc::clone(&connection), &job).await?,
-        other => bail!("{other:?} is not offered"),
+        other => bail!("{other:?} is not supported"),
     }
     // Fails if a channel that the library dropped is still closing; the driver checks the work.
     connection.close().await.ok();

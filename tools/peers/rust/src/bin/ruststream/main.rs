@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use contest::{Job, Kind, Tally, measured};
 use ruststream::{ConnectedBroker as _, OutgoingMessage};
 use ruststream_lapin::{ConfirmsPublisher, prelude::*};
@@ -41,6 +41,7 @@ async fn work(job: Job) -> Result<()> {
         Kind::Request => request(&job).await,
         Kind::Add => outbox::add(&job).await,
         Kind::Relay => outbox::relay(&job).await,
+        other => bail!("{other:?} is not supported"),
     }
 }
 

@@ -1,0 +1,60 @@
+//! Whether the memory of an ordered relay grows with its backlog.
+
+use acemq::{OutboxRelay, RelayOrder};
+use acemq_sql::PostgresOutbox;
+use anyhow::Result;
+use sqlx::PgPool;
+
+use super::{
+    Figure, Rounds, figure, in_child, memory,
+    relay_memory::{PEAK, delete},
+};
+use crate::{
+    Options,
+    bench::{Bench, QueueKind::Quorum, declare},
+    events, outbox,
+};
+
+pub(super) const ABOUT: &str = "peak memory of a process that runs the ordered relay of \
+    `relay/ordered`, and its ratio to the peak at a tenth of the backlog";
+
+pub(super) const FIGURES: &[Figure] =
+    &[figure("peak", "MB", None), figure("peak / peak at a tenth", "", Some(1.1))];
+
+const ORDER: RelayOrder = RelayOrder::PerOrderingKey;
+
+pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
+    let mut rounds = Vec::with_capacity(bench.rounds);
+    for _ in 0..bench.rounds {
+        let small = peak(bench, bench.messages.div_ceil(10)).await?;
+        let large = peak(bench, bench.messages).await?;
+        rounds.push(vec![large, large / small]);
+    }
+    Ok(rounds)
+}
+
+async fn peak(bench: &Bench, records: usize) -> Result<f64> {
+    let queue = declare(&bench.mq, Quorum).await?;
+    let peak = outbox::in_postgres(bench, async |outbox| {
+        events::fill(outbox, &bench.mq, &queue, records).await?;
+        let arguments = ["--drain-ordered", &outbox.table, "--messages", &records.to_string()];
+        let peak = in_child(bench, &arguments).await?;
+        outbox.check_drained().await?;
+        Ok(peak)
+    })
+    .await?;
+    events::verify_queue(bench, &queue, records, ORDER).await?;
+    delete(&bench.mq, &queue).await?;
+    Ok(peak)
+}
+
+/// The child process: drains a table and prints its peak memory.
+pub(super) async fn drain(options: &Options, table: &str) -> Result<()> {
+    let mq = acemq::connect(&options.broker).client_name("bench").await?;
+    let pool = PgPool::connect(&options.postgres).await?;
+    let relay = OutboxRelay::builder(&mq, PostgresOutbox::new(pool.clone()).table(table)?);
+    outbox::drain(relay.order(ORDER), options.messages_of(0)).await?;
+    println!("{}", memory(PEAK)?);
+    pool.close().await;
+    Ok(mq.close().await?)
+}
