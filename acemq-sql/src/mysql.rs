@@ -198,7 +198,8 @@ mod tests {
     async fn plan(connection: &mut MySqlConnection, statement: Statement) -> (String, String) {
         let sql = statement.sql.trim_start_matches(READ_COMMITTED);
         let first = sql.split(';').next().unwrap_or_default();
-        let explain = format!("EXPLAIN /*!80000 FORMAT=TRADITIONAL */ {first}").into();
+        let (scan, first) = first.split_at(first.find("FOR */ ").map_or(0, |at| at + 7));
+        let explain = format!("{scan}EXPLAIN /*!80000 FORMAT=TRADITIONAL */ {first}").into();
         let rows = MySqlDialect::fetch(connection, Statement { sql: explain, ..statement }).await;
         let row = rows.unwrap().remove(0);
         let text = |name| MySqlDialect::text(&row, row.column(name).ordinal()).unwrap_or_default();
@@ -250,6 +251,7 @@ mod tests {
             for (in_order, index) in [
                 (pick, index),
                 (&sql.by_age, "o_pending"),
+                (&sql.with_headers, "o_pending"),
                 (&sql.by_key, "o_key"),
                 (&sql.after_key, "o_key"),
             ] {

@@ -137,7 +137,8 @@ mod tests {
         let sql = OutboxSql::build(&SqliteDialect::syntax(&table, &layout), &layout, 10);
         let Claim::Picked(pick) = &sql.claim else { panic!("SQLite picks first") };
         for (in_order, index, search) in [
-            (pick, "o_due", "published_at=?"),
+            (pick, "o_due", "published_at=? AND created_at<?"),
+            (&sql.with_headers, "o_pending", "published_at=? AND created_at<?"),
             (&sql.by_age, "o_pending", "published_at=?"),
             (&sql.by_key, "o_key", "published_at=?"),
             (&sql.after_key, "o_key", "published_at=? AND (exchange_name,routing_key)>(?,?)"),

@@ -24,6 +24,8 @@ impl MySqlSyntax<'_> {
 impl Syntax for MySqlSyntax<'_> {
     const QUOTE: char = '`';
     const ISOLATION: &'static str = READ_COMMITTED;
+    // MariaDB bounds an index range only by a subquery that it considers cheap.
+    const SCAN: &'static str = "/*M! SET STATEMENT expensive_subquery_limit = 4294967295 FOR */ ";
     const WRITE: &'static str = READ_COMMITTED;
     // The failed insert holds a shared lock. Upgrading it could deadlock with another repeat.
     const LATEST: &'static str = " LOCK IN SHARE MODE";

@@ -353,7 +353,7 @@ impl OutboxSql {
             .into(),
             sample: super::sample::statement(syntax, &terms, max_attempts, has_millis).into(),
             stuck: format!(
-                "{prelude}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
+                "{scan}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
                  AND {exhausted}{horizon} {oldest_first} LIMIT $1",
                 syntax.integer("attempts"),
                 syntax.text("last_error"),

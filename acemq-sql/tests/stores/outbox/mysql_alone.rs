@@ -283,3 +283,29 @@ async fn permanent_connect_errors_are_not_transient() {
     let away = Outbox::new(away).pending_count().await.unwrap_err();
     assert_eq!((away.kind(), away.is_transient()), (ErrorKind::Store, true), "{away}");
 }
+
+#[tokio::test]
+async fn claim_reads_no_scheduled_rows() {
+    let Some(database) = Database::create().await else { return };
+    database.outbox().await;
+    let pool = database.pool_of_one().await;
+    let outbox = Outbox::new(pool.clone());
+    let day = Duration::from_secs(86_400);
+    let records: Vec<_> = (0..2_000).map(|n| record(&n.to_string()).after(day)).collect();
+    let mut transaction = pool.begin().await.unwrap();
+    outbox.add_all(&mut transaction, &records).await.unwrap();
+    transaction.commit().await.unwrap();
+    outbox.inspect(None).await.unwrap();
+    let rows_read = async || {
+        let status = sqlx::raw_sql("SHOW SESSION STATUS LIKE 'Handler_read_next'");
+        let row = status.fetch_one(&pool).await.unwrap();
+        sqlx::Row::get_unchecked::<String, _>(&row, 1).parse::<u64>().unwrap()
+    };
+
+    for order in [acemq::RelayOrder::Relaxed, acemq::RelayOrder::PerOrderingKey] {
+        let before = rows_read().await;
+        let request = acemq::ClaimRequest::new(100, day).order(order);
+        assert!(outbox.claim(request).await.unwrap().is_empty());
+        assert!(rows_read().await - before < 10, "{order:?}");
+    }
+}
