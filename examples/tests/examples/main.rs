@@ -12,3 +12,4 @@ mod fulfilment;
 mod order_flow;
 mod pricing;
 mod support;
+mod web_shop;

@@ -185,14 +185,70 @@ example!(durable_saga, "guide_sagas", 2, |mq| {
     ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
 });
 
-example!(fan_out, "guide_recipes", 1, |mq| {
+example!(cancellable_timeout, "guide_recipes", 1, |mq| {
+    use acemq::OutboxStore;
+    let (pool, outbox) = database().await?;
+    sqlx::query("ALTER TABLE orders ADD status").execute(&pool).await?;
+    let consumer = start(&mq, pool.clone()).await?;
+    for id in ["o-1", "o-2"] {
+        place(&mq, &pool, &outbox, id).await?;
+    }
+    ensure!(pay(&pool, &outbox, "o-1").await?);
+    ensure!(outbox.counts().await?.scheduled == 1);
+
+    // Stands in for the relay, 15 minutes later. The first timeout was claimed before the payment.
+    for id in ["o-1", "o-2"] {
+        mq.send(&PaymentOverdue(id.to_owned())).await?;
+    }
+    acknowledges(&consumer, 2).await;
+    ensure!(!pay(&pool, &outbox, "o-2").await?);
+    let statuses = sqlx::query_scalar("SELECT status FROM orders ORDER BY id");
+    let statuses: Vec<String> = statuses.fetch_all(&pool).await?;
+    ensure!(statuses == ["paid", "cancelled"], "{statuses:?}");
+});
+
+example!(recurring_job, "guide_recipes", 2, |mq| {
+    use acemq::OutboxStore;
+    let (pool, outbox) = database().await?;
+    sqlx::query("CREATE TABLE subscriptions AS SELECT 0 AS ends_at").execute(&pool).await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    let (consumer, _hourly) = start(&mq, inbox, outbox.clone()).await?;
+    ensure!(outbox.counts().await?.scheduled >= 1);
+    mq.send(&RenewalsDue { at: SystemTime::now() }).await?;
+    acknowledges(&consumer, 1).await;
+    let ends_at: i64 =
+        sqlx::query_scalar("SELECT ends_at FROM subscriptions").fetch_one(&pool).await?;
+    ensure!(ends_at == 30 * 86_400);
+});
+
+example!(entity_order, "guide_recipes", 5, |mq| {
+    let (pool, outbox) = database().await?;
+    let tables = "CREATE TABLE customers AS SELECT 'c-1' AS id, '' AS address;
+                  CREATE TABLE parcels AS SELECT 'c-1' AS customer, '' AS address";
+    sqlx::raw_sql(tables).execute(&pool).await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    let consumer = start_shipping(&mq, inbox).await?;
+    for house in 1..=20 {
+        let moved = Moved { customer: "c-1".to_owned(), address: format!("{house} High Street") };
+        save(&mq, &pool, &outbox, &moved).await?;
+    }
+    let _relay = start_relay(&mq, outbox);
+    acknowledges(&consumer, 20).await;
+    let address: String =
+        sqlx::query_scalar("SELECT address FROM parcels").fetch_one(&pool).await?;
+    ensure!(address == "20 High Street", "{address}");
+});
+
+example!(fan_out, "guide_recipes", 3, |mq| {
     let (mail, analytics) = (subscribe(&mq, "mail").await?, subscribe(&mq, "analytics").await?);
-    announce(&mq, &"o-1".to_owned()).await?;
+    announce(&mq, "o-1").await?;
     acknowledges(&mail, 1).await;
     acknowledges(&analytics, 1).await;
 });
 
-example!(process_manager, "guide_recipes", 2, |mq| {
+example!(process_manager, "guide_recipes", 4, |mq| {
     let (pool, outbox) = database().await?;
     let table = include_str!(concat!(env!("OUT_DIR"), "/guide_recipes-1.sql"));
     sqlx::raw_sql(table).execute(&pool).await?;
@@ -217,7 +273,7 @@ example!(process_manager, "guide_recipes", 2, |mq| {
     ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
 });
 
-example!(saga_replies, "guide_recipes", 3, |mq| {
+example!(saga_replies, "guide_recipes", 6, |mq| {
     use acemq::{Envelope, OutboxStore, Saga};
     let (pool, outbox) = database().await?;
     let store = SqliteSagaStore::new(pool);

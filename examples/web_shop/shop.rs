@@ -1,0 +1,164 @@
+//! The business logic. Each function's writes and events commit in one transaction.
+//!
+//! A message id names the event and not just the order, because consumers deduplicate by it.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use acemq::{Client, Message};
+use acemq_sql::{HandlerTransaction, SqlOutbox};
+use anyhow::Result;
+use sqlx::Pool;
+
+use super::Db;
+use crate::events::{
+    OrderCancelled, OrderPacked, OrderPaid, OrderPlaced, OrderShipped, PaymentOverdue, ReportDue,
+};
+
+type Tx = HandlerTransaction<Db>;
+
+/// A payment and its timeout race for this update, and only the first changes the row.
+const DECIDE_PAYMENT: &str =
+    "UPDATE payments SET status = $2 WHERE order_id = $1 AND status = 'due'";
+
+/// Locks the order's row, and returns true only for the event that completes the pair.
+const NOTE_PROGRESS: &str = "
+    INSERT INTO progress (order_id, paid, packed) VALUES ($1, $2, $3)
+    ON CONFLICT (order_id) DO UPDATE SET paid = progress.paid OR $2, packed = progress.packed OR $3
+    WHERE NOT (progress.paid AND progress.packed)
+    RETURNING paid AND packed";
+
+/// The state that requests and handlers share.
+#[derive(Clone)]
+pub(super) struct Shop {
+    pub(super) mq: Client,
+    pub(super) pool: Pool<Db>,
+    pub(super) outbox: SqlOutbox<Db>,
+    pub(super) pay_within: Duration,
+}
+
+/// Saves an order and starts its payment timeout.
+pub(super) async fn place(shop: &Shop, order: &OrderPlaced) -> Result<()> {
+    let id = &order.id;
+    let placed = shop.mq.record(order).id(format!("{id}:placed")).await?;
+    let overdue = PaymentOverdue { id: id.clone() };
+    let timeout = shop.mq.record(&overdue).id(timeout_id(id)).after(shop.pay_within).await?;
+
+    // On an early return or a client disconnect, the transaction is dropped and rolls back.
+    let mut tx = shop.pool.begin().await?;
+    let insert = sqlx::query("INSERT INTO orders (id, item) VALUES ($1, $2)");
+    insert.bind(id).bind(&order.item).execute(&mut *tx).await?;
+    sqlx::query("INSERT INTO payments VALUES ($1, 'due')").bind(id).execute(&mut *tx).await?;
+    shop.outbox.add_all(&mut tx, &[placed, timeout]).await?;
+    Ok(tx.commit().await?)
+}
+
+/// Takes a payment and cancels its timeout. Returns false if no payment is due.
+pub(super) async fn pay(shop: &Shop, id: &str) -> Result<bool> {
+    let mut tx = shop.pool.begin().await?;
+    let decided = sqlx::query(DECIDE_PAYMENT).bind(id).bind("paid").execute(&mut *tx).await?;
+    if decided.rows_affected() == 0 {
+        return Ok(false);
+    }
+    // If the timeout is already on its way, its handler finds the order paid.
+    shop.outbox.cancel(&mut tx, &timeout_id(id)).await?;
+    let paid = shop.mq.record(&OrderPaid { id: id.to_owned() }).id(format!("{id}:paid")).await?;
+    shop.outbox.add(&mut tx, &paid).await?;
+    tx.commit().await?;
+    Ok(true)
+}
+
+fn timeout_id(order: &str) -> String {
+    format!("{order}:unpaid")
+}
+
+pub(super) async fn cancel(shop: Shop, message: Message<PaymentOverdue>, mut tx: Tx) -> Result<Tx> {
+    let id = &message.payload().id;
+    let decided = sqlx::query(DECIDE_PAYMENT).bind(id).bind("cancelled").execute(&mut *tx).await?;
+    if decided.rows_affected() == 1 {
+        note(&mut tx, id, "cancelled").await?;
+        let cancelled = OrderCancelled { id: id.clone() };
+        let record = shop.mq.record(&cancelled).caused_by(message.envelope()).await?;
+        shop.outbox.add(&mut tx, &record).await?;
+    }
+    Ok(tx)
+}
+
+pub(super) async fn pack(shop: Shop, message: Message<OrderPlaced>, mut tx: Tx) -> Result<Tx> {
+    let OrderPlaced { id, item } = message.payload();
+    println!("packing {item} for order {id}");
+    note(&mut tx, id, "packed").await?;
+    let packed = OrderPacked { id: id.clone() };
+    let record = shop.mq.record(&packed).caused_by(message.envelope()).await?;
+    shop.outbox.add(&mut tx, &record).await?;
+    Ok(tx)
+}
+
+pub(super) async fn paid(shop: Shop, message: Message<OrderPaid>, tx: Tx) -> Result<Tx> {
+    ship_if_ready(&shop, message.map(|order| order.id), Step::Paid, tx).await
+}
+
+pub(super) async fn packed(shop: Shop, message: Message<OrderPacked>, tx: Tx) -> Result<Tx> {
+    ship_if_ready(&shop, message.map(|order| order.id), Step::Packed, tx).await
+}
+
+#[derive(PartialEq)]
+enum Step {
+    Paid,
+    Packed,
+}
+
+/// Joins two events that arrive in either order, possibly at two replicas at once.
+async fn ship_if_ready(shop: &Shop, order: Message<String>, step: Step, mut tx: Tx) -> Result<Tx> {
+    let id = order.payload();
+    let is_ready: Option<bool> = sqlx::query_scalar(NOTE_PROGRESS)
+        .bind(id)
+        .bind(step == Step::Paid)
+        .bind(step == Step::Packed)
+        .fetch_optional(&mut *tx)
+        .await?;
+    if is_ready == Some(true) {
+        note(&mut tx, id, "shipped").await?;
+        let shipped = OrderShipped { id: id.clone() };
+        let record = shop.mq.record(&shipped).caused_by(order.envelope()).await?;
+        shop.outbox.add(&mut tx, &record).await?;
+    }
+    Ok(tx)
+}
+
+// The two mail handlers write a row in place of a mail. A call to a mail service would be outside
+// the transaction, and could repeat.
+
+pub(super) async fn mail_confirmation(message: Message<OrderPlaced>, mut tx: Tx) -> Result<Tx> {
+    note(&mut tx, &message.payload().id, "confirmation mailed").await?;
+    Ok(tx)
+}
+
+pub(super) async fn mail_cancellation(message: Message<OrderCancelled>, mut tx: Tx) -> Result<Tx> {
+    note(&mut tx, &message.payload().id, "cancellation mailed").await?;
+    Ok(tx)
+}
+
+pub(super) async fn report(message: Message<ReportDue>, mut tx: Tx) -> Result<Tx> {
+    let due = i64::try_from(message.payload().at.duration_since(UNIX_EPOCH)?.as_secs())?;
+    let insert = sqlx::query("INSERT INTO reports SELECT $1, COUNT(*) FROM orders");
+    insert.bind(due).execute(&mut *tx).await?;
+    Ok(tx)
+}
+
+/// Lists what has happened to an order, alphabetically. `None` if there is no such order.
+pub(super) async fn history(shop: &Shop, id: &str) -> Result<Option<Vec<String>>> {
+    let select =
+        "SELECT step FROM orders LEFT JOIN history ON order_id = id WHERE id = $1 ORDER BY 1";
+    let steps: Vec<Option<String>> =
+        sqlx::query_scalar(select).bind(id).fetch_all(&shop.pool).await?;
+    Ok((!steps.is_empty()).then(|| steps.into_iter().flatten().collect()))
+}
+
+async fn note(tx: &mut Tx, id: &str, step: &str) -> Result<()> {
+    sqlx::query("INSERT INTO history VALUES ($1, $2)")
+        .bind(id)
+        .bind(step)
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}
