@@ -8,6 +8,8 @@ mod config;
 mod connect;
 mod context;
 mod database;
+#[cfg(test)]
+mod deployed;
 mod duration;
 mod exit;
 mod failure;
