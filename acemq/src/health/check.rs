@@ -25,7 +25,7 @@ impl Client {
     /// seconds. A lazy client connects first. A blocked connection is not probed: back pressure
     /// counts as up, with the reason in the detail.
     ///
-    /// The report also covers consumers, groups, stream consumers, requesters, relays,
+    /// The report also covers consumers, groups, stream consumers, requesters, relays, recurring messages,
     /// [owned](crate::SagaWorkerBuilder::owned_by) saga workers and [application
     /// checks](Self::health_check). The call takes at most 5 seconds. A component that times out is
     /// down.

@@ -150,7 +150,8 @@ impl RecurringBuilder {
     /// # Errors
     /// - [`ErrorKind::Config`] for an invalid name or schedule, or an incompatible table.
     /// - [`ErrorKind::NotFound`] if the table is missing.
-    /// - [`ErrorKind::Refused`] if the database user may not select, insert and delete.
+    /// - [`ErrorKind::Refused`] if the database user lacks a privilege. It needs `SELECT`,
+    ///   `INSERT` and `DELETE`.
     /// - [`ErrorKind::Closed`] if the client is closed.
     /// - Any error from [`Publisher::record`].
     ///

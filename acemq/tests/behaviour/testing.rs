@@ -109,7 +109,7 @@ async fn wait_until_idle_waits_for_due_records_only() {
 #[tokio::test(start_paused = true)]
 async fn idempotent_flow_survives_all_faults() {
     Faults::all().run(async |broker| bills_once(&broker, true).await).await;
-    let often = Faults::none().duplicates(1.0).reordering(1.0).crashes(1.0).lost_confirms(0.3);
+    let often = Faults::none().duplicates(1.0).reordering(1.0).crashes(1.0).lost_confirms(1.0);
     often.seeds(0..3).run(async |broker| bills_once(&broker, true).await).await;
 }
 

@@ -223,3 +223,14 @@ async fn continued_claim_never_overtakes_late_commit() {
     order.retain(|id| id != "b");
     assert_eq!(order, ["placed", "paid"]);
 }
+
+#[tokio::test]
+async fn recurring_message_is_refused_by_uuid_ids() {
+    let Some(database) = Database::create().await else { return };
+    let (outbox, mq) = (Outbox::new(database.pool.clone()), broker().await);
+    database.execute(&changed(outbox.schema_statements(), "id VARCHAR(64)", "id UUID")).await;
+    let hourly = acemq::Recurring::every("ticks", Duration::from_secs(3_600));
+    let error = hourly.start_with(mq.publisher("", "ticks"), outbox, |_| 1).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(error.to_string().contains("change the column to text"), "{error}");
+}

@@ -1,7 +1,7 @@
 //! Seeded fault injection.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -38,6 +38,9 @@ pub(super) struct Injector {
     seed: u64,
     /// One generator per fault and queue, so that the timing between queues changes no decision.
     generators: HashMap<(Fault, QueueName), Rng>,
+    /// A fault strikes a message id once per queue. Otherwise the copies that a consumer makes to
+    /// recover from it could multiply without end.
+    struck: HashSet<(Fault, QueueName, String)>,
     /// Reordered messages, by the time at which they enter their queue.
     pub(super) delayed: BTreeMap<(Instant, Id), (QueueName, Arc<Outgoing>)>,
     /// The faults so far, for a failing test's report.
@@ -57,9 +60,11 @@ impl Injector {
             Fault::LostConfirm => (self.rates.lost_confirm, "lost the confirm of"),
             Fault::Crash => (self.rates.crash, "crashed before the ack of"),
         };
-        let strikes = rate > 0.0 && self.generator(fault, queue).f64() < rate;
+        let id = message.properties.message_id.as_deref().unwrap_or_default();
+        let strikes = rate > 0.0
+            && self.generator(fault, queue).f64() < rate
+            && self.struck.insert((fault, queue.clone(), id.to_owned()));
         if strikes {
-            let id = message.properties.message_id.as_deref().unwrap_or_default();
             let key = &*message.routing_key;
             self.log.push(format!("{what} message {id:?} (routing key {key:?}, queue {queue:?})"));
         }

@@ -38,6 +38,14 @@ async fn add(database: &Database, outbox: &Outbox, records: &[OutboxRecord]) {
     transaction.commit().await.unwrap();
 }
 
+/// Every committed record.
+async fn records(database: &Database, outbox: &Outbox) -> Vec<OutboxRecord> {
+    let mut transaction = database.pool.begin().await.unwrap();
+    let records = outbox.records(&mut transaction).await.unwrap();
+    transaction.rollback().await.unwrap();
+    records
+}
+
 /// A record as an application creates it, without an explicit time.
 async fn event(id: &str, exchange: &str, routing_key: &str, message_type: &str) -> OutboxRecord {
     let mq = acemq::connect_lazy("memory://records").unwrap();

@@ -8,7 +8,10 @@ use acemq::{
 };
 use testkit::eventually;
 
-use super::database::{Database, Outbox};
+use super::{
+    database::{Database, Outbox, RAILS},
+    records,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// So long that the next occurrence is not due within two minutes of a test run.
@@ -31,7 +34,7 @@ async fn start(mq: &Client, outbox: &Outbox, key: &str, interval: Duration) -> R
 
 /// The routing key and due time of every record.
 async fn stored(database: &Database, outbox: &Outbox) -> Vec<(String, u64)> {
-    let records = outbox.records(&mut database.pool.begin().await.unwrap()).await.unwrap();
+    let records = records(database, outbox).await;
     records.iter().map(|it| (it.routing_key().to_owned(), seconds(it.created_at()))).collect()
 }
 
@@ -121,4 +124,23 @@ async fn missing_table_fails_at_start() {
     let (outbox, mq) = (Outbox::new(database.pool.clone()), connect(&MemoryBroker::new()).await);
     let error = start(&mq, &outbox, "ticks", SECOND).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
+}
+
+#[tokio::test]
+async fn rails_table_holds_occurrence_that_can_be_fast_forwarded() {
+    let Some(database) = Database::create().await else { return };
+    for statement in RAILS {
+        database.execute(statement).await;
+    }
+    let (outbox, mq) = (Outbox::new(database.pool.clone()), connect(&MemoryBroker::new()).await);
+    let _recurring = start(&mq, &outbox, "ticks", DECADE).await.unwrap();
+    let due = seconds(SystemTime::now()).next_multiple_of(DECADE.as_secs());
+    assert_eq!(stored(&database, &outbox).await, [("ticks".to_owned(), due)]);
+
+    outbox.fast_forward(DECADE).await.unwrap();
+    assert_eq!(OutboxRelay::builder(&mq, outbox.clone()).build().drain().await.unwrap(), 1);
+    let _another = start(&mq, &outbox, "ticks", DECADE).await.unwrap();
+    let counts = outbox.counts().await.unwrap();
+    assert_eq!((counts.pending(), counts.scheduled), (0, 0));
+    mq.close().await.unwrap();
 }

@@ -11,6 +11,7 @@ use acemq_sql::HandlerTransaction;
 use super::{
     add,
     database::{Database, Db, Outbox},
+    records,
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -58,7 +59,7 @@ async fn flow(database: &Database, broker: &MemoryBroker) -> usize {
     assert_eq!(outbox.counts().await.unwrap().scheduled, 1);
 
     mq.close().await.unwrap();
-    outbox.records(&mut database.pool.begin().await.unwrap()).await.unwrap().len()
+    records(database, &outbox).await.len()
 }
 
 #[tokio::test]
@@ -91,6 +92,8 @@ async fn records_shows_what_uncommitted_handler_added() {
     assert_eq!((bill.routing_key(), timeout.routing_key()), ("bills", "timeouts"));
     assert_eq!(*bill.to_message::<u32>().await.unwrap().payload(), 30);
     assert!(timeout.created_at() > bill.created_at() + 29 * MINUTE);
+    drop(tx);
+    database.pool.close().await;
 }
 
 #[tokio::test]
