@@ -234,6 +234,7 @@ mod tests {
                 count(&sql.with_headers_after).text("2020-01-01").text("a").text("infinity"),
                 "o_pending",
             ),
+            (count(&sql.sample), "o_pending"),
             (count(&sql.by_age), "o_pending"),
             (count(&sql.by_key), "o_key"),
             (count(&sql.after_key).text("e").text("k"), "o_key"),
@@ -243,6 +244,8 @@ mod tests {
             let plan = plan(&mut connection, ordered).await;
             assert!(plan.contains(&format!("Index Scan using {index} ")), "{plan}");
             assert!(!plan.contains("Bitmap"), "{plan}");
+            let sorts_for_horizon = |line: &str| line.contains("Sort Key") && line.contains("CASE");
+            assert!(!plan.lines().any(sorts_for_horizon), "{plan}");
         }
         let ids = || Value::List((0..500).map(|n| n.to_string()).collect());
         let named = |sql| Statement::new(sql).value(ids()).text("t").integer(1);
