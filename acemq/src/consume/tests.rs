@@ -169,6 +169,7 @@ on_every_broker! {
         let mut headers = parked.properties.headers;
         let error = headers.remove("x-acemq-error").unwrap();
         assert!(error.as_str().unwrap().starts_with("could not be decoded: "), "{error:?}");
+        assert!(matches!(headers.remove("x-acemq-failed-at"), Some(HeaderValue::I64(1..))));
         assert_eq!(headers.remove("x-acemq-original-exchange"), Some("".into()));
         assert_eq!(headers.remove("x-acemq-original-routing-key"), Some((&*fixture.queue).into()));
         assert_eq!(headers, arrived.headers);

@@ -12,6 +12,7 @@ pub(crate) const FIRST_SEEN: &str = "x-acemq-first-seen";
 pub(crate) const CAUSATION: &str = "x-acemq-causation";
 pub(crate) const ORIGIN: &str = "x-acemq-origin";
 pub(crate) const ERROR: &str = "x-acemq-error";
+pub(crate) const FAILED_AT: &str = "x-acemq-failed-at";
 pub(crate) const CLAIM: &str = "x-acemq-claim";
 pub(crate) const ORDERING_KEY: &str = "x-acemq-ordering-key";
 pub(crate) const ORIGINAL_EXCHANGE: &str = "x-acemq-original-exchange";

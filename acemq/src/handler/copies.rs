@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::message::Received;
 use crate::{
     envelope::{
-        self, CRASHES, DEFERRED_AT, ERROR, Envelope, HeaderTable, HeaderValue, REPLY_TO, value_len,
+        self, CRASHES, DEFERRED_AT, ERROR, Envelope, FAILED_AT, HeaderTable, HeaderValue, REPLY_TO,
+        value_len,
     },
     transport::{Outgoing, Properties, properties_frame_len},
     util::{SmallString, clock::epoch_millis},
@@ -70,7 +71,7 @@ pub(crate) fn with_reason(
 ) -> Outgoing {
     let headers = envelope::into_headers(Envelope { error: None, ..received.envelope.clone() });
     let mut copy = copy(received, queue, headers);
-    put_reason(&mut copy.properties, ERROR, reason, frame_max);
+    put_failure(&mut copy.properties, received, reason, frame_max);
     copy
 }
 
@@ -82,7 +83,7 @@ pub(crate) fn raw_with_reason(
     frame_max: Option<usize>,
 ) -> Outgoing {
     let mut copy = copy(received, queue, received.properties.headers.clone());
-    put_reason(&mut copy.properties, ERROR, reason, frame_max);
+    put_failure(&mut copy.properties, received, reason, frame_max);
     copy
 }
 
@@ -103,7 +104,7 @@ pub(crate) fn oversized(
         headers.remove(&name);
         text += &format!(", {name:?} is left out");
     }
-    put_reason(&mut copy.properties, ERROR, &format!("{text}: {reason}"), Some(frame_max));
+    put_failure(&mut copy.properties, received, &format!("{text}: {reason}"), Some(frame_max));
     copy
 }
 
@@ -194,9 +195,25 @@ fn fits(id: &str) -> bool {
 
 fn is_dropped(name: &str) -> bool {
     matches!(name, "CC" | "BCC" | "x-death" | "x-delivery-count" | "x-acquired-count")
-        || matches!(name, CRASHES | DEFERRED_AT)
+        || matches!(name, CRASHES | DEFERRED_AT | FAILED_AT)
         || name.starts_with("x-first-death-")
         || name.starts_with("x-last-death-")
+}
+
+/// Sets the reason, and the time of failure if the frame still has room for it.
+fn put_failure(
+    properties: &mut Properties,
+    received: &Received,
+    reason: &str,
+    frame_max: Option<usize>,
+) {
+    put_reason(properties, ERROR, reason, frame_max);
+    properties
+        .headers
+        .insert(FAILED_AT.to_owned(), epoch_millis(received.clock.time_of_day()).into());
+    if frame_max.is_some_and(|frame_max| properties_frame_len(properties) > frame_max) {
+        properties.headers.remove(FAILED_AT);
+    }
 }
 
 /// Sets the reason, truncated to stay readable and to fit the frame.

@@ -15,6 +15,7 @@ use crate::{
     handler::Destination,
     topology::holds_failures,
     transport::{Delivery, Properties},
+    util::clock::from_epoch_millis,
 };
 
 /// A message returned by a [`Peek`](super::Peek) or passed to a replay
@@ -89,13 +90,29 @@ impl QueuedMessage {
     #[must_use]
     pub fn timestamp(&self) -> Option<SystemTime> {
         let properties = &self.delivery.properties;
-        let died = || match last_death(&properties.headers)?.get("time")? {
-            HeaderValue::Timestamp(seconds) => Some(*seconds),
-            _ => None,
-        };
-        self.envelope.first_seen().or_else(|| {
-            UNIX_EPOCH.checked_add(Duration::from_secs(properties.timestamp.or_else(died)?))
+        self.envelope.first_seen().or_else(|| match properties.timestamp {
+            Some(seconds) => UNIX_EPOCH.checked_add(Duration::from_secs(seconds)),
+            None => died_at(&properties.headers),
         })
+    }
+
+    /// When the message was last dead-lettered or parked, by the clock of the consumer or, to the
+    /// second, of the broker.
+    ///
+    /// `None` if neither recorded it. The other AceMQ libraries and older versions of acemq do not.
+    #[must_use]
+    pub fn failed_at(&self) -> Option<SystemTime> {
+        let headers = self.raw_headers();
+        let recorded = envelope::integer(headers, envelope::FAILED_AT).and_then(from_epoch_millis);
+        let latest = recorded.max(died_at(headers))?;
+        // A client that does not know the header forwards it, so it may predate a replay.
+        Some(self.envelope.replayed().at.map_or(latest, |replayed| replayed.max(latest)))
+    }
+
+    /// All headers, including the reserved ones that [`Envelope::headers`] leaves out.
+    #[must_use]
+    pub fn raw_headers(&self) -> &Headers {
+        &self.delivery.properties.headers
     }
 
     /// The queue from which the broker last dead-lettered the message; `None` if a consumer did.
@@ -247,6 +264,13 @@ fn deaths(headers: &Headers) -> impl Iterator<Item = &Headers> {
 
 fn last_death(headers: &Headers) -> Option<&Headers> {
     deaths(headers).next()
+}
+
+fn died_at(headers: &Headers) -> Option<SystemTime> {
+    match last_death(headers)?.get("time")? {
+        HeaderValue::Timestamp(seconds) => UNIX_EPOCH.checked_add(Duration::from_secs(*seconds)),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
