@@ -58,7 +58,7 @@ pub use crate::{
     checkpoints::SqlStreamCheckpoints,
     database::SqlDatabase,
     idempotency::{IdempotencyCounts, SqlIdempotency},
-    outbox::{OutboxInspection, RecordState, RecordStatement, SqlOutbox},
+    outbox::{OutboxEntry, OutboxInspection, RecordState, RecordStatement, SqlOutbox},
     saga::SqlSagaStore,
     schemas::SqlSchemaRegistry,
     transaction::{HandlerTransaction, OpenTransaction, TransactionHold},

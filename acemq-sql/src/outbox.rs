@@ -3,6 +3,7 @@
 mod add;
 mod cancel;
 mod claim;
+mod entries;
 mod inspection;
 mod local_leases;
 mod operations;
@@ -31,7 +32,7 @@ use self::{
     sql::{OutboxSql, OutboxSyntax},
     variant::Variant,
 };
-pub use self::{inspection::OutboxInspection, operations::RecordState};
+pub use self::{entries::OutboxEntry, inspection::OutboxInspection, operations::RecordState};
 use crate::{
     database::{Dialect, DialectOf, OutboxOptions, SqlDatabase},
     failure::failed,

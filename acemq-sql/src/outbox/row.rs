@@ -30,7 +30,7 @@ pub(super) fn in_order<DB: SqlDatabase>(
     claimed.into_iter().map(|(_, record)| record).collect()
 }
 
-fn content<DB: SqlDatabase>(
+pub(super) fn content<DB: SqlDatabase>(
     sql: &OutboxSql,
     row: &DB::Row,
     id: String,

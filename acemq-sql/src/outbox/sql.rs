@@ -193,6 +193,8 @@ pub(crate) struct OutboxSql {
     pub(crate) sample: Arc<str>,
     /// `$1` limit.
     pub(crate) stuck: Arc<str>,
+    /// `$1` ids. Returns the columns of a claimed record, and then the last error.
+    pub(crate) entries: Arc<str>,
     /// Returns the ids of all exhausted rows.
     pub(crate) exhausted: Arc<str>,
     /// `$1` ids.
@@ -358,6 +360,12 @@ impl OutboxSql {
                 syntax.integer("attempts"),
                 syntax.text("last_error"),
                 created_at(syntax, layout),
+            )
+            .into(),
+            entries: format!(
+                "{prelude}SELECT {}, {} FROM {t} WHERE {in_list}",
+                terms.record,
+                syntax.text("last_error")
             )
             .into(),
             exhausted: format!("{prelude}SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}")
