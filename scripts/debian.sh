@@ -13,6 +13,7 @@ packages_for() {
         postgres) command -v pg_ctlcluster >/dev/null || echo postgresql ;;
         mariadb) [ -x /usr/sbin/mariadbd ] || echo mariadb-server ;;
         pgbouncer) [ -x /usr/sbin/pgbouncer ] || echo pgbouncer ;;
+        nginx) [ -x /usr/sbin/nginx ] || echo nginx ;;
         python) has_venv || echo python3-venv ;;
         node) command -v npm >/dev/null || echo npm ;;
         chromium)
@@ -32,6 +33,14 @@ install_packages_for() {
     local packages
     mapfile -t packages < <(packages_for "$@")
     [ ${#packages[@]} -eq 0 ] || install_packages "${packages[@]}"
+}
+
+# The tests start their own nginx, so the web server that the package enables is turned off.
+install_nginx() {
+    [ ! -x /usr/sbin/nginx ] || return 0
+    install_packages nginx
+    quietly as_root invoke-rc.d nginx stop
+    quietly as_root update-rc.d nginx disable
 }
 
 # Starts a daemon's unit where systemd runs; fails where it does not.

@@ -141,6 +141,7 @@ start_servers() {
     prepare_mysql
     prepare_promtool
     if can_install; then install_packages_for pgbouncer; fi
+    if can_install; then install_nginx; fi
     if runs_checks && can_install; then install_packages_for chromium; fi
     require_servers
 }
@@ -193,6 +194,7 @@ require_servers() {
     [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
     [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
     [ -z "${ACEMQ_TEST_PROMTOOL:-}" ] || require+=,promtool
+    [ ! -x /usr/sbin/nginx ] || require+=,nginx
     if runs_checks; then require+=,chromium; fi
     if prepare_chaos; then require+=,namespaces; fi
     if rabbitmq4_is_installed; then
@@ -220,7 +222,7 @@ print_plan() {
     [ "$tier" != quick ] || return 0
     if [ "$tier" != lints ]; then
         find_missing
-        needs=("${missing[@]}" pgbouncer)
+        needs=("${missing[@]}" pgbouncer nginx)
         if python_is_missing || mysql_is_missing; then needs+=(python); fi
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi
