@@ -2,6 +2,7 @@
 
 mod batch_memory;
 mod console_memory;
+mod console_search;
 mod consumer_memory;
 mod idle;
 mod ordered_memory;
@@ -102,6 +103,9 @@ pub(crate) fn all() -> Vec<Row> {
         .rounds(1)
         .messages(100_000),
         row("replay/growth", replay::ABOUT, replay::FIGURES, replay::run).messages(200_000),
+        row("console/search", console_search::ABOUT, console_search::FIGURES, console_search::run)
+            .rounds(9)
+            .messages(100_000),
         row("console/memory", console_memory::ABOUT, console_memory::FIGURES, console_memory::run)
             .rounds(1)
             .messages(3_000),
