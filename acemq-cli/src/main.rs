@@ -23,6 +23,7 @@ mod output;
 mod property;
 #[cfg(test)]
 mod released;
+mod search;
 mod secret;
 mod store;
 

@@ -1,6 +1,6 @@
 //! A message: its envelope, its headers and its body.
 
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use acemq::{Envelope, HeaderValue, Headers, Message, Properties, QueuedMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -27,6 +27,7 @@ pub(crate) struct MessageView<'a> {
     redelivered: bool,
     /// The failure reason of a dead letter.
     reason: Option<&'a str>,
+    failed_at: Option<SystemTime>,
     body: Body<'a>,
     content_type: Option<&'a str>,
 }
@@ -44,6 +45,7 @@ impl<'a> From<&'a Message<Bytes>> for MessageView<'a> {
             original_routing_key: message.routing_key(),
             redelivered: message.redelivered(),
             reason: message.envelope().error(),
+            failed_at: None,
             body: Body::new(content_type, message.payload()),
             content_type,
         }
@@ -63,6 +65,7 @@ impl<'a> From<&'a QueuedMessage> for MessageView<'a> {
             original_routing_key: message.original_routing_key(),
             redelivered: message.redelivered(),
             reason: message.reason(),
+            failed_at: message.failed_at(),
             body: Body::new(content_type, message.body()),
             content_type,
         }
@@ -81,6 +84,8 @@ struct Fields<'a> {
     attempt: u32,
     first_seen: Option<String>,
     error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failed_at: Option<String>,
     claim: Option<&'a str>,
     reply_to: Option<&'a str>,
     route: Option<Value>,
@@ -123,6 +128,7 @@ impl MessageView<'_> {
             attempt: envelope.attempt(),
             first_seen: envelope.first_seen().map(timestamp),
             error: self.reason,
+            failed_at: self.failed_at.map(timestamp),
             claim: envelope.claim(),
             reply_to: envelope.reply_to(),
             route: envelope.route().map(|route| {
@@ -179,6 +185,7 @@ impl MessageView<'_> {
             ("claim", envelope.claim().map(str::to_owned)),
             ("route", route),
             ("replayed", replays),
+            ("failed", self.failed_at.map(timestamp)),
             ("reason", self.reason.map(str::to_owned)),
         ];
         for (name, value) in fields {

@@ -16,8 +16,35 @@ pub(crate) fn timestamp(at: SystemTime) -> String {
         .unwrap_or_else(|| (nanos / 1_000_000_000).to_string())
 }
 
-/// How long ago something was, in its two largest units: `3days 2h`.
+/// A duration for people: `45s`, `2h 5m`, and from two days on `9 days`.
 pub(crate) fn elapsed(duration: Duration) -> String {
-    let text = humantime::format_duration(Duration::from_secs(duration.as_secs())).to_string();
-    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
+    let seconds = duration.as_secs();
+    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    let (whole, unit, rest, rest_unit) = match (hours, minutes) {
+        (48.., _) => return format!("{days} days"),
+        (1.., _) => (hours, 'h', minutes % 60, 'm'),
+        (0, 1..) => (minutes, 'm', seconds % 60, 's'),
+        (0, 0) => return format!("{seconds}s"),
+    };
+    if rest == 0 { format!("{whole}{unit}") } else { format!("{whole}{unit} {rest}{rest_unit}") }
+}
+
+/// A past or future time with its distance from now.
+pub(crate) fn when(at: SystemTime) -> String {
+    match at.elapsed() {
+        Ok(age) => format!("{} ({} ago)", timestamp(at), elapsed(age)),
+        Err(ahead) => format!("{} (in {})", timestamp(at), elapsed(ahead.duration())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elapsed_keeps_only_significant_units() {
+        let seconds = [0, 61, 3_605, 47 * 3_600 + 300, 9 * 86_400 + 23 * 60];
+        let shown = seconds.map(|seconds| elapsed(Duration::from_secs(seconds)));
+        assert_eq!(shown, ["0s", "1m 1s", "1h", "47h 5m", "9 days"]);
+    }
 }

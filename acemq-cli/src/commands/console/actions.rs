@@ -8,7 +8,7 @@ use std::{
     num::NonZeroU32,
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime},
@@ -139,6 +139,8 @@ pub(super) struct Action {
     pub(super) task: Task,
     pub(super) preview: Preview,
     pub(super) created_at: SystemTime,
+    /// The operator who confirmed it, if a trusted proxy has named one.
+    pub(super) user: OnceLock<String>,
     pub(super) stop: CancellationToken,
     expires: Instant,
     state: Shared<State>,
@@ -180,6 +182,7 @@ impl Action {
 pub(super) struct Order {
     pub(super) action: Arc<Action>,
     pub(super) peer: Option<SocketAddr>,
+    pub(super) user: Option<String>,
     pub(super) per_second: Option<NonZeroU32>,
 }
 
@@ -204,6 +207,7 @@ impl Actions {
             id: random_id()?,
             task,
             created_at: SystemTime::now(),
+            user: OnceLock::new(),
             stop: self.closing.child_token(),
             expires: Instant::now() + PREVIEW_LIFETIME,
             state: Shared::default(),
@@ -232,6 +236,9 @@ impl Actions {
                 *other.state.lock() = State::Outdated;
             }
         }
+        if let Some(user) = &order.user {
+            order.action.user.get_or_init(|| user.clone());
+        }
         *order.action.state.lock() = State::Running;
         // The worker is gone only when the process is about to exit.
         self.orders.send(order).ok();
@@ -241,7 +248,7 @@ impl Actions {
     pub(super) fn read(&self, queue: &str, is_automatic: bool) -> Result {
         let task = Task::Read { queue: queue.to_owned(), is_automatic };
         let action = self.preview(task, Preview::default())?;
-        self.confirm(Order { action, peer: None, per_second: None });
+        self.confirm(Order { action, peer: None, user: None, per_second: None });
         Ok(())
     }
 
@@ -286,7 +293,12 @@ mod tests {
     }
 
     fn confirm(actions: &Actions, action: &Arc<Action>) {
-        actions.confirm(Order { action: Arc::clone(action), peer: None, per_second: None });
+        actions.confirm(Order {
+            action: Arc::clone(action),
+            peer: None,
+            user: None,
+            per_second: None,
+        });
     }
 
     #[test]

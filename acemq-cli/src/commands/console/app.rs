@@ -9,6 +9,7 @@ use super::{
     access::Access,
     actions::Actions,
     audit::Audit,
+    proxy::Proxy,
     readings::Readings,
     shared::{Shared, copy},
     snapshot::Snapshot,
@@ -21,6 +22,7 @@ use crate::{
 
 pub(super) struct App {
     pub(super) access: Access,
+    pub(super) proxy: Proxy,
     /// `None` in read-only mode, so that nothing can act without a log.
     pub(super) audit: Option<Audit>,
     /// Where discarded messages are saved.

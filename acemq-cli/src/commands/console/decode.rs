@@ -1,8 +1,8 @@
-//! A message's body and headers as text, for pages and for search.
+//! A message's body and headers as text, for pages.
 
 use std::{borrow::Cow, io::Read as _};
 
-use acemq::{AvroReader, BodyView, ClaimCheck, Encrypted, QueuedMessage};
+use acemq::{AvroReader, BodyView, ClaimCheck, Encrypted, Headers, QueuedMessage};
 use flate2::read::MultiGzDecoder;
 use serde_json::Value;
 
@@ -24,7 +24,10 @@ pub(super) struct Decoded<'a> {
 }
 
 pub(super) fn decode(message: &QueuedMessage) -> Decoded<'_> {
-    let (body, content_type) = (&message.body()[..], message.content_type());
+    decode_body(message.content_type(), message.body())
+}
+
+pub(super) fn decode_body<'a>(content_type: Option<&'a str>, body: &'a [u8]) -> Decoded<'a> {
     let inline = ClaimCheck::inline_payload_of(body);
     let body = inline.unwrap_or(body);
     let is_avro = content_type.is_some_and(|it| it.starts_with("application/vnd.acemq.avro"));
@@ -46,7 +49,7 @@ pub(super) fn decode(message: &QueuedMessage) -> Decoded<'_> {
 }
 
 impl Decoded<'_> {
-    pub(super) fn text(&self) -> Option<&str> {
+    fn text(&self) -> Option<&str> {
         match BodyView::of(self.content_type, &self.bytes) {
             BodyView::Json(text) | BodyView::Text(text) => Some(text),
             _ => None,
@@ -107,9 +110,8 @@ pub(super) fn indented(json: &str) -> String {
     text
 }
 
-/// The application's headers.
-pub(super) fn headers(message: &QueuedMessage) -> impl Iterator<Item = (&str, String)> {
-    message.envelope().headers().iter().map(|(name, value)| match header_value(value) {
+pub(super) fn header_texts(headers: &Headers) -> impl Iterator<Item = (&str, String)> {
+    headers.iter().map(|(name, value)| match header_value(value) {
         Value::String(text) => (name.as_str(), text),
         value => (name.as_str(), value.to_string()),
     })

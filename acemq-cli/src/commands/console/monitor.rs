@@ -6,8 +6,8 @@ use acemq::{ConnectionState, OutboxStore as _, SagaStatus, management::Managemen
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Console,
     app::App,
+    arguments::Console,
     readings::{Reading, UNRESOLVED},
     shared::copy,
     stores::{Stores, bounded_call},
@@ -104,6 +104,7 @@ impl Monitor<'_> {
             None => self.named_depths(absent).await?,
         };
         self.record_depths(&depths);
+        self.compare_snapshots(&depths);
         self.read_new_queues(&depths)?;
         if is_check_due {
             let Console { queue, broker, .. } = arguments;
@@ -148,6 +149,16 @@ impl Monitor<'_> {
             (name.clone(), series.with(depth))
         });
         readings.queues = Some(Ok(series.collect()));
+    }
+
+    fn compare_snapshots(&self, depths: &[(String, u64)]) {
+        for (name, depth) in depths {
+            let snapshot = self.app.indexed(name).snapshot;
+            if let Some(snapshot) = snapshot.filter(|_| self.app.actions.running_on(name).is_none())
+            {
+                snapshot.observe(*depth);
+            }
+        }
     }
 
     /// Reads each dead-letter queue once, when it first holds messages.

@@ -4,8 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use acemq::{
     SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SharedOutboxStore,
+    StuckRecord,
 };
-use acemq_sql::{SqlOutbox, SqlSagaStore};
+use acemq_sql::{OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore};
+use sqlx::Pool;
 use tokio::time::timeout;
 
 use crate::{
@@ -14,6 +16,7 @@ use crate::{
     database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
     failure::{Failure, Result, is_lost},
+    search::{self, Findings, Term},
     store::BEFORE_THE_SQL,
 };
 
@@ -22,6 +25,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Stores {
     pub(super) database: Database,
     pub(super) outboxes: Vec<(String, SharedOutboxStore)>,
+    outbox_places: Vec<(String, TableArguments)>,
+    max_attempts: Option<u32>,
     sagas: Vec<(String, TableArguments)>,
 }
 
@@ -44,20 +49,56 @@ impl Stores {
         arguments: &doctor::Stores,
         context: &Context,
     ) -> Result<Self> {
-        let mut outboxes = Vec::new();
-        for table in arguments.outbox_tables() {
+        let [outbox_places, sagas] = [arguments.outbox_tables(), arguments.saga_tables()]
+            .map(|tables| Vec::from_iter(tables.iter().map(|it| (it.name.to_owned(), it.place()))));
+        let (mut outboxes, max_attempts) = (Vec::new(), arguments.max_attempts(context));
+        for (name, place) in &outbox_places {
             let outbox = on_database!(&database, pool => {
-                let outbox = at_table!(SqlOutbox::new(pool.clone()), table.place());
-                SharedOutboxStore::new(match arguments.max_attempts(context) {
-                    Some(max_attempts) => outbox.max_attempts(max_attempts),
-                    None => outbox,
-                })
+                SharedOutboxStore::new(sql_outbox(pool, place, max_attempts)?)
             });
-            outboxes.push((table.name.to_owned(), outbox));
+            outboxes.push((name.clone(), outbox));
         }
-        let sagas =
-            arguments.saga_tables().iter().map(|it| (it.name.to_owned(), it.place())).collect();
-        Ok(Self { database, outboxes, sagas })
+        Ok(Self { database, outboxes, outbox_places, max_attempts, sagas })
+    }
+
+    pub(super) async fn record(&self, table: &str, id: &str) -> Result<(OutboxEntry, RecordState)> {
+        let place = named(&self.outbox_places, table)?;
+        let found = on_database!(&self.database, pool => {
+            let outbox = sql_outbox(pool, place, self.max_attempts)?;
+            let entry = bounded_call(outbox.entries(&[id])).await?.pop();
+            entry.zip(bounded_call(outbox.state_of(id)).await?)
+        });
+        found.ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("record {id} is not in {table}"))
+                .help("it may have been purged or discarded")
+        })
+    }
+
+    pub(super) async fn search_outbox(
+        &self,
+        table: &str,
+        term: &Term,
+    ) -> Result<Findings<StuckRecord>> {
+        let place = named(&self.outbox_places, table)?;
+        on_database!(&self.database, pool => {
+            let outbox = sql_outbox(pool, place, self.max_attempts)?;
+            bounded_call(search::stuck_records(&outbox, term)).await
+        })
+    }
+
+    /// Searches the unfinished and unresolved instances, and looks the term up as an id.
+    pub(super) async fn search_sagas(
+        &self,
+        table: &str,
+        term: &Term,
+    ) -> Result<Findings<SagaInstance>> {
+        use SagaStatus::{Compensating, Running, Unresolved, Waiting};
+        let (place, open) =
+            (named(&self.sagas, table)?, [Unresolved, Running, Waiting, Compensating]);
+        on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            bounded_call(search::sagas(&store, None, &open, term)).await
+        })
     }
 
     pub(super) fn outbox(&self, table: &str) -> Result<&SharedOutboxStore> {
@@ -122,6 +163,18 @@ impl Stores {
         });
         if outcome == SagaResolution::Done { Ok(()) } else { Err(changed()) }
     }
+}
+
+fn sql_outbox<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    place: &TableArguments,
+    max_attempts: Option<u32>,
+) -> Result<SqlOutbox<DB>> {
+    let outbox = at_table!(SqlOutbox::new(pool.clone()), place);
+    Ok(match max_attempts {
+        Some(max_attempts) => outbox.max_attempts(max_attempts),
+        None => outbox,
+    })
 }
 
 fn named<'a, T>(tables: &'a [(String, T)], name: &str) -> Result<&'a T> {

@@ -22,9 +22,9 @@ use tokio::{
 };
 
 use super::{
-    Console,
     actions::{Action, Move, Order, State, Target, Task},
     app::{App, Indexed},
+    arguments::Console,
     shared::Shared,
     snapshot::{Snapshot, id_of},
     stores::{Resolution, bounded_call},
@@ -108,7 +108,7 @@ impl Worker<'_> {
     }
 
     async fn audited(&self, order: &Order) -> Result<State> {
-        let Order { action, peer, per_second } = order;
+        let Order { action, peer, user, per_second } = order;
         let audit =
             self.app.audit.as_ref().ok_or_else(|| Failure::usage("the console is read-only"))?;
         let details: Map<_, _> = action
@@ -123,6 +123,7 @@ impl Worker<'_> {
                 "event": event,
                 "id": action.id,
                 "action": action.task.name(),
+                "user": user,
                 "peer": peer,
                 "broker": self.app.mq.consuming().address(),
                 "details": details,

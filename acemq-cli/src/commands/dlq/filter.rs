@@ -9,11 +9,12 @@ use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
-use super::masked_reason;
+use super::reason::masked_reason;
 use crate::{
     exit::Exit,
     failure::{self, Failure},
-    output::header_value,
+    output::{Output, counted, header_value},
+    search::{Fields, Match, Term},
 };
 
 // A message must match every filter. Empty values are refused, or an unset shell variable would
@@ -24,6 +25,12 @@ pub(super) struct Filter {
     /// Match this message id; may be repeated
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     id: Vec<String>,
+    /// Match this correlation id
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    correlation_id: Option<String>,
+    /// Match this text in the ids, decoded body, headers or reason, ignoring case
+    #[arg(long, value_name = "TEXT")]
+    search: Option<Term>,
     /// Match this queue position, starting at 1; may be repeated
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     position: Vec<u64>,
@@ -45,6 +52,12 @@ pub(super) struct Filter {
     /// Match messages first published within this time
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     newer_than: Option<Duration>,
+    /// Match messages that failed at or after this time: 2h (ago) or 2026-03-06T21:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse_time)]
+    failed_since: Option<SystemTime>,
+    /// Match messages that failed before this time
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse_time)]
+    failed_before: Option<SystemTime>,
 }
 
 impl Filter {
@@ -61,10 +74,27 @@ impl Filter {
         Named { ids: self.id.clone(), positions: self.position.clone() }
     }
 
+    /// Whether it looks for particular messages, and not for a kind of failure.
+    pub(super) fn is_search(&self) -> bool {
+        self.search.is_some() || self.correlation_id.is_some()
+    }
+
+    /// Where the message contains the search term.
+    pub(super) fn explain(&self, message: &QueuedMessage) -> Option<Match> {
+        let term = self.search.as_ref()?;
+        Fields::of_message(message).find(term)
+    }
+
+    /// Whether the message lacks the time of failure by which this filter selects.
+    pub(super) fn cannot_date(&self, message: &QueuedMessage) -> bool {
+        self.failed_since.or(self.failed_before).is_some() && message.failed_at().is_none()
+    }
+
     pub(super) fn matches(&self, message: &QueuedMessage, now: SystemTime) -> bool {
         let (envelope, age) = (message.envelope(), age(message, now));
-        let has_header = |(name, wanted): &(String, String)| match envelope
-            .headers()
+        let failed_at = message.failed_at();
+        let has_header = |(name, wanted): &(String, String)| match message
+            .raw_headers()
             .get(name)
             .map(header_value)
         {
@@ -85,6 +115,10 @@ impl Filter {
             && (self.died_in.is_none() || self.died_in.as_deref() == message.dead_lettered_from())
             && self.older_than.is_none_or(|bound| age.is_some_and(|age| age > bound))
             && self.newer_than.is_none_or(|bound| age.is_some_and(|age| age <= bound))
+            && self.failed_since.is_none_or(|bound| failed_at.is_some_and(|at| at >= bound))
+            && self.failed_before.is_none_or(|bound| failed_at.is_some_and(|at| at < bound))
+            && self.correlation_id.as_deref().is_none_or(|id| id == envelope.correlation_id())
+            && (self.search.is_none() || self.explain(message).is_some())
     }
 }
 
@@ -125,6 +159,17 @@ pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> 
     match now.duration_since(message.timestamp()?) {
         Ok(age) => Some(age),
         Err(ahead) => (ahead.duration().as_secs() < 24 * 60 * 60).then_some(Duration::ZERO),
+    }
+}
+
+/// Warns that a time filter has skipped messages that it could not judge.
+pub(super) fn report_undated(count: u64, queue: &str, output: &Output) {
+    if count > 0 {
+        let messages = counted(count, "message");
+        output.warn(format!(
+            "skipped {messages} in \"{queue}\" without a time of failure; --newer-than and \
+             --older-than use the time of the first publish"
+        ));
     }
 }
 

@@ -1,20 +1,22 @@
 //! `acemq dlq list`: the messages of a queue, or the reasons of many.
 
-use std::time::SystemTime;
+use std::{collections::BTreeSet, time::SystemTime};
 
-use acemq::{QueueInfo, QueuedMessage};
+use acemq::QueuedMessage;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde::Serialize;
 
 use super::{
     filter::{Filter, age},
     queues::{QueueArguments, Queues},
-    summary::{self, Summary, age_cell},
+    summary::{self, Summary, age_cell, since_failure},
 };
 use crate::{
     context::Context,
-    failure::Result,
-    output::{Line, Output, Table},
+    exit::Exit,
+    failure::{Failure, Result, ignore_broken_pipe},
+    output::{Line, Output, Table, timestamp},
+    search::Match,
 };
 
 /// The default of --limit for a summary.
@@ -27,8 +29,8 @@ const SUMMARISED: u64 = 10_000;
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
-    /// Queue whose .dlq and .parked to list, or one of those two [default: a summary of all queues,
-    /// which needs the management API]
+    /// Queue whose .dlq and .parked to list, or one of those two [default: a summary or search of
+    /// all queues, which needs the management API]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
     /// Count by reason instead of listing each message
@@ -47,6 +49,8 @@ const EXAMPLES: &str = "\
 Examples:
   acemq dlq list
   acemq dlq list orders invoices --summary
+  acemq dlq list --failed-since 2h
+  acemq dlq list --search 4711
   acemq dlq list orders --reason 'timed out' --limit 20
   acemq dlq list orders.dlq --json | jq -r .id";
 
@@ -60,61 +64,82 @@ struct Row {
     attempt: u32,
     replays: u64,
     age_seconds: Option<u64>,
+    failed_at: Option<String>,
+    #[serde(skip)]
+    failed_seconds: Option<u64>,
     reason: Option<String>,
     died_in: Option<String>,
     bytes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    matched: Option<Match>,
 }
 
 impl List {
     // Printing starts after the read, because a pager may block indefinitely.
     pub(super) async fn run(self, context: &Context) -> Result {
-        if self.summary || self.queue.is_empty() {
+        if self.summary || self.queue.is_empty() && !self.filter.is_search() {
             let all = self.queues.with(context, async |queues| self.summaries(queues).await);
             summary::print(all.await?, &context.output)
         } else {
             let rows = self.queues.with(context, async |queues| self.rows(queues).await);
-            self.print(&rows.await?, &context.output)
+            let (rows, unread) = rows.await?;
+            ignore_broken_pipe(self.print(&rows, &context.output))?;
+            if unread.is_empty() {
+                return Ok(());
+            }
+            unread.iter().for_each(|failure| context.output.warn(failure.text()));
+            Err(Failure::new(Exit::Failed, "the search is incomplete: some queues were not read")
+                .help("name a queue to see how to read it"))
         }
     }
 
-    /// The named queues, without duplicates.
-    async fn chosen(&self, queues: &Queues<'_>) -> Result<Vec<QueueInfo>> {
-        let mut chosen = Vec::new();
-        for name in &self.queue {
-            chosen.extend(queues.named(name).await?);
+    /// The named queues without duplicates, or else all.
+    async fn chosen(&self, queues: &Queues<'_>) -> Result<BTreeSet<String>> {
+        let mut chosen = BTreeSet::new();
+        if self.queue.is_empty() {
+            chosen.extend(queues.all().await?);
         }
-        chosen.sort_by(|one, other| one.name.cmp(&other.name));
-        chosen.dedup_by(|one, other| one.name == other.name);
+        for name in &self.queue {
+            chosen.extend(queues.named(name).await?.into_iter().map(|queue| queue.name));
+        }
+        queues.note_unknown_counts(chosen.iter()).await;
         Ok(chosen)
     }
 
     async fn summaries(&self, queues: &Queues<'_>) -> Result<Vec<Summary>> {
-        let names = match self.queue.is_empty() {
-            true => queues.all().await?,
-            false => self.chosen(queues).await?.into_iter().map(|queue| queue.name).collect(),
-        };
-        queues.note_unknown_counts(names.iter()).await;
         let mut summaries = Vec::new();
-        for name in names {
+        for name in self.chosen(queues).await? {
             let limit = self.limit.unwrap_or(SUMMARISED);
             summaries.push(Summary::of(name, queues, &self.filter, limit).await?);
         }
         Ok(summaries)
     }
 
-    async fn rows(&self, queues: &Queues<'_>) -> Result<Vec<Row>> {
-        let (mut rows, now) = (Vec::new(), SystemTime::now());
-        let chosen = self.chosen(queues).await?;
-        queues.note_unknown_counts(chosen.iter().map(|queue| &queue.name)).await;
-        for queue in chosen {
+    /// A search of all queues continues past those that it cannot read, and returns their failures.
+    async fn rows(&self, queues: &Queues<'_>) -> Result<(Vec<Row>, Vec<Failure>)> {
+        let (mut rows, mut unread, now) = (Vec::new(), Vec::new(), SystemTime::now());
+        for name in self.chosen(queues).await? {
             let keep = |message| {
-                rows.push(Row::of(&message, now));
+                rows.push(Row::of(&message, self.filter.explain(&message), now));
                 true
             };
-            let coverage = queues.matches(&queue, &self.filter, self.limit, keep).await?;
-            queues.report_unread(&queue.name, &coverage);
+            let read = async {
+                queues.matches(&queues.inspect(&name).await?, &self.filter, self.limit, keep).await
+            };
+            let read = read.await;
+            match read {
+                Ok(coverage) => queues.report_unread(&name, &coverage),
+                Err(failure) => match failure.exit() {
+                    Exit::NotFound | Exit::Refused | Exit::Usage | Exit::Failed
+                        if self.queue.is_empty() =>
+                    {
+                        unread.push(failure)
+                    }
+                    _ => return Err(failure),
+                },
+            }
         }
-        Ok(rows)
+        Ok((rows, unread))
     }
 
     fn print(&self, rows: &[Row], output: &Output) -> Result {
@@ -129,17 +154,21 @@ impl List {
             });
         }
         for (index, rows) in rows.chunk_by(|one, next| one.queue == next.queue).enumerate() {
-            let mut table = Table::new(["id", "#", "type", "age", "reason"]).numbers(&[1]).keyed();
+            let is_dated = rows.iter().any(|row| row.failed_seconds.is_some());
+            let time = if is_dated { "failed" } else { "age" };
+            let last = if rows[0].matched.is_some() { "match" } else { "reason" };
+            let mut table = Table::new(["id", "#", "type", time, last]).numbers(&[1]).keyed();
             for row in rows {
                 let reason = row.reason.as_deref().unwrap_or("-");
                 table.row([
                     row.id.as_deref().unwrap_or("-").to_owned(),
                     row.position.to_string(),
                     row.r#type.clone(),
-                    age_cell(row.age_seconds),
-                    match &row.died_in {
-                        Some(queue) => format!("{reason} (in {queue})"),
-                        None => reason.to_owned(),
+                    age_cell(if is_dated { row.failed_seconds } else { row.age_seconds }),
+                    match (&row.matched, &row.died_in) {
+                        (Some(matched), _) => matched.to_string(),
+                        (None, Some(queue)) => format!("{reason} (in {queue})"),
+                        (None, None) => reason.to_owned(),
                     },
                 ]);
             }
@@ -154,7 +183,7 @@ impl List {
 }
 
 impl Row {
-    fn of(message: &QueuedMessage, now: SystemTime) -> Self {
+    fn of(message: &QueuedMessage, matched: Option<Match>, now: SystemTime) -> Self {
         let envelope = message.envelope();
         Self {
             queue: message.queue().to_owned(),
@@ -164,9 +193,12 @@ impl Row {
             attempt: envelope.attempt(),
             replays: envelope.replayed().count,
             age_seconds: age(message, now).map(|age| age.as_secs()),
+            failed_at: message.failed_at().map(timestamp),
+            failed_seconds: since_failure(message, now),
             reason: message.reason().map(str::to_owned),
             died_in: message.dead_lettered_from().map(str::to_owned),
             bytes: message.body().len(),
+            matched,
         }
     }
 }

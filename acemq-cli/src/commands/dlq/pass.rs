@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use super::{
     archive,
     edit::{Edit, EditArguments},
-    filter::{Filter, Named},
+    filter::{Filter, Named, report_undated},
     queues::{QueueArguments, Queues, home_of},
     tally::Tally,
 };
@@ -61,7 +61,7 @@ pub(super) struct Replay {
 const REPLAY_EXAMPLES: &str = "\
 Examples:
   acemq dlq replay orders --limit 1
-  acemq dlq replay orders --reason 'timed out' --newer-than 2h --dry-run
+  acemq dlq replay orders --reason 'timed out' --failed-since 2h --dry-run
   acemq dlq replay orders.parked --rate 50
   acemq dlq replay orders --id o-17 --body-file fixed.json
   acemq dlq replay graveyard --exact --died-in orders --to orders";
@@ -203,11 +203,12 @@ impl Pass {
                 let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
                 self.check_positions(&queue, queues).await?;
                 self.warn_about_consumer_timeout(plan, ready, &context.output);
-                let replay = self.select(replay, missing.clone());
+                let replay = self.select(replay, missing.clone(), tally.clone());
                 if may_requeue { replay.allow_requeue() } else { replay }
             };
             let outcome = self.execute(replay, plan, ready, context).await?;
             ignore_broken_pipe(plan.print(&outcome, ready, &tally.borrow(), &context.output))?;
+            report_undated(tally.borrow().undated, plan.from, &context.output);
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
         self.queues.with(context, work).await
@@ -288,7 +289,12 @@ impl Pass {
     }
 
     /// Applies the limit and the filter, which removes each match from `missing`.
-    fn select(&self, mut replay: ReplayBuilder, missing: watch::Sender<Named>) -> ReplayBuilder {
+    fn select(
+        &self,
+        mut replay: ReplayBuilder,
+        missing: watch::Sender<Named>,
+        tally: watch::Sender<Tally>,
+    ) -> ReplayBuilder {
         if let Some(limit) = self.limit {
             replay = replay.limit(limit);
         }
@@ -298,6 +304,8 @@ impl Pass {
                 let matches = filter.matches(message, now);
                 if matches {
                     missing.send_modify(|missing| missing.remove(message));
+                } else if filter.cannot_date(message) {
+                    tally.send_modify(|tally| tally.undated += 1);
                 }
                 matches
             });

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::{
     filter::{Filter, age},
-    masked_reason,
     queues::{Queues, home_of},
+    reason::masked_reason,
 };
 use crate::{
     exit::Exit,
@@ -49,6 +49,8 @@ struct Group {
     count: u64,
     oldest_seconds: Option<u64>,
     newest_seconds: Option<u64>,
+    first_failed_seconds: Option<u64>,
+    last_failed_seconds: Option<u64>,
 }
 
 impl Summary {
@@ -93,7 +95,15 @@ impl Summary {
                     group.reason = masked;
                 }
                 let age = age(&message, now).map(|age| age.as_secs());
-                group.add(1, age, age);
+                let failed = since_failure(&message, now);
+                group.add(&Group {
+                    count: 1,
+                    oldest_seconds: age,
+                    newest_seconds: age,
+                    first_failed_seconds: failed,
+                    last_failed_seconds: failed,
+                    ..Group::default()
+                });
                 true
             };
         let coverage = queues.matches(&queue, filter, Some(limit), count).await?;
@@ -104,13 +114,17 @@ impl Summary {
         Ok(())
     }
 
-    fn add_rows(&self, table: &mut Table) {
+    fn add_rows(&self, table: &mut Table, is_dated: bool) {
         let mut row = |group: &Group, reason: &str| {
+            let (first, last) = match is_dated {
+                true => (group.first_failed_seconds, group.last_failed_seconds),
+                false => (group.oldest_seconds, group.newest_seconds),
+            };
             table.row([
                 self.queue.clone(),
                 group.count.to_string(),
-                age_cell(group.oldest_seconds),
-                age_cell(group.newest_seconds),
+                age_cell(first),
+                age_cell(last),
                 reason.to_owned(),
             ]);
         };
@@ -125,7 +139,7 @@ impl Summary {
         if !rare.is_empty() {
             let mut rest = Group::default();
             for group in rare {
-                rest.add(group.count, group.oldest_seconds, group.newest_seconds);
+                rest.add(group);
             }
             row(&rest, "(other reasons; --json has all)");
         }
@@ -138,10 +152,13 @@ impl Summary {
 }
 
 impl Group {
-    fn add(&mut self, count: u64, oldest: Option<u64>, newest: Option<u64>) {
-        self.count += count;
-        self.oldest_seconds = self.oldest_seconds.max(oldest);
-        self.newest_seconds = self.newest_seconds.into_iter().chain(newest).min();
+    fn add(&mut self, other: &Self) {
+        let least = |one: Option<u64>, other| one.into_iter().chain(other).min();
+        self.count += other.count;
+        self.oldest_seconds = self.oldest_seconds.max(other.oldest_seconds);
+        self.newest_seconds = least(self.newest_seconds, other.newest_seconds);
+        self.first_failed_seconds = self.first_failed_seconds.max(other.first_failed_seconds);
+        self.last_failed_seconds = least(self.last_failed_seconds, other.last_failed_seconds);
     }
 }
 
@@ -156,9 +173,14 @@ fn print_all(summaries: &[Summary], output: &Output) -> Result {
     if output.is_json() {
         return summaries.iter().try_for_each(|summary| output.object(summary));
     }
-    let mut table = Table::new(["queue", "messages", "oldest", "newest", "reason"]).numbers(&[1]);
+    // Both pairs of times would not fit a terminal.
+    let mut groups = summaries.iter().flat_map(|summary| &summary.reasons);
+    let is_dated = groups.any(|group| group.last_failed_seconds.is_some());
+    let (first, last) =
+        if is_dated { ("first failed", "last failed") } else { ("oldest", "newest") };
+    let mut table = Table::new(["queue", "messages", first, last, "reason"]).numbers(&[1]);
     for summary in summaries {
-        summary.add_rows(&mut table);
+        summary.add_rows(&mut table, is_dated);
     }
     let if_empty = match summaries.iter().all(|summary| summary.not_read.is_none()) {
         true => "no dead letters found",
@@ -169,6 +191,11 @@ fn print_all(summaries: &[Summary], output: &Output) -> Result {
         output.warn(why);
     }
     Ok(())
+}
+
+/// The seconds since a message failed, or 0 if the clock that recorded it is ahead.
+pub(super) fn since_failure(message: &QueuedMessage, now: SystemTime) -> Option<u64> {
+    message.failed_at().map(|at| now.duration_since(at).unwrap_or_default().as_secs())
 }
 
 /// An age in a table.

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use acemq::QueuedMessage;
 
-use super::masked_reason;
+use super::reason::masked_reason;
 use crate::output::{Output, counted};
 
 /// How many reasons a preview shows.
@@ -13,6 +13,8 @@ const SAMPLES: usize = 8;
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) targets: BTreeMap<String, u64>,
+    /// Messages that a time filter skipped because they have no time of failure.
+    pub(super) undated: u64,
     /// By masked reason: the count and a description of the first message.
     samples: BTreeMap<Option<String>, (u64, String)>,
     /// Messages whose reason is not among the samples.

@@ -215,7 +215,11 @@ async fn outbox(
         findings.push(Status::Warning.of("outbox", text).about(table.name));
     }
     if findings.is_empty() {
-        findings.push(found(Status::Ok, untried, "waiting record", ", none stuck or late"));
+        let rest = match counts.scheduled {
+            0 => ", none stuck or late".to_owned(),
+            scheduled => format!(" and {scheduled} scheduled for later, none stuck or late"),
+        };
+        findings.push(found(Status::Ok, untried, "waiting record", &rest));
     }
     Ok(findings)
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 use sqlx::Pool;
 
-use super::destination;
+use super::records::destination;
 use crate::{
     exit::Exit,
     failure::{Failure, Result},

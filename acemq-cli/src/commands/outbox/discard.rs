@@ -4,7 +4,7 @@ use acemq::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::checked;
+use super::records::checked;
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -20,7 +20,7 @@ const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record"
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Discard {
-    /// Ids of stuck or waiting records
+    /// Ids of stuck, waiting or scheduled records
     #[arg(value_name = "ID", required_unless_present = "all_stuck")]
     ids: Vec<String>,
     /// Discard all stuck records
@@ -50,8 +50,8 @@ impl Discard {
                 .map(|record| record.id)
                 .collect()
         } else {
-            checked(self.ids, &[RecordState::Exhausted, RecordState::Waiting], outbox, store)
-                .await?
+            let allowed = [RecordState::Exhausted, RecordState::Waiting, RecordState::Scheduled];
+            checked(self.ids, &allowed, outbox, store).await?
         };
         let wanted = ids.len() as u64;
         if !self.yes && wanted > 0 {

@@ -3,19 +3,20 @@
 mod add;
 mod discard;
 mod purge;
+pub(super) mod records;
 mod retry;
+mod show;
 mod status;
 mod stuck;
 
-use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
+use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::{Args, Subcommand};
 use sqlx::Pool;
 
 use crate::{
     context::Context,
     database::{at_table, on_database},
-    exit::Exit,
-    failure::{Failure, Result},
+    failure::Result,
     store::{Migration, Store, StoreArguments},
 };
 
@@ -44,6 +45,7 @@ Examples:
 enum Action {
     Status(status::Status),
     Stuck(stuck::Stuck),
+    Show(show::Show),
     Retry(retry::Retry),
     Discard(discard::Discard),
     Purge(purge::Purge),
@@ -88,6 +90,7 @@ impl Action {
         match self {
             Self::Status(status) => status.run(&outbox, store).await,
             Self::Stuck(stuck) => stuck.run(&outbox, store).await,
+            Self::Show(show) => show.run(&outbox, store).await,
             Self::Retry(retry) => retry.run(&outbox, store).await,
             Self::Discard(discard) => discard.run(&outbox, store).await,
             Self::Purge(purge) => purge.run(&outbox, store).await,
@@ -101,45 +104,5 @@ impl Action {
                     .await
             }
         }
-    }
-}
-
-/// The same outbox, in which every record that has failed once counts as stuck.
-fn failed_once<DB: SqlDatabase>(outbox: &SqlOutbox<DB>) -> SqlOutbox<DB> {
-    outbox.clone().max_attempts(1)
-}
-
-/// The ids, each once, if all their records are in one of the states: a mistyped id changes nothing.
-async fn checked(
-    mut ids: Vec<String>,
-    allowed: &[RecordState],
-    outbox: &SqlOutbox<impl SqlDatabase>,
-    store: &Store<'_>,
-) -> Result<Vec<String>> {
-    ids.sort_unstable();
-    ids.dedup();
-    for id in &ids {
-        let (exit, why) = match store.bounded_call(outbox.state_of(id)).await? {
-            Some(state) if allowed.contains(&state) => continue,
-            None => (Exit::NotFound, "is not in the outbox"),
-            Some(RecordState::Published) => (Exit::Failed, "is already published"),
-            Some(RecordState::Claimed) => (Exit::Failed, "is being published by a relay"),
-            Some(_) => (
-                Exit::Failed,
-                "is not stuck: it has attempts left, unless the relay's --max-attempts is lower",
-            ),
-        };
-        return Err(Failure::new(exit, format!("record {id} {why}; nothing was changed"))
-            .help(format!("{} lists the stuck records", store.command("stuck"))));
-    }
-    Ok(ids)
-}
-
-/// A record's destination, for display.
-pub(super) fn destination(exchange: &str, routing_key: &str) -> String {
-    match (exchange, routing_key) {
-        ("", queue) => format!("queue {queue}"),
-        (exchange, "") => exchange.to_owned(),
-        (exchange, key) => format!("{exchange}, key {key}"),
     }
 }

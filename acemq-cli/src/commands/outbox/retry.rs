@@ -4,7 +4,7 @@ use acemq::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::checked;
+use super::records::checked;
 use crate::{
     failure::Result,
     store::{Change, Store},

@@ -7,7 +7,7 @@ use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::Args;
 use serde_json::json;
 
-use super::failed_once;
+use super::records::failed_once;
 use crate::{
     failure::Result,
     output::{counted, elapsed},
@@ -20,7 +20,8 @@ const SILENCE: Duration = Duration::from_secs(60);
 /// Count unpublished records and show the time of the last publish
 ///
 /// A record is waiting, claimed by a relay, or stuck (attempts exhausted). Waiting and claimed
-/// records that have failed before also count as failing.
+/// records that have failed before also count as failing. A delayed record is scheduled until it is
+/// due.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Status;
@@ -49,6 +50,7 @@ impl Status {
                 "claimed": counts.claimed,
                 "stuck": counts.exhausted,
                 "failing": failing,
+                "scheduled": counts.scheduled,
                 "oldest_seconds": counts.oldest.map(|age| age.as_secs()),
                 "last_published_seconds": last.map(|age| age.as_secs()),
             }));
@@ -60,6 +62,7 @@ impl Status {
             ("claimed", counts.claimed.to_string()),
             ("stuck", counts.exhausted.to_string()),
             ("failing", failing.to_string()),
+            ("scheduled", counts.scheduled.to_string()),
             ("oldest added", counts.oldest.map(ago).unwrap_or_default()),
             ("last published", last.map_or_else(|| never.to_owned(), ago)),
         ])?;

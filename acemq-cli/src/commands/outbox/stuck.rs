@@ -7,10 +7,12 @@ use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::Args;
 use serde_json::json;
 
-use super::{destination, failed_once};
+use super::records::{destination, failed_once};
 use crate::{
-    failure::Result,
+    exit::Exit,
+    failure::{Failure, Result},
     output::{Output, Table, timestamp},
+    search::{self, Match, SCANNED, Term},
     store::{Store, age},
 };
 
@@ -21,6 +23,9 @@ pub(super) struct Stuck {
     /// Include failed records that have attempts left
     #[arg(long)]
     failing: bool,
+    /// Only records with this text in the ids, decoded body, headers or error, ignoring case
+    #[arg(long, value_name = "TEXT")]
+    search: Option<Term>,
     /// Maximum number of rows
     #[arg(long, value_name = "COUNT", default_value = "50")]
     limit: NonZeroUsize,
@@ -29,6 +34,7 @@ pub(super) struct Stuck {
 const EXAMPLES: &str = "\
 Examples:
   acemq outbox stuck
+  acemq outbox stuck --search 4711
   acemq outbox stuck --failing --limit 1000 --json";
 
 impl Stuck {
@@ -39,8 +45,11 @@ impl Stuck {
     ) -> Result {
         let outbox = if self.failing { &failed_once(outbox) } else { outbox };
         let limit = self.limit.get();
+        if let Some(term) = &self.search {
+            return print_matches(outbox, term, limit, store).await;
+        }
         let records = store.bounded_call(outbox.stuck(limit)).await?;
-        print(&records, store.output())?;
+        print(&records, &[], "no record is stuck", store.output())?;
         if records.len() == limit {
             let all = store.bounded_call(outbox.counts()).await?.exhausted;
             if all > limit as u64 {
@@ -55,28 +64,56 @@ impl Stuck {
     }
 }
 
-fn print(records: &[StuckRecord], output: &Output) -> Result {
+async fn print_matches(
+    outbox: &SqlOutbox<impl SqlDatabase>,
+    term: &Term,
+    limit: usize,
+    store: &Store<'_>,
+) -> Result {
+    let found = store.bounded_call(search::stuck_records(outbox, term)).await?;
+    let (all, output) = (found.rows.len(), store.output());
+    let (records, matches): (Vec<_>, Vec<_>) = found.rows.into_iter().take(limit).unzip();
+    print(&records, &matches, "no stuck record matches", output)?;
+    if all > limit {
+        output.warn(format!("showing {limit} of {all}; increase --limit for more"));
+    }
+    if found.is_partial {
+        let text = format!("the search is incomplete: it covers the oldest {SCANNED} records");
+        return Err(Failure::new(Exit::Failed, text)
+            .help(format!("{} finds any record by its id", store.command("show ID"))));
+    }
+    Ok(())
+}
+
+/// `matches` is empty, or has an entry for each record.
+fn print(records: &[StuckRecord], matches: &[Match], if_empty: &str, output: &Output) -> Result {
     if output.is_json() {
-        return records.iter().try_for_each(|record| {
-            output.object(&json!({
+        return records.iter().enumerate().try_for_each(|(at, record)| {
+            let mut object = json!({
                 "id": record.id,
                 "exchange": record.exchange,
                 "routing_key": record.routing_key,
                 "attempts": record.attempts,
                 "created_at": record.created_at.map(timestamp),
                 "reason": record.last_error,
-            }))
+            });
+            if let Some(matched) = matches.get(at) {
+                object["matched"] = json!(matched);
+            }
+            output.object(&object)
         });
     }
-    let mut table = Table::new(["id", "to", "age", "attempts", "reason"]).numbers(&[3]).keyed();
-    for record in records {
+    let last = if matches.is_empty() { "reason" } else { "match" };
+    let mut table = Table::new(["id", "to", "age", "attempts", last]).numbers(&[3]).keyed();
+    for (at, record) in records.iter().enumerate() {
+        let reason = record.last_error.as_deref().unwrap_or("none was recorded");
         table.row([
             record.id.clone(),
             destination(&record.exchange, &record.routing_key),
             record.created_at.map(age).unwrap_or_default(),
             record.attempts.to_string(),
-            record.last_error.as_deref().unwrap_or("none was recorded").to_owned(),
+            matches.get(at).map_or_else(|| reason.to_owned(), Match::to_string),
         ]);
     }
-    output.table(&table, "no record is stuck")
+    output.table(&table, if_empty)
 }

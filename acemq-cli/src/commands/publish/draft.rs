@@ -130,6 +130,7 @@ pub(super) struct Given {
     queue: Option<String>,
     error: Option<IgnoredAny>,
     attempt: Option<u32>,
+    failed_at: Option<IgnoredAny>,
     first_seen: Option<IgnoredAny>,
     origin: Option<IgnoredAny>,
     original_exchange: Option<String>,
@@ -147,6 +148,7 @@ impl Given {
         let fields = [
             ("attempt", self.attempt > Some(1)),
             ("error", self.error.is_some()),
+            ("failed_at", self.failed_at.is_some()),
             ("first_seen", self.first_seen.is_some()),
             ("origin", self.origin.is_some()),
             ("original_exchange", differs(&self.original_exchange, &self.exchange)),

@@ -8,8 +8,10 @@ use clap::Args;
 
 use super::view::{InstanceView, decisive, name, shortened};
 use crate::{
-    failure::Result,
+    exit::Exit,
+    failure::{Failure, Result},
     output::{Output, Table, escape::quoted},
+    search::{self, Match, SCANNED, Term},
     store::{Store, age},
 };
 
@@ -34,6 +36,10 @@ pub(super) struct List {
     /// Only instances unchanged for this long
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     unchanged_for: Option<Duration>,
+    /// Only instances with this text in the id, input, outputs or failures, ignoring case; a whole
+    /// id also finds a finished instance
+    #[arg(long, value_name = "TEXT", conflicts_with = "unchanged_for")]
+    search: Option<Term>,
     /// Maximum number of rows
     #[arg(long, value_name = "COUNT", default_value = "50")]
     limit: NonZeroUsize,
@@ -42,7 +48,11 @@ pub(super) struct List {
 const EXAMPLES: &str = "\
 Examples:
   acemq saga list --unresolved
+  acemq saga list --search 4711
   acemq saga list booking --status waiting --unchanged-for 1h";
+
+/// An instance, and where a search found its term.
+type Row = (SagaInstance, Option<Match>);
 
 impl List {
     pub(super) async fn run(
@@ -51,32 +61,60 @@ impl List {
         store: &Store<'_>,
     ) -> Result {
         let limit = self.limit.get();
+        let statuses = Vec::from_iter(SagaStatus::ALL.into_iter().filter(|it| self.wants(*it)));
+        let (mut rows, is_partial) = match &self.search {
+            None => (self.list(&statuses, sagas, store).await?, false),
+            Some(term) => {
+                let found = search::sagas(sagas, self.saga.as_deref(), &statuses, term);
+                let found = store.bounded_call(found).await?;
+                let is_any_status = self.status.is_empty() && !self.unresolved;
+                let rows = found.rows.into_iter().map(|(instance, it)| (instance, Some(it)));
+                let rows = rows.filter(|(it, _)| is_any_status || self.wants(it.status));
+                (rows.collect(), found.is_partial)
+            }
+        };
+        rows.sort_by_key(|(it, _)| (it.status != SagaStatus::Unresolved, it.updated_at));
+        self.print(&rows[..rows.len().min(limit)], store.output())?;
+        if rows.len() > limit {
+            store.output().warn(format!("showing the first {limit}; increase --limit for more"));
+        }
+        if let Some((first, _)) = rows.first().filter(|(it, _)| it.status == SagaStatus::Unresolved)
+        {
+            let show = store.command(&format!("show {}", quoted(&name(first))));
+            store.advise(format!("{show} shows the steps left to compensate"));
+        }
+        if is_partial {
+            let text = format!(
+                "the search is incomplete: it covers {SCANNED} instances per saga and status"
+            );
+            return Err(Failure::new(Exit::Failed, text).help("a whole id finds any instance"));
+        }
+        Ok(())
+    }
+
+    async fn list(
+        &self,
+        statuses: &[SagaStatus],
+        sagas: &SqlSagaStore<impl SqlDatabase>,
+        store: &Store<'_>,
+    ) -> Result<Vec<Row>> {
         // The extra row shows whether the list is truncated.
-        let filter = SagaFilter::new().limit(limit.saturating_add(1));
+        let filter = SagaFilter::new().limit(self.limit.get().saturating_add(1));
         let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
-        let mut found = Vec::new();
-        for status in SagaStatus::ALL.into_iter().filter(|status| self.wants(*status)) {
+        let mut rows = Vec::new();
+        for &status in statuses {
             let filter = filter.clone().status(status);
             let names = match &self.saga {
                 Some(saga) => vec![saga.clone()],
                 None => store.bounded_call(sagas.sagas_with(status)).await?,
             };
             for saga in names {
-                found.extend(
-                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?,
-                );
+                let found =
+                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?;
+                rows.extend(found.into_iter().map(|instance| (instance, None)));
             }
         }
-        found.sort_by_key(|found| (found.status != SagaStatus::Unresolved, found.updated_at));
-        self.print(&found[..found.len().min(limit)], store.output())?;
-        if found.len() > limit {
-            store.output().warn(format!("showing the first {limit}; increase --limit for more"));
-        }
-        if let Some(first) = found.first().filter(|first| first.status == SagaStatus::Unresolved) {
-            let show = store.command(&format!("show {}", quoted(&name(first))));
-            store.advise(format!("{show} shows the steps left to compensate"));
-        }
-        Ok(())
+        Ok(rows)
     }
 
     fn wants(&self, status: SagaStatus) -> bool {
@@ -88,12 +126,15 @@ impl List {
         }
     }
 
-    fn print(&self, instances: &[SagaInstance], output: &Output) -> Result {
+    fn print(&self, rows: &[Row], output: &Output) -> Result {
         if output.is_json() {
-            return instances.iter().try_for_each(|found| output.object(&InstanceView::of(found)));
+            return rows.iter().try_for_each(|(instance, matched)| {
+                output.object(&InstanceView::of(instance).matched(matched.as_ref()))
+            });
         }
-        let mut table = Table::new(["instance", "status", "unchanged", "step", "reason"]).keyed();
-        for instance in instances {
+        let last = if self.search.is_some() { "match" } else { "reason" };
+        let mut table = Table::new(["instance", "status", "unchanged", "step", last]).keyed();
+        for (instance, matched) in rows {
             let step = decisive(instance);
             let reason = step.and_then(|step| {
                 step.compensation.failure.as_deref().or(step.attempts.failure.as_deref())
@@ -103,7 +144,10 @@ impl List {
                 instance.status.to_string(),
                 age(instance.updated_at),
                 step.map(|step| step.name.clone()).unwrap_or_default(),
-                instance.fault.as_deref().or(reason).map(shortened).unwrap_or_default(),
+                match matched {
+                    Some(matched) => matched.to_string(),
+                    None => instance.fault.as_deref().or(reason).map(shortened).unwrap_or_default(),
+                },
             ]);
         }
         let hint = if self.all { "" } else { "; --all lists every status" };

@@ -1,6 +1,6 @@
 //! `acemq saga show`: one instance, step by step.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStore, StepAttempts};
 use clap::Args;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     failure::Result,
-    output::{Output, Table, counted, elapsed, escape::quoted, timestamp},
+    output::{Output, Table, counted, escape::quoted, when},
     store::Store,
 };
 
@@ -81,13 +81,6 @@ fn advise(instance: &SagaInstance, store: &Store<'_>) {
     }
     let by_hand = store.command(&format!("{resolve} --note TEXT"));
     store.advise(format!("after a manual fix: {by_hand}"));
-}
-
-fn when(at: SystemTime) -> String {
-    match at.elapsed() {
-        Ok(age) => format!("{} ({} ago)", timestamp(at), elapsed(age)),
-        Err(ahead) => format!("{} (in {})", timestamp(at), elapsed(ahead.duration())),
-    }
 }
 
 /// A step's retries and failures.

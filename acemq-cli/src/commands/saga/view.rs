@@ -4,7 +4,10 @@ use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus, StepAttempts};
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
-use crate::output::{size, timestamp};
+use crate::{
+    output::{size, timestamp},
+    search::Match,
+};
 
 /// The most bytes of an input, output or reason in text output.
 const SHOWN: usize = 1_000;
@@ -56,6 +59,8 @@ pub(super) struct InstanceView<'a> {
     fault: Option<&'a str>,
     input: Option<&'a RawValue>,
     steps: Vec<StepView<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    matched: Option<&'a Match>,
 }
 
 #[derive(Serialize)]
@@ -92,7 +97,12 @@ impl<'a> InstanceView<'a> {
             fault: instance.fault.as_deref(),
             input: serde_json::from_str(&instance.input).ok(),
             steps: steps.collect(),
+            matched: None,
         }
+    }
+
+    pub(super) fn matched(self, matched: Option<&'a Match>) -> Self {
+        Self { matched, ..self }
     }
 }
 

@@ -59,7 +59,8 @@ async fn read_only_demo_refuses_every_action() {
         ("/sagas/instance?table=acemq_saga&saga=checkout&id=o-1017", "the bank refused"),
     ] {
         let forms = console.until(path, text).await.attributes("action", "");
-        assert!(forms.iter().all(|it| it == ORDERS || it.starts_with("/snapshots/")), "{forms:?}");
+        let reads = |it: &String| it == ORDERS || it == "/search" || it.starts_with("/snapshots/");
+        assert!(forms.iter().all(reads), "{forms:?}");
     }
     for path in [
         "/dead-letters/orders.dlq/replay",

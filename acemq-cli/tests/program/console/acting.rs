@@ -16,8 +16,8 @@ use crate::support::{Finish as _, Run as _, acemq};
 
 /// The form that replays or discards the message in a row of the list.
 async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> String {
-    let rows = console.get(&scene.page).await.attributes("href", "?position=");
-    console.get(&rows[row]).await.form(verb)
+    let rows = console.get(&format!("{}?sort=oldest", scene.page)).await;
+    console.get(&rows.attributes("href", "?position=")[row]).await.form(verb)
 }
 
 #[tokio::test]

@@ -59,16 +59,17 @@ async fn keyboard_browse_replay_edit_discard_and_stop() {
     browser.sees("#snapshot", "Snapshot of 900 messages, taken").await;
     assert_ne!(browser.evaluate(background).await, before, "the theme is switched and kept");
     browser.press("n").await;
-    browser.sees("tbody tr:first-child", "o-51 ").await;
+    browser.sees("tbody tr:first-child", "o-850 ").await;
     browser.press("p").await;
-    browser.sees("tbody tr:first-child", "o-1 ").await;
+    browser.sees("tbody tr:first-child", "o-900 ").await;
     browser.press(&format!("/o-89{ENTER}")).await;
-    browser.sees("tbody tr:first-child", "o-89 ").await;
+    browser.sees("tbody tr:first-child", "o-899 ").await;
     browser.press(&format!("jjjk{ENTER}")).await;
-    browser.sees("#body", "\"order\": 890").await;
+    browser.sees("#body", "\"order\": 898").await;
 
     browser.click("Replay…").await;
     confirm(&browser, "Replay 1 message").await;
+    browser.click("Failed ↓").await;
     browser.click("o-1").await;
     browser.click("Edit and replay…").await;
     browser.fill("body", "{\"order\":").await;
@@ -78,7 +79,7 @@ async fn keyboard_browse_replay_edit_discard_and_stop() {
     browser.click("Preview replay").await;
     confirm(&browser, "Replay 1 edited message").await;
     let replayed = scene.messages(&scene.queue).await;
-    assert_eq!(replayed.iter().map(|it| it.id()).collect::<Vec<_>>(), ["o-890", "o-1"]);
+    assert_eq!(replayed.iter().map(|it| it.id()).collect::<Vec<_>>(), ["o-898", "o-1"]);
     assert_eq!(replayed[1].body(), "{\n\"fixed\": \"é\"}");
 
     browser.click("order * timed out").await;
@@ -88,19 +89,24 @@ async fn keyboard_browse_replay_edit_discard_and_stop() {
     scene.holds(&scene.dlq, 598).await;
 
     browser.click("Clear").await;
+    browser.sees("tbody tr:first-child", "o-899 ").await;
+    browser.press("jxjjx").await;
+    browser.click("Discard selected…").await;
+    browser.sees("#samples", "o-895").await;
+    confirm(&browser, "Discard 2 messages").await;
     browser.click("Replay all…").await;
     browser.fill("rate", "1").await;
-    browser.click("Replay 598 messages").await;
-    browser.sees(".progress", "of 598").await;
+    browser.click("Replay 596 messages").await;
+    browser.sees(".progress", "of 596").await;
     eventually("one is replayed", PATIENCE, async || scene.ready(&scene.queue).await > 2).await;
     browser.click("Stop").await;
     browser.sees("#state", "stopped").await;
-    let rest = 600 - scene.ready(&scene.queue).await;
+    let rest = 598 - scene.ready(&scene.queue).await;
     browser.click("Back").await;
     browser.click("Replay all…").await;
     confirm(&browser, &format!("Replay {rest} messages")).await;
     browser.sees("main", "No dead letters").await;
-    scene.holds(&scene.queue, 600).await;
+    scene.holds(&scene.queue, 598).await;
     scene.holds(&scene.dlq, 0).await;
 
     browser.click("Activity").await;
@@ -108,7 +114,14 @@ async fn keyboard_browse_replay_edit_discard_and_stop() {
     let ends: Vec<_> = console.events().into_iter().skip(1).step_by(2).collect();
     assert_eq!(
         ends,
-        ["replay done", "edit-and-replay done", "discard done", "replay stopped", "replay done"]
+        [
+            "replay done",
+            "edit-and-replay done",
+            "discard done",
+            "discard done",
+            "replay stopped",
+            "replay done"
+        ]
     );
     browser.close().await;
     scene.close().await;
@@ -166,6 +179,11 @@ async fn markup_in_message_is_escaped_and_fits_phone() {
     browser.click(&scene.dlq).await;
     browser.fill("search", &format!("{MARKUP}{ENTER}")).await;
     browser.until(&format!("location.search && {is_safe}")).await;
+    browser.click("Search").await;
+    browser.until("location.pathname == '/search'").await;
+    browser.fill("search", &format!("{MARKUP}{ENTER}")).await;
+    browser.sees("mark", MARKUP).await;
+    browser.until(&is_safe).await;
     browser.click(&marked("x-acemq-id")).await;
     browser.sees("#headers", "a\\u{202e}b").await;
     let text = browser.evaluate("document.body.innerText").await;

@@ -1,10 +1,10 @@
 //! HTTP with full control of the headers, for the console and for ChromeDriver.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
-    net::TcpStream,
+    net::TcpSocket,
     time::timeout,
 };
 
@@ -44,13 +44,26 @@ pub(super) async fn send(
     headers: &[(&str, &str)],
     body: &str,
 ) -> Answer {
+    send_from(Ipv4Addr::LOCALHOST, address, request, headers, body).await
+}
+
+/// The same from another loopback address.
+pub(super) async fn send_from(
+    source: Ipv4Addr,
+    address: SocketAddr,
+    request: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Answer {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind((source, 0).into()).expect("a local address");
     let mut text = format!("{request} HTTP/1.1\r\ncontent-length: {}\r\n", body.len());
     if headers.iter().all(|(name, _)| *name != "host") {
         text += &format!("host: {address}\r\n");
     }
     text.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
     let exchange = async {
-        let mut stream = BufReader::new(TcpStream::connect(address).await.expect("a connection"));
+        let mut stream = BufReader::new(socket.connect(address).await.expect("a connection"));
         stream.write_all(format!("{text}\r\n{body}").as_bytes()).await.expect("the request sent");
         let mut head = String::new();
         while stream.read_line(&mut head).await.expect("a header") > 2 {}

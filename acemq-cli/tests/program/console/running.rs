@@ -42,6 +42,11 @@ pub(super) fn command(arguments: &[&str]) -> Command {
 
 impl Console {
     pub(super) async fn start(command: &mut Command) -> Self {
+        Self::start_with(command, None).await
+    }
+
+    /// `from_file` is the token in its --token-file, which it must not print.
+    pub(super) async fn start_with(command: &mut Command, from_file: Option<&str>) -> Self {
         let state = tempfile::tempdir().expect("a folder");
         command.env("XDG_STATE_HOME", state.path()).env("TMPDIR", state.path());
         let mut process = command.stderr(Stdio::inherit()).spawn().expect("the console");
@@ -55,9 +60,11 @@ impl Console {
         let said: Value = serde_json::from_str(&line).expect(&line);
         let url = Url::parse(said["url"].as_str().expect("a URL")).expect("a URL");
         this.address = url.socket_addrs(|| None).expect("an address")[0];
-        this.token = url.query_pairs().next().expect("a token").1.into_owned();
+        let printed = url.query_pairs().next().map(|(_, token)| token.into_owned());
+        this.token = printed.xor(from_file.map(str::to_owned)).expect("one token");
         this.audit_log = said["audit_log"].as_str().map(str::to_owned);
-        let answer = send(this.address, &format!("GET /?token={}", this.token), &[], "").await;
+        let query = serde_urlencoded::to_string([("token", &this.token)]).expect("a query");
+        let answer = send(this.address, &format!("GET {}?{query}", url.path()), &[], "").await;
         let cookie = answer.header("set-cookie").and_then(|it| it.split(';').next());
         this.cookie = cookie.expect("a cookie").to_owned();
         this

@@ -50,6 +50,7 @@ impl Transcript<'_> {
             .replace(&mq.consuming().address().expect("an address"), "amqp://guest@localhost:5672/")
             .replace(&mq.broker_version().expect("a version"), "4.0.5")
             .replace(&humantime::format_rfc3339(first_seen).to_string(), "2026-03-06T21:30:00Z");
+        let text = with_fixed_failure_times(text);
         insta::allow_duplicates!(insta::assert_snapshot!("an-incident", text));
         for document in DOCUMENTS {
             let quoted: Vec<_> = document
@@ -64,6 +65,17 @@ impl Transcript<'_> {
             }
         }
     }
+}
+
+/// The messages fail during the test, so their times differ between runs.
+fn with_fixed_failure_times(mut text: String) -> String {
+    for seconds in 0..600 {
+        let cell = humantime::format_duration(Duration::from_secs(seconds)).to_string();
+        text = text.replace(&format!("  {cell:<6}  "), "  12m     ");
+    }
+    let (before, after) = text.split_once("\n  failed      ").expect("a time of failure");
+    let (_, rest) = after.split_once('\n').expect("more lines");
+    format!("{before}\n  failed      2026-03-09T06:48:00Z\n{rest}")
 }
 
 /// A database with two stuck records for `orders`, and a saga whose refund has failed.
@@ -108,7 +120,6 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
         })
     };
     let consumer = site.mq.consumer::<Value>("orders").start(handler).await.expect("a consumer");
-    // Half an hour off, so that ages in days and hours outlast the test.
     let first = UNIX_EPOCH.elapsed().expect("the time").as_secs() - 57 * 3600 - 1800;
     site.pika(python, &ORDERS.replace("FIRST", &first.to_string()));
     site.holds(&site.dlq, 4).await;

@@ -61,6 +61,57 @@ async fn stuck_rails_records_are_listed_and_retried() {
 }
 
 #[tokio::test]
+async fn records_are_shown_and_searched() {
+    for database in Database::all().await {
+        outbox_with_every_state(&database).await;
+        let changes = "UPDATE acemq_outbox SET body = '{\"order\":4711}' WHERE id IN ('order-18', 'order-22'); \
+             UPDATE acemq_outbox SET headers = '{\"x-acemq-correlation\":\"cart-5\"}' \
+             WHERE id = 'order-19'; \
+             UPDATE acemq_outbox SET headers = 'damaged' WHERE id = 'order-17'";
+        database.run(changes).await;
+        for (term, id, matched) in [
+            (r#"'"Order": 4711'"#, "order-18", r#"body: {"order":4711}"#),
+            ("cart-5", "order-19", "correlation id: cart-5"),
+            ("r-17", "order-17", "id: order-17"),
+        ] {
+            let found = database.json(&format!("outbox stuck --search {term}"));
+            let found = Vec::from_iter(found.iter().map(|it| [&it["id"], &it["matched"]]));
+            assert_eq!(found, [[id, matched]]);
+        }
+        let shown = &database.json("outbox show order-19")[0];
+        assert_eq!([&shown["state"], &shown["reason"]], ["stuck", "the broker refused it"]);
+        assert_eq!(shown["headers"], json!({ "x-acemq-correlation": "cart-5" }));
+        assert_eq!(database.json("outbox show order-11")[0]["state"], "published");
+        let body = database.command("outbox show order-22 --body-only").ended().done();
+        assert_eq!(body.text(), r#"{"order":4711}"#);
+        for (id, said) in [("order-99", "is not in the outbox"), ("order-17", "headers")] {
+            let ended = database.command(&format!("outbox show {id}")).ended();
+            assert!(ended.code != Some(0) && ended.stderr.contains(said), "{ended:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn delayed_record_is_scheduled_and_needs_no_repair() {
+    for database in Database::all().await {
+        database.with_rails_outbox().await;
+        let insert = format!(
+            "INSERT INTO acemq_outbox (id, exchange_name, routing_key, body, body_encoding, \
+             content_type, headers, created_at, locked_until) \
+             VALUES ('reminder', '', 'emails', '1', 'utf-8', 'text/plain', '{{}}', {FUTURE}, {FUTURE})"
+        );
+        database.run(&insert).await;
+        let status = &database.json("outbox status")[0];
+        assert_eq!([&status["scheduled"], &status["waiting"], &status["failing"]], [1, 0, 0]);
+        let transcript = database.transcript(&["outbox status", "outbox show reminder"]);
+        assert!(transcript.contains("2099-01-01T00:00:00Z (in "), "{transcript}");
+        assert!(!transcript.contains("help:") && !transcript.contains(" ago"), "{transcript}");
+        assert!(database.transcript(&["outbox retry reminder"]).contains("is scheduled for later"));
+        database.command("outbox discard reminder --yes").ended().done();
+    }
+}
+
+#[tokio::test]
 async fn outbox_deletion_requires_yes() {
     for database in Database::all().await {
         outbox_with_every_state(&database).await;

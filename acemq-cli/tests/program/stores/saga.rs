@@ -78,6 +78,17 @@ async fn settle(database: &Database, pool: Pool<impl SqlDatabase>) {
     assert_eq!(database.json("saga list booking --all").len(), 3);
     assert_eq!(database.json("saga list --status completed,running").len(), 2);
     assert_eq!(database.json("saga list --unchanged-for 51h").len(), 2);
+    for (arguments, expected) in [
+        ("PAYMENT-250", &["trip-7", "trip 8"][..]),
+        ("'hotel is closed'", &["trip 8"]),
+        ("trip-6", &["trip-6"]),
+        ("booking/trip-6", &["trip-6"]),
+        ("trip-6 --unresolved", &[]),
+        ("p-6 --all", &["trip-6"]),
+    ] {
+        let found = database.json(&format!("saga list --search {arguments}"));
+        assert_eq!(Vec::from_iter(found.iter().map(|it| &it["id"])), expected, "{arguments}");
+    }
     let transcript = database.transcript(&[
         "saga list",
         "saga list --unresolved --limit 1",

@@ -42,13 +42,15 @@ function update(current, fresh) {
 }
 
 /**
- * A form with another target is replaced, so that a focused button never changes its meaning.
+ * A form with another target is replaced, and so is the row of another message. A focused button or a
+ * ticked box then never changes its meaning.
  * @param {Element} old
  * @param {Element} fresh
  * @returns {boolean}
  */
 function isSame(old, fresh) {
-  return old.tagName === fresh.tagName && old.getAttribute("action") === fresh.getAttribute("action");
+  const isKept = ["action", "data-id"].every((name) => old.getAttribute(name) === fresh.getAttribute(name));
+  return old.tagName === fresh.tagName && isKept;
 }
 
 /**
@@ -84,14 +86,16 @@ function keepFresh() {
 function onKey(event) {
   const { key, target } = event;
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  if (target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement) {
+  if (target instanceof HTMLTextAreaElement || (target instanceof HTMLInputElement && target.type !== "checkbox")) {
     if (key === "Escape") target.blur();
     return;
   }
+  const current = target instanceof Element ? target.closest("tr") : null;
+  if (key === "x") return current?.querySelector("input")?.click();
   const rows = [...document.querySelectorAll("[data-row]")];
   const step = key === "j" ? 1 : key === "k" ? -1 : 0;
   const element = step
-    ? rows[Math.max(0, rows.findIndex((row) => row === target) + step)]
+    ? rows[Math.max(0, rows.findIndex((row) => row === target || current?.contains(row)) + step)]
     : document.querySelector(`[data-key="${CSS.escape(key)}"]`);
   if (!(element instanceof HTMLElement)) return;
   event.preventDefault();
@@ -99,6 +103,19 @@ function onKey(event) {
   else element.click();
 }
 
+/**
+ * The box in the heading ticks every row of the page.
+ * @param {Event} event
+ * @returns {void}
+ */
+function onChange({ target }) {
+  if (!(target instanceof HTMLInputElement) || target.id !== "tick-all") return;
+  for (const box of document.querySelectorAll("tbody .tick input")) {
+    if (box instanceof HTMLInputElement) box.checked = target.checked;
+  }
+}
+
+addEventListener("change", onChange);
 addEventListener("keydown", onKey);
 addEventListener("DOMContentLoaded", () => {
   document.getElementById("theme")?.addEventListener("click", switchTheme);

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, Read as _},
-    net::SocketAddr,
     num::NonZeroU32,
     sync::Arc,
 };
@@ -11,7 +10,7 @@ use std::{
 use axum::{
     Extension,
     body::{Body, Bytes},
-    extract::{ConnectInfo, Path},
+    extract::Path,
     http::{StatusCode, header},
     response::{IntoResponse as _, Redirect, Response},
 };
@@ -21,8 +20,9 @@ use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
 use super::{
-    Page, State, View, form,
     parts::{ago, block, empty, failure, field, number, post, progress},
+    request::{Operator, Page, State, form},
+    view::View,
 };
 use crate::{
     commands::console::{
@@ -60,7 +60,7 @@ pub(super) async fn list(app: State) -> View {
                         td { @if let Some((_, subject)) = action.preview.details.first() { (subject) } }
                         td { (badge(&action.state())) }
                         td.number data-label="Done" { (number(action.progress().0)) }
-                        td.muted { (ago(action.created_at)) }
+                        td.muted { (ago(action.created_at)) @if let Some(user) = action.user.get() { " by " (user) } }
                     } } }
                 }
             }
@@ -88,7 +88,7 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
     let content = html! {
         section.card.action {
             div.title { h1 { (preview.title) } span #state { (badge(&state)) } }
-            dl { @for (name, value) in &preview.details { (field(name, Some(value))) } }
+            dl { @for (name, value) in &preview.details { (field(name, Some(value))) } (field("confirmed by", action.user.get())) }
             @if let Task::Move(Move { body: Some(body), .. }) = &action.task { (block(body)) }
             @if !preview.samples.is_empty() {
                 table #samples {
@@ -206,14 +206,14 @@ struct Confirmation {
 pub(super) async fn confirm(
     app: State,
     Path(id): Path<String>,
-    Extension(ConnectInfo(peer)): Extension<ConnectInfo<SocketAddr>>,
+    Extension(Operator { peer, user }): Extension<Operator>,
     fields: Bytes,
 ) -> Page<Redirect> {
     let rate = form::<Confirmation>(&fields)?.rate.filter(|rate| !rate.is_empty());
     let per_second = rate.map(|rate| rate.parse::<NonZeroU32>()).transpose().map_err(|error| {
         Failure::usage(format!("invalid rate: {error}")).help("enter a whole number of at least 1")
     })?;
-    app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), per_second });
+    app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), user, per_second });
     Ok(Redirect::to(&format!("/actions/{id}")))
 }
 

@@ -1,156 +1,22 @@
-//! The dead-letter queues, the list of one, and previews of replaying or discarding from it.
+//! The list of one dead-letter queue.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
-
-use axum::{
-    extract::Path,
-    http::Uri,
-    response::{IntoResponse as _, Redirect, Response},
-};
+use axum::{extract::Path, http::Uri, response::Redirect};
 use maud::{Markup, html};
-use serde::{Deserialize, Serialize};
 
 use super::{
-    Page, State, View, conflict, link,
-    parts::{act, ago, amount, chart, empty, failure, number, post, progress},
-    propose, query, queue_path,
+    parameters::Parameters,
+    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress},
+    queues::{causes, change, period_note},
+    request::{Page, State, home, link, query, queue_path},
+    view::View,
 };
 use crate::{
-    commands::{
-        console::{
-            actions::{Move, Preview, Target, Task},
-            app::{App, Indexed},
-            readings::Series,
-            shared::random_id,
-            snapshot::{Cursor, Letter, Selection, Snapshot, Summary},
-        },
-        dlq::{DEAD_LETTERS, home_of},
+    commands::console::{
+        app::{App, Indexed},
+        snapshot::{Letter, PAGE, SEARCHED, Selection, Snapshot, Sort, Summary},
     },
-    failure::Failure,
+    output::size,
 };
-
-pub(super) const NAME_THE_QUEUES: &str =
-    "Without the management API, name them: acemq console QUEUE…";
-
-/// The query string of the dead-letter pages.
-#[derive(Default, Deserialize, Serialize)]
-pub(super) struct Parameters {
-    pub(super) search: Option<String>,
-    pub(super) reason: Option<String>,
-    pub(super) position: Option<i64>,
-    pub(super) after: Option<i64>,
-    pub(super) before: Option<i64>,
-    /// The snapshot that the operator was looking at.
-    pub(super) snapshot: Option<String>,
-}
-
-impl Parameters {
-    fn selection(&self) -> Selection {
-        Selection {
-            search: self.search.clone().unwrap_or_default(),
-            reason: self.reason.clone().unwrap_or_default(),
-            position: self.position,
-        }
-    }
-
-    fn filter(&self) -> Self {
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        Self { search: given(&self.search), reason: given(&self.reason), ..Self::default() }
-    }
-}
-
-#[derive(Deserialize)]
-struct Wanted {
-    queue: Option<String>,
-}
-
-pub(super) async fn queues(app: State, uri: Uri) -> Page<Response> {
-    if let Some(name) = query::<Wanted>(&uri)?.queue {
-        let suffix = if home_of(&name).is_some() { "" } else { DEAD_LETTERS };
-        let path = queue_path("dead-letters", &format!("{name}{suffix}"));
-        return Ok(Redirect::to(&path).into_response());
-    }
-    let content = html! {
-        div.title {
-            h1 { "Dead letters" }
-            form.search method="get" {
-                input type="search" name="queue" placeholder="Queue name"
-                    aria-label="Queue name" data-key="/" required;
-                button { "Open" }
-            }
-        }
-        section.card { (summaries(&app, usize::MAX)) }
-    };
-    Ok(View::new("Dead letters", content).live().into_response())
-}
-
-/// Each queue that holds dead letters, with its most frequent reasons.
-pub(super) fn summaries(app: &App, reasons: usize) -> Markup {
-    let readings = app.readings.lock();
-    let watched: BTreeMap<&String, &Series> =
-        readings.depths().filter(|(name, _)| home_of(name).is_some()).collect();
-    // The messages that an action holds are not counted as ready.
-    let held: Vec<_> = watched
-        .iter()
-        .filter(|(name, it)| it.latest() > 0 || app.actions.running_on(name).is_some())
-        .collect();
-    html! {
-        @match &readings.queues {
-            None => p.muted { "Connecting…" },
-            Some(Err(error)) => (failure(error)),
-            Some(Ok(_)) if watched.is_empty() => (empty("No dead-letter queues found", NAME_THE_QUEUES)),
-            Some(Ok(_)) if held.is_empty() => {
-                (empty("No dead letters", &format!("Watching {}.", amount(watched.len() as u64, "queue"))))
-            }
-            Some(Ok(_)) => {}
-        }
-        @for (name, series) in held {
-            div.queue {
-                div.gauge {
-                    a.name href=(queue_path("dead-letters", name)) data-row { (name) }
-                    (chart(series)) b { (number(series.latest())) }
-                }
-                @if let Some(snapshot) = app.indexed(name).snapshot {
-                    @let summary = snapshot.summary();
-                    (causes(name, &summary, reasons, ""))
-                    @if summary.count != series.latest() {
-                        p.muted { "From a snapshot of " (number(summary.count)) ", taken " (ago(snapshot.taken_at)) "." }
-                    }
-                } @else { p.muted { "Not read yet." } }
-            }
-        }
-    }
-}
-
-fn causes(queue: &str, summary: &Summary, limit: usize, current: &str) -> Markup {
-    let shown = &summary.causes[..summary.causes.len().min(limit)];
-    let others = summary.count - shown.iter().map(|(_, count)| count).sum::<u64>();
-    html! {
-        ul.causes {
-            @for (cause, count) in shown {
-                li {
-                    a href=(link(&queue_path("dead-letters", queue), &[("reason", cause)]))
-                        aria-current=[(cause == current).then_some("true")] { (cause) }
-                    meter value=(count) max=(summary.count) aria-hidden="true" {}
-                    span { (number(*count)) }
-                }
-            }
-            @if others > 0 { li.muted { i { "other reasons" } span { (number(others)) } } }
-        }
-    }
-}
-
-/// The queue to which `queue` is replayed. Fails for a work queue, which must never be read.
-pub(super) fn home(queue: &str) -> Page<&str> {
-    home_of(queue).ok_or_else(|| {
-        Failure::usage(format!("\"{queue}\" is not a .dlq or .parked queue"))
-            .help("use `acemq dlq list --exact` for other names")
-            .into()
-    })
-}
 
 pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
     home(&queue)?;
@@ -165,31 +31,32 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
             html! { section.card { (empty("Not read yet", text)) } }
         }
     };
-    let depth =
-        app.readings.lock().depths().find(|(name, _)| **name == queue).map(|(_, it)| it.latest());
+    let summary = snapshot.as_ref().map(|snapshot| (snapshot.summary(), snapshot.taken_at));
+    let change = summary.as_ref().and_then(|(summary, _)| change(&app, &queue, summary));
     let reading = queue_path("snapshots", &queue);
     let content = html! {
         div.title {
             div {
                 h1 { (queue) }
-                @if let Some(snapshot) = &snapshot {
-                    @let Summary { count, unread, .. } = snapshot.summary();
+                @if let Some((Summary { count, unread, .. }, taken_at)) = summary {
                     p.muted #snapshot {
-                        "Snapshot of " (amount(count, "message")) ", taken " (ago(snapshot.taken_at)) "."
-                        @if unread > 0 { strong { " " (number(unread)) " more were not read." } }
-                        @if let Some(depth) = depth.filter(|it| *it != count + unread && running.is_none()) {
-                            " The queue now holds " (number(depth)) "."
-                        }
+                        "Snapshot of " (amount(count, "message")) ", taken " (ago(taken_at)) "."
+                        @if unread > 0 { strong.stale { " " (number(unread)) " more were not read." } }
                     }
                 }
             }
             @if running.is_none() {
-                (post(&app, &format!("{reading}/read"), html! { button { "Read queue" } }))
+                (post(&app, &link(&format!("{reading}/read"), &parameters.filter()), html! {
+                    button.primary[change.is_some()] { "Read queue" }
+                }))
             }
         }
         div {
             @if let Err(outage) = app.check_connection() { (failure(&outage)) }
             @else if let Some(failed) = failed.filter(|_| running.is_none()) { (failure(&failed)) }
+            @if let Some(change) = change {
+                div.notice.warning #stale { strong { "This snapshot is out of date." } " " (change) }
+            }
             @if let Some(action) = &running {
                 div.notice.busy {
                     @if action.is_read() {
@@ -203,7 +70,7 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
         }
         (letters)
     };
-    // A search may read the whole index.
+    // A search may read the whole snapshot.
     let millis = match (running, parameters.filter().search) {
         (_, Some(_)) => 10_000,
         (Some(_), _) => 500,
@@ -213,90 +80,151 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
 }
 
 async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
-    let (selection, summary) = (at.filter().selection(), snapshot.summary());
+    let (filter, summary) = (at.filter(), snapshot.summary());
     if summary.count == 0 && summary.unread == 0 {
-        return Ok(
-            html! { section.card { (empty("No dead letters in this snapshot", "Read the queue for new ones.")) } },
-        );
+        let empty = empty("No dead letters in this snapshot", "Read the queue for new ones.");
+        return Ok(html! { section.card { (empty) } });
     }
-    let cursor = at.before.map_or_else(|| Cursor::After(at.after.unwrap_or(0)), Cursor::Before);
-    let (letters, has_more) = snapshot.page(&selection, cursor).await?;
-    let (has_previous, has_next) = match cursor {
-        Cursor::After(position) => (position > 0, has_more),
-        Cursor::Before(_) => (has_more, true),
-    };
-    let path = queue_path("dead-letters", queue);
-    let matching = Parameters { snapshot: Some(snapshot.id.clone()), ..at.filter() };
-    let which = if selection.is_everything() { "all" } else { "all matching" };
-    let bulk = |verb: &str, class| {
-        let target = link(&format!("{path}/{}", verb.to_lowercase()), &matching);
-        act(app, &target, class, &format!("{verb} {which}…"))
-    };
+    let (selection, path) = (filter.selection()?, queue_path("dead-letters", queue));
+    let page =
+        snapshot.page(&selection, filter.sort.unwrap_or_default(), at.cursor(), PAGE).await?;
+    let found = snapshot.causes(selection.period).await?;
     let position = |letter: Option<&Letter>| letter.map(|letter| letter.position);
-    let previous = Parameters { before: position(letters.first()), ..at.filter() };
-    let next = Parameters { after: position(letters.last()), ..at.filter() };
+    let previous = Parameters { before: position(page.letters.first()), ..at.filter() };
+    let next = Parameters { after: position(page.letters.last()), ..at.filter() };
     Ok(html! {
-        section.card { h2 { "Reasons" } (causes(queue, &summary, usize::MAX, &selection.reason)) }
         section.card {
-            div.toolbar {
-                form.search method="get" action=(path) role="search" {
-                    input type="search" name="search" value=(selection.search)
-                        placeholder="Search ids, reasons, headers and bodies" aria-label="Search" data-key="/";
-                    @if !selection.reason.is_empty() {
-                        input type="hidden" name="reason" value=(selection.reason);
-                    }
-                    button { "Search" }
-                    @if !selection.is_everything() { a href=(path) { "Clear" } }
-                }
-                @if !letters.is_empty() {
-                    (bulk("Replay", "primary"))
-                    (bulk("Discard", "danger"))
-                }
-            }
-            @if letters.is_empty() && summary.unread > 0 {
+            (filter_form(&path, &filter, &selection))
+            @if selection.search.is_none() { (causes(queue, &found, &filter)) }
+            @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
+            @if selection.period.is_bounded() { (period_note(&found, &summary)) }
+            @if let Some(note) = partial_note(&summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
+        }
+        section.card {
+            @if page.letters.is_empty() && summary.unread > 0 {
                 (empty(
                     "The snapshot is incomplete",
                     &format!("Nothing in it matches, but it lacks {}.", amount(summary.unread, "message")),
                 ))
-            } @else if letters.is_empty() {
-                (empty("No matches", "Change the search, or read the queue again."))
+            } @else if page.letters.is_empty() {
+                (empty("No matches", "Change the filter, or read the queue again."))
             } @else {
-                table {
-                    thead { tr {
-                        th { "Message" } th { "Type" } th.wide { "Reason" }
-                        th.number { "Attempt" } th { "Published" }
-                    } }
-                    tbody { @for letter in &letters { (row(&path, letter)) } }
-                }
+                @if app.may_act() { (toolbar(app, &path, &snapshot.id, &filter, &selection)) }
+                (table(&path, &page.letters, app.may_act(), Some(&filter)))
             }
             nav.pages aria-label="Pages" {
-                @if has_previous { a.button rel="prev" data-key="p" href=(link(&path, &previous)) { "Previous" } }
-                @if has_next { a.button rel="next" data-key="n" href=(link(&path, &next)) { "Next" } }
+                @if page.has_previous { a.button rel="prev" data-key="p" href=(link(&path, &previous)) { "Previous" } }
+                @if page.has_next { a.button rel="next" data-key="n" href=(link(&path, &next)) { "Next" } }
             }
         }
     })
 }
 
-fn row(path: &str, letter: &Letter) -> Markup {
-    let href = format!("{path}/{}?position={}", letter.fingerprint, letter.position);
-    let published = letter
-        .millis
-        .and_then(|it| UNIX_EPOCH.checked_add(Duration::from_millis(it.unsigned_abs())));
+/// Says that a search cannot find what is far into a large body.
+pub(super) fn partial_note(summary: &Summary) -> Option<String> {
+    (summary.partial > 0).then(|| {
+        format!(
+            "Only the first {} of the body were searched in {}. `acemq dlq list --search` reads more.",
+            size(SEARCHED),
+            amount(summary.partial, "message")
+        )
+    })
+}
+
+fn filter_form(path: &str, filter: &Parameters, selection: &Selection) -> Markup {
     html! {
-        tr {
-            td { a.id href=(href) data-row { (letter.id) } }
-            td data-label="Type" { (letter.kind) }
-            td { (letter.reason) }
-            td.number data-label="Attempt" { (letter.attempt) }
-            td.muted { @if let Some(at) = published { (ago(at)) } }
+        form.filter method="get" action=(path) role="search" {
+            input type="search" name="search" value=[&filter.search]
+                placeholder="Search ids, bodies, headers and reasons" aria-label="Search" data-key="/";
+            (filter.period_fields())
+            button { "Filter" }
+            @if !selection.is_everything() { a href=(path) { "Clear" } }
+            @if let Some(reason) = &filter.reason { input type="hidden" name="reason" value=(reason); }
         }
     }
 }
 
-pub(super) async fn read(app: State, Path(queue): Path<String>) -> Page<Redirect> {
+fn toolbar(
+    app: &App,
+    path: &str,
+    snapshot: &str,
+    filter: &Parameters,
+    selection: &Selection,
+) -> Markup {
+    let matching = Parameters { snapshot: Some(snapshot.to_owned()), ..filter.clone() };
+    let ticked = Parameters { ticked: Some(true), ..matching.clone() };
+    let target = |verb: &str, which: &Parameters| link(&format!("{path}/{verb}"), which);
+    let all = if selection.is_everything() { "all" } else { "all matching" };
+    html! {
+        div.toolbar.bulk {
+            (act(app, &target("replay", &matching), "primary", &format!("Replay {all}…")))
+            (act(app, &target("discard", &matching), "danger", &format!("Discard {all}…")))
+            form #ticked .buttons method="post" action=(target("replay", &ticked)) {
+                input type="hidden" name="csrf" value=(app.access.csrf);
+                button { "Replay selected…" }
+                button.danger formaction=(target("discard", &ticked)) { "Discard selected…" }
+            }
+        }
+    }
+}
+
+/// With a `filter`, the heading of the times reverses the order.
+pub(super) fn table(
+    path: &str,
+    letters: &[Letter],
+    has_ticks: bool,
+    filter: Option<&Parameters>,
+) -> Markup {
+    let heading = filter.map(|filter| {
+        let (sort, arrow, title) = match filter.sort.unwrap_or_default() {
+            Sort::Newest => (Some(Sort::Oldest), "↓", "Show the oldest first"),
+            Sort::Oldest => (None, "↑", "Show the newest first"),
+        };
+        html! { a href=(link(path, &Parameters { sort, ..filter.clone() })) title=(title) { "Failed " (arrow) } }
+    });
+    html! {
+        table.letters {
+            thead { tr {
+                @if has_ticks { th.tick { input #tick-all type="checkbox" aria-label="Select all on this page"; } }
+                th { "Message" } th { "Type" } th { "Reason and body" } th.number { "Attempt" }
+                th { @if let Some(heading) = heading { (heading) } @else { "Failed" } }
+            } }
+            tbody { @for letter in letters { (row(path, letter, has_ticks)) } }
+        }
+    }
+}
+
+fn row(path: &str, letter: &Letter, has_tick: bool) -> Markup {
+    let href = format!("{path}/{}?position={}", letter.fingerprint, letter.position);
+    html! {
+        tr data-id=(href) {
+            @if has_tick {
+                td.tick {
+                    input type="checkbox" form="ticked" name="position" value=(letter.position)
+                        aria-label={ "Select " (letter.id) };
+                }
+            }
+            td.key { a.id.line href=(href) title=(letter.id) data-row { (letter.id) } }
+            td.kind { span.line title=(letter.kind) { (letter.kind) } }
+            td.rest {
+                (letter.reason)
+                @if let Some(matched) = &letter.matched { (excerpt(matched)) }
+                @else { code.line.muted { (letter.preview) } }
+            }
+            td.number data-label="Attempt" { (letter.attempt) }
+            td.muted.when {
+                @if let Some(at) = letter.failed_at { (ago(at)) }
+                @else if let Some(at) = letter.published_at { small { "published" } " " (ago(at)) }
+            }
+        }
+    }
+}
+
+pub(super) async fn read(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
     home(&queue)?;
+    let filter = query::<Parameters>(&uri)?.filter();
     app.actions.read(&queue, false)?;
-    Ok(Redirect::to(&queue_path("dead-letters", &queue)))
+    Ok(Redirect::to(&link(&queue_path("dead-letters", &queue), &filter)))
 }
 
 pub(super) async fn stop(app: State, Path(queue): Path<String>) -> Redirect {
@@ -304,65 +232,4 @@ pub(super) async fn stop(app: State, Path(queue): Path<String>) -> Redirect {
         action.stop.cancel();
     }
     Redirect::to(&queue_path("dead-letters", &queue))
-}
-
-pub(super) async fn replay(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
-    preview(&app, &queue, Target::Origin(home(&queue)?.to_owned()), &query(&uri)?, None).await
-}
-
-pub(super) async fn discard(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
-    let folder = app.discard_dir.as_ref().ok_or_else(|| {
-        Failure::usage("there is no directory in which to save discarded messages")
-            .help("restart the console with --discard-dir")
-    })?;
-    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
-    let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
-    preview(&app, &queue, Target::File(file), &query(&uri)?, None).await
-}
-
-/// Previews replaying or discarding the selected messages.
-pub(super) async fn preview(
-    app: &App,
-    queue: &str,
-    target: Target,
-    parameters: &Parameters,
-    body: Option<String>,
-) -> Page<Redirect> {
-    let snapshot = parameters.snapshot.as_ref().and_then(|id| app.snapshot(queue, id));
-    let snapshot =
-        snapshot.ok_or_else(|| conflict("the queue was read again since this page loaded"))?;
-    let selection = parameters.selection();
-    let count = snapshot.count(&selection).await?;
-    if count == 0 {
-        return Err(conflict("these messages were already replayed or discarded"));
-    }
-    let mut details = vec![("queue", queue.to_owned())];
-    details.push(match &target {
-        Target::File(path) => ("saved in", path.display().to_string()),
-        Target::Origin(_) => match &snapshot.targets(&selection).await?[..] {
-            [(queue, _)] => ("target", queue.clone()),
-            several => {
-                let each = several.iter().map(|(queue, count)| format!("{queue} ({count})"));
-                ("target", Vec::from_iter(each).join(", "))
-            }
-        },
-    });
-    let samples = snapshot.samples(&selection).await?;
-    if let [letter] = &samples[..] {
-        details.push(("message", letter.id.clone()));
-    }
-    let filter = parameters.filter();
-    details.extend(filter.reason.clone().map(|reason| ("reason", reason)));
-    details.extend(filter.search.clone().map(|search| ("search", search)));
-    details
-        .push(("snapshot taken", humantime::format_rfc3339_seconds(snapshot.taken_at).to_string()));
-    let title = match (&target, &body) {
-        (Target::File(_), _) => format!("Discard {}", amount(count, "message")),
-        (_, None) => format!("Replay {}", amount(count, "message")),
-        _ => "Replay 1 edited message".to_owned(),
-    };
-    let back = link(&queue_path("dead-letters", queue), &filter);
-    let (queue, snapshot) = (queue.to_owned(), snapshot.id.clone());
-    let task = Task::Move(Move { queue, target, snapshot, selection, body });
-    propose(app, task, Preview { title, details, count, samples, back })
 }

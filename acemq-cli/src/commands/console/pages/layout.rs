@@ -2,14 +2,18 @@
 
 use axum::{
     extract::Request,
-    http::{HeaderName, HeaderValue, Method, StatusCode, header},
+    http::{HeaderName, HeaderValue, Method, header},
     middleware::Next,
-    response::{Html, IntoResponse, Response},
+    response::{Html, IntoResponse as _, Response},
 };
 use maud::{DOCTYPE, Markup, html};
 
-use super::{State, parts::sentence};
-use crate::{commands::console::app::App, exit::Exit, failure::Failure, output::escape};
+use super::{
+    prefix,
+    request::{Operator, State},
+    view::View,
+};
+use crate::{commands::console::app::App, output::escape};
 
 const HEADERS: [(HeaderName, &str); 4] = [
     (
@@ -24,107 +28,26 @@ const HEADERS: [(HeaderName, &str); 4] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-const SECTIONS: [(&str, &str); 5] = [
+const SECTIONS: [(&str, &str); 6] = [
     ("/", "Overview"),
     ("/dead-letters", "Dead letters"),
     ("/outbox", "Outbox"),
     ("/sagas", "Sagas"),
     ("/actions", "Activity"),
+    ("/search", "Search"),
 ];
-
-/// The content of a page. [`render`] adds the frame.
-#[derive(Clone)]
-pub(crate) struct View {
-    status: StatusCode,
-    title: String,
-    content: Markup,
-    /// Milliseconds between updates in the browser.
-    refresh: Option<u32>,
-}
-
-/// Marks a response that may show the navigation and the broker's address.
-#[derive(Clone)]
-struct SignedIn;
-
-impl View {
-    pub(super) fn new(title: impl Into<String>, content: Markup) -> Self {
-        Self { status: StatusCode::OK, title: title.into(), content, refresh: None }
-    }
-
-    pub(crate) fn problem(status: StatusCode, text: &str, advice: &str) -> Self {
-        let title = status.canonical_reason().unwrap_or("Error");
-        let content = html! {
-            h1 { (title) }
-            div.notice.bad role="alert" { strong { (sentence(text)) } p { (sentence(advice)) } }
-        };
-        Self::new(title, content).status(status)
-    }
-
-    pub(super) fn status(self, status: StatusCode) -> Self {
-        Self { status, ..self }
-    }
-
-    pub(super) fn live(self) -> Self {
-        self.refresh(2_000)
-    }
-
-    pub(super) fn refresh(self, millis: u32) -> Self {
-        Self { refresh: Some(millis), ..self }
-    }
-}
-
-impl From<Failure> for View {
-    fn from(failure: Failure) -> Self {
-        let problem =
-            |status| Self::problem(status, failure.text(), failure.advice().unwrap_or_default());
-        match failure.exit() {
-            Exit::Usage => problem(StatusCode::BAD_REQUEST),
-            Exit::NotFound => problem(StatusCode::NOT_FOUND),
-            Exit::Unreachable | Exit::TimedOut => problem(StatusCode::SERVICE_UNAVAILABLE).live(),
-            _ => problem(StatusCode::INTERNAL_SERVER_ERROR),
-        }
-    }
-}
-
-impl IntoResponse for View {
-    fn into_response(self) -> Response {
-        let mut response = self.status.into_response();
-        response.extensions_mut().insert(self);
-        response
-    }
-}
-
-pub(crate) fn signed_in(mut response: Response) -> Response {
-    response.extensions_mut().insert(SignedIn);
-    response
-}
-
-/// Asks for the token. The form keeps the path and query, so a deep link survives it.
-pub(crate) fn sign_in(query: &[(String, String)], was_wrong: bool, is_read: bool) -> View {
-    let content = html! {
-        form.card.sign-in method="get" action=[(!is_read).then_some("/")] {
-            h1 { "Sign in" }
-            p.muted { "Enter the token from the URL that the console printed at its last start." }
-            @if was_wrong { div.notice.bad role="alert" { "The token is wrong." } }
-            @for (name, value) in query.iter().filter(|_| is_read) {
-                input type="hidden" name=(name) value=(value);
-            }
-            label { "Token" input type="password" name="token" autocomplete="off" required autofocus; }
-            button.primary { "Sign in" }
-        }
-    };
-    View::new("Sign in", content).status(StatusCode::UNAUTHORIZED)
-}
 
 /// Turns a [`View`] into HTML, and adds the security headers to every response.
 pub(super) async fn render(app: State, request: Request, next: Next) -> Response {
     let (path, is_get) = (request.uri().path().to_owned(), request.method() == Method::GET);
     let mut response = next.run(request).await;
     if let Some(mut view) = response.extensions_mut().remove::<View>() {
-        let app = response.extensions().get::<SignedIn>().map(|_| &**app);
+        let operator = response.extensions().get::<Operator>();
         view.refresh = view.refresh.filter(|_| is_get);
+        let page =
+            prefix::in_page(app.proxy.prefix(), frame(&view, &app, operator, &path).into_string());
         // Control characters and bidirectional marks could make one id look like another.
-        let page = escape::lines(&frame(&view, app, &path).into_string()).into_owned();
+        let page = escape::lines(&page).into_owned();
         response = (view.status, Html(page)).into_response();
     }
     for (name, value) in HEADERS {
@@ -133,7 +56,7 @@ pub(super) async fn render(app: State, request: Request, next: Next) -> Response
     response
 }
 
-fn frame(view: &View, app: Option<&App>, path: &str) -> Markup {
+fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Markup {
     let current = SECTIONS.iter().rposition(|(start, _)| path.starts_with(start));
     html! {
         (DOCTYPE)
@@ -150,7 +73,7 @@ fn frame(view: &View, app: Option<&App>, path: &str) -> Markup {
                 a.skip href="#main" { "Skip to content" }
                 header {
                     a.brand href="/" { img src="/assets/icon.svg" alt=""; "acemq" }
-                    @if let Some(app) = app {
+                    @if let Some(operator) = operator {
                         nav aria-label="Sections" {
                             @for (at, (href, name)) in SECTIONS.iter().enumerate() {
                                 a href=(href) data-key=(at + 1)
@@ -161,6 +84,7 @@ fn frame(view: &View, app: Option<&App>, path: &str) -> Markup {
                         span.broker {
                             @if app.is_demo { "demo" } @else { (app.mq.consuming().address().unwrap_or_default()) }
                         }
+                        @if let Some(user) = &operator.user { span.badge.line #user { (user) } }
                     }
                     button #theme type="button" data-key="t" { "Theme" }
                 }
@@ -169,11 +93,12 @@ fn frame(view: &View, app: Option<&App>, path: &str) -> Markup {
                     code { "acemq console" } " is running."
                 }
                 main #main data-refresh=[view.refresh] { (view.content) }
-                @if app.is_some() {
+                @if operator.is_some() {
                     footer {
-                        span { kbd { "1" } "–" kbd { "5" } " sections" }
+                        span { kbd { "1" } "–" kbd { "6" } " sections" }
                         span { kbd { "/" } " search" }
                         span { kbd { "j" } kbd { "k" } " rows" }
+                        span { kbd { "x" } " select" }
                         span { kbd { "n" } kbd { "p" } " pages" }
                         span { kbd { "t" } " theme" }
                     }

@@ -11,18 +11,18 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    Page, State, View,
-    dead_letters::{self, Parameters},
-    form, link,
-    parts::{act, ago, amount, block, failure, field, post},
-    query, queue_path,
+    moves,
+    parameters::Parameters,
+    parts::{act, ago, amount, body, failure, field, post},
+    request::{Page, State, form, home, link, query, queue_path},
+    view::View,
 };
 use crate::{
     commands::{
         console::{
             actions::Target,
             app::App,
-            decode::{decode, headers},
+            decode::{decode, header_texts},
             snapshot::id_of,
         },
         dlq::edit::check_edit,
@@ -31,9 +31,6 @@ use crate::{
     failure::Failure,
     output::{Body, size, timestamp},
 };
-
-/// How many bytes of a binary body are shown.
-const DUMPED: usize = 256;
 
 /// A message of the current snapshot.
 struct Found {
@@ -97,7 +94,7 @@ impl Found {
 pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Uri) -> Page {
     let found = Found::at(&app, &path, &uri).await?;
     let Found { message, list, selected, .. } = &found;
-    let body = decode(message);
+    let (decoded, headers) = (decode(message), message.envelope().headers());
     let content = html! {
         p.crumb { a href=(list) { (path.0) } }
         div.title {
@@ -120,14 +117,14 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
                             (message.content_type().unwrap_or("No content type")) ", " (size(found.size))
                             "; the snapshot has only the first " (size(message.body().len()))
                         } @else { (Body::new(message.content_type(), message.body()).summary()) }
-                        @if let Some(note) = &body.note { "; " (note) }
+                        @if let Some(note) = &decoded.note { "; " (note) }
                     }
-                    @if let Some(text) = body.formatted() { (block(&text)) } @else { (dump(&body.bytes)) }
+                    (body(&decoded))
                 }
                 section.card #headers {
                     h2 { "Headers" }
-                    dl { @for (name, value) in headers(message) { (field(name, Some(value))) } }
-                    @if headers(message).next().is_none() { p.muted { "None." } }
+                    dl { @for (name, value) in header_texts(headers) { (field(name, Some(value))) } }
+                    @if headers.is_empty() { p.muted { "None." } }
                 }
             }
             div {
@@ -137,14 +134,6 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
         }
     };
     Ok(View::new(id_of(message), content))
-}
-
-fn dump(bytes: &[u8]) -> Markup {
-    let shown = Body::new(Some("application/octet-stream"), &bytes[..bytes.len().min(DUMPED)]);
-    html! {
-        (block(&shown.shown()))
-        @if bytes.len() > DUMPED { p.muted { "Showing the first " (size(DUMPED)) "." } }
-    }
 }
 
 fn route(message: &QueuedMessage) -> Markup {
@@ -164,6 +153,7 @@ fn route(message: &QueuedMessage) -> Markup {
         dl {
             (field("Attempts", Some(envelope.attempt())))
             (field("Published", message.timestamp().map(|at| html! { (timestamp(at)) " (" (ago(at)) ")" })))
+            (field("Failed", message.failed_at().map(|at| html! { (timestamp(at)) " (" (ago(at)) ")" })))
             (field("Replayed", (replayed.count > 0).then_some(replays)))
             (field("Origin", envelope.origin()))
             (field("Exchange", Some(if exchange.is_empty() { "(default)" } else { exchange })))
@@ -256,12 +246,7 @@ pub(super) async fn preview(
     if let Err(refused) = checked {
         return Err(editor(&app, &found, &body, Some(&refused)).status(StatusCode::BAD_REQUEST));
     }
-    dead_letters::preview(
-        &app,
-        queue,
-        Target::Origin(dead_letters::home(queue)?.to_owned()),
-        &found.selected,
-        Some(body),
-    )
-    .await
+    let (target, selection) =
+        (Target::Origin(home(queue)?.to_owned()), found.selected.selection()?);
+    moves::preview(&app, queue, target, &found.selected, selection, Some(body)).await
 }

@@ -6,9 +6,10 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    Page, State, View, conflict, link,
-    parts::{act, ago, amount, empty, field, no_database, number, table_failure},
-    propose, query,
+    parts::{act, ago, amount, empty, field, no_database, number, search_form, table_failure},
+    record,
+    request::{Page, State, conflict, link, propose, query},
+    view::View,
 };
 use crate::{
     commands::{
@@ -18,7 +19,7 @@ use crate::{
             snapshot::PAGE,
             stores::bounded_call,
         },
-        outbox::destination,
+        outbox::records::destination,
     },
     failure::Result,
     output::elapsed,
@@ -44,7 +45,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
         sections.push((table, records.unwrap_or_else(|error| table_failure(table, &error))));
     }
     let content = html! {
-        h1 { "Outbox" }
+        div.title { h1 { "Outbox" } (search_form("")) }
         @if sections.is_empty() { section.card { (no_database()) } }
         @for (table, records) in sections { section.card { h2 { (table) } (records) } }
     };
@@ -70,6 +71,7 @@ async fn records(
                 (field("Waiting", Some(number(counts.waiting))))
                 (field("Claimed", Some(number(counts.claimed))))
                 (field("Stuck", Some(number(counts.exhausted))))
+                (field("Scheduled", (counts.scheduled > 0).then(|| number(counts.scheduled))))
                 (field("Oldest", counts.oldest.map(elapsed)))
             }
             @if !stuck.is_empty() { (act(app, &retry_all, "primary", "Retry all…")) }
@@ -83,7 +85,7 @@ async fn records(
                     th.number { "Attempts" } th { "Added" } th {}
                 } }
                 tbody { @for record in shown { tr {
-                    td { span.id tabindex="-1" data-row { (record.id) } }
+                    td { (record::anchor(table, &record.id)) }
                     td data-label="To" { (destination(&record.exchange, &record.routing_key)) }
                     td { (record.last_error.as_deref().unwrap_or("none was recorded")) }
                     td.number data-label="Attempts" { (record.attempts) }

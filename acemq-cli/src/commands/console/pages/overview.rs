@@ -5,9 +5,14 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 
 use super::{
-    State, View, dead_letters,
-    parts::{amount, chart, empty, failure, no_database, number, sentence, table_failure},
+    parameters::Parameters,
+    parts::{
+        amount, chart, empty, failure, no_database, number, search_form, sentence, table_failure,
+    },
+    queues::{NAME_THE_QUEUES, summaries},
+    request::{Page, State},
     sagas,
+    view::View,
 };
 use crate::{
     commands::{
@@ -26,11 +31,11 @@ const MAX_QUEUES: usize = 20;
 const MAX_SAGAS: usize = 5;
 const UNKNOWN: &str = "–";
 
-pub(super) async fn show(app: State) -> View {
-    let dead_letters = dead_letters::summaries(&app, 4);
+pub(super) async fn show(app: State) -> Page {
+    let dead_letters = summaries(&app, &Parameters::default()).await?;
     let readings = app.readings.lock();
     let content = html! {
-        h1 { "Overview" }
+        div.title { h1 { "Overview" } (search_form("")) }
         (tiles(&readings))
         div.columns {
             div {
@@ -44,7 +49,7 @@ pub(super) async fn show(app: State) -> View {
             }
         }
     };
-    View::new("Overview", content).live()
+    Ok(View::new("Overview", content).live())
 }
 
 /// A total is shown only if every part of it is known.
@@ -110,15 +115,13 @@ fn finding(finding: &Finding) -> Markup {
 fn queues(readings: &Readings) -> Markup {
     let mut shown: Vec<_> = readings.depths().filter(|(name, _)| home_of(name).is_none()).collect();
     let all = shown.len();
-    shown.sort_by_key(|(_, series)| Reverse(series.0.iter().max().copied()));
+    shown.sort_by_key(|(_, series)| Reverse((series.latest(), series.0.iter().max().copied())));
     shown.truncate(MAX_QUEUES);
-    // By name, so that rows do not move as depths change.
-    shown.sort_by_key(|(name, _)| *name);
     html! {
         @match &readings.queues {
             None => p.muted { "Connecting…" },
             Some(Err(error)) => (failure(error)),
-            Some(Ok(_)) if all == 0 => (empty("No queues found", dead_letters::NAME_THE_QUEUES)),
+            Some(Ok(_)) if all == 0 => (empty("No queues found", NAME_THE_QUEUES)),
             Some(Ok(_)) => {
                 @for (name, series) in &shown {
                     div.gauge { span.name { (name) } (chart(series)) b { (number(series.latest())) } }
@@ -146,7 +149,9 @@ fn outboxes(app: &App, readings: &Readings) -> Markup {
                     p.muted {
                         @if let Some(oldest) = counts.oldest {
                             (number(counts.exhausted)) " stuck; the oldest record is " (elapsed(oldest)) " old."
-                        } @else { "Every record is published." }
+                        } @else if counts.scheduled > 0 { "No record is due." }
+                        @else { "Every record is published." }
+                        @if counts.scheduled > 0 { " " (number(counts.scheduled)) " scheduled for later." }
                     }
                 }
             }

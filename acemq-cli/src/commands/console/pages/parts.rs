@@ -8,14 +8,18 @@ use crate::{
     commands::console::{
         actions::Action,
         app::App,
-        decode::{LARGEST, cut},
+        decode::{Decoded, LARGEST, cut},
         readings::{SAMPLES, Series},
     },
     exit::Exit,
     failure::Failure,
-    output::{size, timestamp},
+    output::{Body, size, timestamp},
+    search::Match,
     store::age,
 };
+
+/// How many bytes of a binary body are shown.
+const DUMPED: usize = 256;
 
 /// An error text of the CLI as a sentence.
 pub(super) fn sentence(text: &str) -> String {
@@ -96,6 +100,38 @@ pub(super) fn block(text: &str) -> Markup {
         pre tabindex="0" { code { (cut(text, LARGEST)) } }
         @if text.len() > LARGEST {
             p.muted { "Showing the first " (size(LARGEST)) " of " (size(text.len())) "." }
+        }
+    }
+}
+
+/// A body as text, or else the start of it as a hex dump.
+pub(super) fn body(body: &Decoded<'_>) -> Markup {
+    let start = &body.bytes[..body.bytes.len().min(DUMPED)];
+    html! {
+        @if let Some(text) = body.formatted() { (block(&text)) } @else {
+            (block(&Body::new(Some("application/octet-stream"), start).shown()))
+            @if body.bytes.len() > DUMPED { p.muted { "Showing the first " (size(DUMPED)) "." } }
+        }
+    }
+}
+
+/// The form of the search over all queues and tables.
+pub(super) fn search_form(text: &str) -> Markup {
+    html! {
+        form.search method="get" action="/search" role="search" {
+            input type="search" name="search" value=(text) placeholder="Id, correlation id or text"
+                aria-label="Search dead letters, stuck records and sagas" data-key="/" required;
+            button { "Search" }
+        }
+    }
+}
+
+/// Why a row matched.
+pub(super) fn excerpt(matched: &Match) -> Markup {
+    html! {
+        div.match {
+            span.badge { (matched.field) } " "
+            code { (matched.before) mark { (matched.text) } (matched.after) }
         }
     }
 }

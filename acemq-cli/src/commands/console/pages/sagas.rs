@@ -6,9 +6,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    Page, State, View, conflict, form, link,
     parts::{act, ago, amount, block, empty, field, no_database, post, table_failure},
-    propose, query,
+    request::{Page, State, conflict, form, link, propose, query},
+    view::View,
 };
 use crate::{
     commands::{

@@ -1,0 +1,113 @@
+//! Previews of replaying or discarding dead letters.
+
+use std::time::SystemTime;
+
+use axum::{body::Bytes, extract::Path, http::Uri, response::Redirect};
+
+use super::{
+    parameters::Parameters,
+    parts::amount,
+    request::{Page, State, conflict, form, home, link, propose, query, queue_path},
+};
+use crate::{
+    commands::console::{
+        actions::{Move, Preview, Target, Task},
+        app::App,
+        shared::random_id,
+        snapshot::Selection,
+    },
+    failure::Failure,
+    output::timestamp,
+};
+
+pub(super) async fn replay(
+    app: State,
+    Path(queue): Path<String>,
+    uri: Uri,
+    fields: Bytes,
+) -> Page<Redirect> {
+    let (target, parameters) = (Target::Origin(home(&queue)?.to_owned()), query(&uri)?);
+    preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
+}
+
+pub(super) async fn discard(
+    app: State,
+    Path(queue): Path<String>,
+    uri: Uri,
+    fields: Bytes,
+) -> Page<Redirect> {
+    let folder = app.discard_dir.as_ref().ok_or_else(|| {
+        Failure::usage("there is no directory in which to save discarded messages")
+            .help("restart the console with --discard-dir")
+    })?;
+    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
+    let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
+    let (target, parameters) = (Target::File(file), query(&uri)?);
+    preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
+}
+
+/// The ticked rows, or else what the filter matches.
+fn selection(parameters: &Parameters, fields: &[u8]) -> Page<Selection> {
+    if parameters.ticked != Some(true) {
+        return Ok(parameters.selection()?);
+    }
+    let fields: Vec<(String, String)> = form(fields)?;
+    let ticked = fields.iter().filter(|(name, _)| name == "position").map(|(_, it)| it.parse());
+    match ticked.collect::<Result<Vec<i64>, _>>() {
+        Ok(positions) if !positions.is_empty() => {
+            Ok(Selection { positions: Some(positions), ..Selection::default() })
+        }
+        _ => {
+            Err(Failure::usage("no message is selected").help("go back and tick some rows").into())
+        }
+    }
+}
+
+/// Previews replaying or discarding the selected messages of the snapshot in `parameters`.
+pub(super) async fn preview(
+    app: &App,
+    queue: &str,
+    target: Target,
+    parameters: &Parameters,
+    selection: Selection,
+    body: Option<String>,
+) -> Page<Redirect> {
+    let snapshot = parameters.snapshot.as_ref().and_then(|id| app.snapshot(queue, id));
+    let snapshot =
+        snapshot.ok_or_else(|| conflict("the queue was read again since this page loaded"))?;
+    let count = snapshot.count(&selection).await?;
+    if count == 0 {
+        return Err(conflict("these messages were already replayed or discarded"));
+    }
+    let mut details = vec![("queue", queue.to_owned())];
+    details.push(match &target {
+        Target::File(path) => ("saved in", path.display().to_string()),
+        Target::Origin(_) => match &snapshot.targets(&selection).await?[..] {
+            [(queue, _)] => ("target", queue.clone()),
+            several => {
+                let each = several.iter().map(|(queue, count)| format!("{queue} ({count})"));
+                ("target", Vec::from_iter(each).join(", "))
+            }
+        },
+    });
+    let samples = snapshot.samples(&selection).await?;
+    if let [letter] = &samples[..] {
+        details.push(("message", letter.id.clone()));
+    }
+    let filter = parameters.filter();
+    details.extend(selection.reason.clone().map(|reason| ("reason", reason)));
+    details.extend(selection.search.as_ref().and(filter.search.clone()).map(|it| ("search", it)));
+    details.extend(selection.period.since.map(|at| ("failed since", timestamp(at))));
+    details.extend(selection.period.before.map(|at| ("failed before", timestamp(at))));
+    details
+        .push(("snapshot taken", humantime::format_rfc3339_seconds(snapshot.taken_at).to_string()));
+    let title = match (&target, &body) {
+        (Target::File(_), _) => format!("Discard {}", amount(count, "message")),
+        (_, None) => format!("Replay {}", amount(count, "message")),
+        _ => "Replay 1 edited message".to_owned(),
+    };
+    let back = link(&queue_path("dead-letters", queue), &filter);
+    let (queue, snapshot) = (queue.to_owned(), snapshot.id.clone());
+    let task = Task::Move(Move { queue, target, snapshot, selection, body });
+    propose(app, task, Preview { title, details, count, samples, back })
+}

@@ -1,0 +1,183 @@
+//! The dead-letter queues with their reasons, and the notes on what a snapshot lacks.
+
+use std::cmp::Reverse;
+
+use axum::{
+    http::Uri,
+    response::{IntoResponse as _, Redirect, Response},
+};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::{
+    parameters::Parameters,
+    parts::{ago, amount, chart, empty, failure, number, search_form},
+    request::{Page, State, link, query, queue_path},
+    view::View,
+};
+use crate::{
+    commands::{
+        console::{
+            app::App,
+            readings::Series,
+            snapshot::{Cause, Causes, Summary},
+        },
+        dlq::{DEAD_LETTERS, home_of},
+    },
+    failure::Result,
+};
+
+pub(super) const NAME_THE_QUEUES: &str =
+    "Without the management API, name them: acemq console QUEUE…";
+/// How many reasons of a queue are shown before "other reasons" is opened.
+const SHOWN_CAUSES: usize = 4;
+
+#[derive(Deserialize)]
+struct Wanted {
+    queue: Option<String>,
+}
+
+pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
+    if let Some(name) = query::<Wanted>(&uri)?.queue {
+        let suffix = if home_of(&name).is_some() { "" } else { DEAD_LETTERS };
+        let path = queue_path("dead-letters", &format!("{name}{suffix}"));
+        return Ok(Redirect::to(&path).into_response());
+    }
+    let Parameters { since, until, .. } = query::<Parameters>(&uri)?.filter();
+    let period = Parameters { since, until, ..Parameters::default() };
+    let summaries = summaries(&app, &period).await?;
+    let content = html! {
+        div.title { h1 { "Dead letters" } (search_form("")) }
+        section.card {
+            form.filter method="get" action="/dead-letters" {
+                (period.period_fields())
+                button { "Filter" }
+                @if period.since.is_some() || period.until.is_some() { a href="/dead-letters" { "Clear" } }
+            }
+            (summaries)
+        }
+    };
+    Ok(View::new("Dead letters", content).live().into_response())
+}
+
+/// The watched queues that hold dead letters, the largest first.
+pub(super) fn with_dead_letters(app: &App) -> Vec<(String, Series)> {
+    let readings = app.readings.lock();
+    let watched = readings.depths().filter(|(name, _)| home_of(name).is_some());
+    // The messages that an action holds are not counted as ready.
+    let held =
+        watched.filter(|(name, it)| it.latest() > 0 || app.actions.running_on(name).is_some());
+    let mut queues: Vec<_> = held.map(|(name, series)| (name.clone(), series.clone())).collect();
+    queues.sort_by_key(|(_, series)| Reverse(series.latest()));
+    queues
+}
+
+/// Says why no queue is known, if none is.
+fn unknown_queues(app: &App) -> Option<Markup> {
+    match &app.readings.lock().queues {
+        None => Some(html! { p.muted { "Connecting…" } }),
+        Some(Err(error)) => Some(failure(error)),
+        Some(Ok(queues)) if queues.keys().any(|name| home_of(name).is_some()) => None,
+        Some(Ok(_)) => Some(empty("No dead-letter queues found", NAME_THE_QUEUES)),
+    }
+}
+
+/// Each queue that holds dead letters, with its reasons in the period of `filter`.
+pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> {
+    if let Some(why) = unknown_queues(app) {
+        return Ok(why);
+    }
+    let (period, mut sections) = (filter.selection()?.period, Vec::new());
+    for (name, series) in with_dead_letters(app) {
+        let details = match app.indexed(&name).snapshot {
+            None => html! { p.muted { "Not read yet." } },
+            Some(snapshot) => {
+                let (found, summary) = (snapshot.causes(period).await?, snapshot.summary());
+                html! {
+                    (causes(&name, &found, filter))
+                    @if period.is_bounded() { (period_note(&found, &summary)) }
+                    p.muted {
+                        "From a snapshot of " (number(summary.count)) ", taken " (ago(snapshot.taken_at)) "."
+                        @if let Some(change) = change(app, &name, &summary) { " " strong.stale { (change) } }
+                    }
+                }
+            }
+        };
+        sections.push(html! {
+            div.queue {
+                div.gauge {
+                    a.name href=(link(&queue_path("dead-letters", &name), filter)) data-row { (name) }
+                    (chart(&series)) b { (number(series.latest())) }
+                }
+                (details)
+            }
+        });
+    }
+    let watched = app.readings.lock().depths().filter(|(name, _)| home_of(name).is_some()).count();
+    Ok(html! {
+        @if sections.is_empty() {
+            (empty("No dead letters", &format!("Watching {}.", amount(watched as u64, "queue"))))
+        }
+        @for section in sections { (section) }
+    })
+}
+
+/// How the queue differs from its snapshot, if the samples of its depth show it.
+pub(super) fn change(app: &App, queue: &str, summary: &Summary) -> Option<String> {
+    let depth = app.readings.lock().depths().find(|(name, _)| *name == queue)?.1.latest();
+    if app.actions.running_on(queue).is_some() {
+        None
+    } else if depth == summary.count + summary.unread {
+        summary.has_changed().then(|| "The queue has changed since it was read.".to_owned())
+    } else {
+        Some(format!("The queue now holds {}.", number(depth)))
+    }
+}
+
+/// What a filter on the time of failure has found, and what it cannot judge.
+pub(super) fn period_note(found: &Causes, summary: &Summary) -> Markup {
+    html! {
+        p.muted {
+            (amount(found.total, "message")) " failed in this period."
+            @if summary.undated > 0 {
+                " " strong.stale { "Left out: " (amount(summary.undated, "message")) " without a time of failure." }
+            }
+        }
+    }
+}
+
+/// The reasons by frequency. That of the latest failure is always among those shown.
+pub(super) fn causes(queue: &str, causes: &Causes, filter: &Parameters) -> Markup {
+    let (shown, others) = causes.listed.split_at(causes.listed.len().min(SHOWN_CAUSES));
+    let sum = |causes: &[Cause]| causes.iter().map(|cause| cause.count).sum::<u64>();
+    let is_current = |cause: &Cause| filter.reason.as_ref() == Some(&cause.name);
+    let list = |part: &[Cause]| {
+        let mut part = Vec::from_iter(part);
+        part.sort_by_key(|cause| Reverse(cause.count));
+        html! { ul.causes { @for cause in part {
+            @let only = Parameters { reason: Some(cause.name.clone()), ..filter.clone() };
+            li {
+                a href=(link(&queue_path("dead-letters", queue), &only))
+                    aria-current=[is_current(cause).then_some("true")] { (cause.name) }
+                @if let Some((first, last)) = cause.span {
+                    small.muted { @if first != last { "first " (ago(first)) ", last " } (ago(last)) }
+                }
+                meter value=(cause.count) max=(causes.total) aria-hidden="true" {}
+                span { (number(cause.count)) }
+            }
+        } } }
+    };
+    let unlisted = causes.total - sum(&causes.listed);
+    html! {
+        div {
+            (list(shown))
+            @if !others.is_empty() {
+                details.others open[others.iter().any(is_current)] {
+                    summary { "other reasons" span { (number(causes.total - sum(shown))) } }
+                    (list(others))
+                    @if unlisted > 0 { p.muted { (amount(unlisted, "message")) " with rarer reasons. Search for them." } }
+                }
+            }
+        }
+    }
+}

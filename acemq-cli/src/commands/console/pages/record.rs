@@ -1,0 +1,83 @@
+//! One outbox record.
+
+use acemq::OutboxRecord;
+use acemq_sql::RecordState;
+use axum::http::Uri;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::{
+    parts::{act, body, field, sentence},
+    request::{Page, State, link, query},
+    view::View,
+};
+use crate::{
+    commands::{
+        console::decode::{decode_body, header_texts},
+        outbox::records::{destination, state_name},
+    },
+    output::{Body, when},
+};
+
+#[derive(Deserialize)]
+struct Which {
+    table: String,
+    id: String,
+}
+
+pub(super) fn anchor(table: &str, id: &str) -> Markup {
+    html! { a.id href=(link("/outbox/record", &[("table", table), ("id", id)])) data-row { (id) } }
+}
+
+pub(super) async fn show(app: State, uri: Uri) -> Page {
+    let Which { table, id } = query(&uri)?;
+    let (entry, state) = app.stores()?.record(&table, &id).await?;
+    let retry = link("/outbox/retry", &[("table", &table), ("id", &id)]);
+    let record = entry.record.as_ref();
+    let time = if state == RecordState::Scheduled { "Due" } else { "Added" };
+    let content = html! {
+        p.crumb { a href="/outbox" { "Outbox" } }
+        div.title {
+            h1 { (id) }
+            div.buttons {
+                span #status .badge.(state_name(state)) { (state_name(state)) }
+                @if state == RecordState::Exhausted { (act(&app, &retry, "primary", "Retry…")) }
+            }
+        }
+        @if let Some(error) = entry.last_error.as_ref().filter(|_| state != RecordState::Published) {
+            div.notice.bad #reason { (error) }
+        }
+        div.columns {
+            div { @match record {
+                Ok(record) => (payload(record)),
+                Err(error) => div.notice.bad role="alert" { (sentence(&error.to_string())) },
+            } }
+            div { section.card { h2 { "Record" } dl {
+                (field("Table", Some(&table)))
+                (field("Destination", record.ok().map(|it| destination(it.exchange(), it.routing_key()))))
+                (field(time, record.ok().map(|it| when(it.created_at()))))
+                (field("Failed attempts", Some(entry.attempts)))
+            } } }
+        }
+    };
+    Ok(View::new(id, content))
+}
+
+fn payload(record: &OutboxRecord) -> Markup {
+    let content_type = Some(record.content_type());
+    let decoded = decode_body(content_type, record.body());
+    html! {
+        section.card #body {
+            h2 { "Body" }
+            p.muted {
+                (Body::new(content_type, record.body()).summary())
+                @if let Some(note) = &decoded.note { "; " (note) }
+            }
+            (body(&decoded))
+        }
+        section.card #headers {
+            h2 { "Headers" }
+            dl.wide { @for (name, value) in header_texts(record.headers()) { (field(name, Some(value))) } }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! What the handlers share: their state, URLs, and the parsing of requests.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use axum::{
+    http::{StatusCode, Uri},
+    response::Redirect,
+};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::view::View;
+use crate::{
+    commands::{
+        console::{
+            actions::{Preview, Task},
+            app::App,
+        },
+        dlq::home_of,
+    },
+    failure::Failure,
+};
+
+pub(super) type State = axum::extract::State<Arc<App>>;
+/// The error is the page that explains it.
+pub(super) type Page<T = View> = Result<T, View>;
+
+/// Who has signed in. Only a response with this extension shows the navigation and the broker.
+#[derive(Clone)]
+pub(super) struct Operator {
+    pub(super) peer: SocketAddr,
+    /// The name from a trusted proxy.
+    pub(super) user: Option<String>,
+}
+
+/// A path with a query string. Fields that are `None` are left out.
+pub(super) fn link(path: &str, query: &impl Serialize) -> String {
+    match serde_urlencoded::to_string(query) {
+        Ok(query) if !query.is_empty() => format!("{path}?{query}"),
+        _ => path.to_owned(),
+    }
+}
+
+/// `/section/queue`.
+pub(super) fn queue_path(section: &str, queue: &str) -> String {
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+    format!("/{section}/{}", utf8_percent_encode(queue, ENCODED))
+}
+
+pub(super) fn query<T: DeserializeOwned>(uri: &Uri) -> Page<T> {
+    form(uri.query().unwrap_or_default().as_bytes())
+}
+
+pub(super) fn form<T: DeserializeOwned>(encoded: &[u8]) -> Page<T> {
+    serde_urlencoded::from_bytes(encoded).map_err(|error| {
+        Failure::usage(format!("invalid request: {error}"))
+            .help("check the link or the form")
+            .into()
+    })
+}
+
+/// Registers an action and leads to its confirmation page.
+pub(super) fn propose(app: &App, task: Task, preview: Preview) -> Page<Redirect> {
+    Ok(Redirect::to(&format!("/actions/{}", app.actions.preview(task, preview)?.id)))
+}
+
+/// The page of a request that the current state no longer allows.
+pub(super) fn conflict(text: &str) -> View {
+    View::problem(StatusCode::CONFLICT, text, "nothing was changed; go back and reload the page")
+}
+
+/// The queue to which `queue` is replayed. Fails for a work queue, which must never be read.
+pub(super) fn home(queue: &str) -> Page<&str> {
+    home_of(queue).ok_or_else(|| {
+        Failure::usage(format!("\"{queue}\" is not a .dlq or .parked queue"))
+            .help("use `acemq dlq list --exact` for other names")
+            .into()
+    })
+}

@@ -1,0 +1,68 @@
+//! What a handler returns.
+
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use maud::{Markup, html};
+
+use super::parts::sentence;
+use crate::{exit::Exit, failure::Failure};
+
+/// The content of a page. The layout adds the frame.
+#[derive(Clone)]
+pub(super) struct View {
+    pub(super) status: StatusCode,
+    pub(super) title: String,
+    pub(super) content: Markup,
+    /// Milliseconds between updates in the browser.
+    pub(super) refresh: Option<u32>,
+}
+
+impl View {
+    pub(super) fn new(title: impl Into<String>, content: Markup) -> Self {
+        Self { status: StatusCode::OK, title: title.into(), content, refresh: None }
+    }
+
+    pub(super) fn problem(status: StatusCode, text: &str, advice: &str) -> Self {
+        let title = status.canonical_reason().unwrap_or("Error");
+        let content = html! {
+            h1 { (title) }
+            div.notice.bad role="alert" { strong { (sentence(text)) } p { (sentence(advice)) } }
+        };
+        Self::new(title, content).status(status)
+    }
+
+    pub(super) fn status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    pub(super) fn live(self) -> Self {
+        self.refresh(2_000)
+    }
+
+    pub(super) fn refresh(self, millis: u32) -> Self {
+        Self { refresh: Some(millis), ..self }
+    }
+}
+
+impl From<Failure> for View {
+    fn from(failure: Failure) -> Self {
+        let problem =
+            |status| Self::problem(status, failure.text(), failure.advice().unwrap_or_default());
+        match failure.exit() {
+            Exit::Usage => problem(StatusCode::BAD_REQUEST),
+            Exit::NotFound => problem(StatusCode::NOT_FOUND),
+            Exit::Unreachable | Exit::TimedOut => problem(StatusCode::SERVICE_UNAVAILABLE).live(),
+            _ => problem(StatusCode::INTERNAL_SERVER_ERROR),
+        }
+    }
+}
+
+impl IntoResponse for View {
+    fn into_response(self) -> Response {
+        let mut response = self.status.into_response();
+        response.extensions_mut().insert(self);
+        response
+    }
+}

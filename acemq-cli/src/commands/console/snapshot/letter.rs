@@ -1,0 +1,185 @@
+//! A dead letter as a row of the snapshot.
+
+use std::{
+    borrow::Cow,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use acemq::QueuedMessage;
+use aws_lc_rs::digest::{SHA256, digest};
+use serde_json::Value;
+use sqlx::{QueryBuilder, Row as _, Sqlite, SqlitePool, sqlite::SqliteRow};
+
+use super::index;
+use crate::{
+    commands::{
+        console::decode::{LARGEST, cut},
+        dlq::{home_of, masked_reason},
+    },
+    output::{Body, escape},
+    search::{Fields, Match, Term, readable_body},
+};
+
+const NO_REASON: &str = "(no reason)";
+/// How many bytes of a body are searched, and stored of one that is too large to show.
+pub(crate) const SEARCHED: usize = 64 * 1024;
+/// How many bytes of a reason or a body are listed.
+const LISTED: usize = 200;
+/// Stands for an unknown time. Unlike NULL, it can be compared in a cursor.
+pub(super) const UNDATED: i64 = 0;
+
+// Times are in milliseconds. The large columns are last, so that listing does not read them.
+// `tiebreak` repeats the position, because SQLite cannot seek to a row value that includes the rowid.
+pub(super) const SCHEMA: &str = "
+    PRAGMA journal_mode = MEMORY;
+    CREATE TABLE letters (position INTEGER PRIMARY KEY, fingerprint TEXT, cause TEXT, id TEXT,
+        kind TEXT, reason TEXT, attempt INTEGER, published INTEGER, failed INTEGER, tiebreak INTEGER,
+        target TEXT, size INTEGER, is_partial INTEGER, preview TEXT, words TEXT, message TEXT);
+    CREATE INDEX by_failure ON letters (failed, tiebreak);
+    CREATE INDEX by_cause ON letters (cause, failed, tiebreak);
+    CREATE INDEX by_fingerprint ON letters (fingerprint);
+    CREATE INDEX partly_searched ON letters (is_partial) WHERE is_partial;";
+
+/// The columns that [`Letter::read`] needs. With a search term, it also needs `message`.
+pub(super) const SELECT: &str =
+    "SELECT position, fingerprint, id, kind, reason, attempt, published, failed, preview";
+
+/// One line of a list.
+pub(crate) struct Letter {
+    pub(crate) position: i64,
+    pub(crate) fingerprint: String,
+    pub(crate) id: String,
+    pub(crate) kind: String,
+    pub(crate) reason: String,
+    pub(crate) attempt: u32,
+    pub(crate) published_at: Option<SystemTime>,
+    pub(crate) failed_at: Option<SystemTime>,
+    /// The start of a text body, or else its type and size.
+    pub(crate) preview: String,
+    /// Where the search found its term.
+    pub(crate) matched: Option<Match>,
+}
+
+impl Letter {
+    pub(super) fn read(row: &SqliteRow, term: Option<&Term>) -> sqlx::Result<Self> {
+        let matched = match term {
+            Some(term) => {
+                let message = restored(row.try_get("message")?)?;
+                Fields::of_message_up_to(&message, SEARCHED).find(term)
+            }
+            None => None,
+        };
+        Ok(Self {
+            position: row.try_get("position")?,
+            fingerprint: row.try_get("fingerprint")?,
+            id: row.try_get("id")?,
+            kind: row.try_get("kind")?,
+            reason: row.try_get("reason")?,
+            attempt: row.try_get("attempt")?,
+            published_at: time(row.try_get("published")?),
+            failed_at: time(row.try_get("failed")?),
+            preview: row.try_get("preview")?,
+            matched,
+        })
+    }
+}
+
+/// Stores and indexes at least one message.
+pub(super) async fn insert(pool: &SqlitePool, messages: &[QueuedMessage]) -> sqlx::Result<()> {
+    let stored = messages.iter().map(stored).collect::<serde_json::Result<Vec<_>>>();
+    let stored = stored.map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let (mut query, mut texts) = (QueryBuilder::<Sqlite>::new("INSERT INTO letters "), Vec::new());
+    query.push_values(messages.iter().zip(stored), |mut row, (message, stored)| {
+        let reason = message.reason().filter(|it| !it.is_empty()).unwrap_or(NO_REASON);
+        let preview = readable_body(message.body(), LISTED)
+            .unwrap_or_else(|| Body::new(message.content_type(), message.body()).summary());
+        let fields = Fields::of_message_up_to(message, SEARCHED);
+        let (position, words) = (message.position().cast_signed(), fields.folded());
+        row.push_bind(position)
+            .push_bind(message.fingerprint())
+            .push_bind(cause(message))
+            .push_bind(cut(id_of(message), LISTED))
+            .push_bind(cut(message.envelope().message_type(), LISTED))
+            .push_bind(elide(reason).into_owned())
+            .push_bind(message.envelope().attempt())
+            .push_bind(message.timestamp().map_or(UNDATED, millis))
+            .push_bind(message.failed_at().map_or(UNDATED, millis))
+            .push_bind(position)
+            .push_bind(message.replay_target(home(message)))
+            .push_bind(i64::try_from(message.body().len()).ok())
+            .push_bind(fields.is_partial)
+            .push_bind(preview)
+            .push_bind(&words)
+            .push_bind(stored);
+        texts.push((position, words));
+    });
+    query.build().persistent(false).execute(pool).await?;
+    index::insert(pool, &texts).await
+}
+
+pub(super) fn millis(at: SystemTime) -> i64 {
+    let since_epoch = at.duration_since(UNIX_EPOCH);
+    since_epoch.map_or(UNDATED, |it| it.as_millis().try_into().unwrap_or(i64::MAX))
+}
+
+pub(super) fn time(millis: i64) -> Option<SystemTime> {
+    UNIX_EPOCH
+        .checked_add(Duration::from_millis(millis.unsigned_abs()))
+        .filter(|_| millis > UNDATED)
+}
+
+/// The library invents an id for a message without one, and a different one at each read.
+pub(crate) fn id_of(message: &QueuedMessage) -> &str {
+    if message.has_id() { message.id() } else { "(no id)" }
+}
+
+fn home(message: &QueuedMessage) -> &str {
+    home_of(message.queue()).unwrap_or_default()
+}
+
+/// The name of a message's group. It is short enough for a URL, and differs whenever the masked
+/// reason or the queue of the failure differs.
+fn cause(message: &QueuedMessage) -> String {
+    let masked = masked_reason(message).filter(|reason| !reason.is_empty());
+    let masked = masked.as_deref().unwrap_or(NO_REASON);
+    let mut cause = elide(masked).into_owned();
+    if cause != masked {
+        let hash = digest(&SHA256, masked.as_bytes());
+        cause.push_str(" #");
+        cause.extend(hash.as_ref().iter().take(6).map(|byte| format!("{byte:02x}")));
+    }
+    let target = message.replay_target(home(message));
+    if target != home(message) {
+        cause.extend([" (in ", target, ")"]);
+    }
+    // Escaped, so that it survives a round trip through a form.
+    escape::one_line(&cause).into_owned()
+}
+
+/// Omits the middle of a long reason, because an error chain ends with its cause.
+fn elide(reason: &str) -> Cow<'_, str> {
+    if reason.len() <= LISTED {
+        return reason.into();
+    }
+    let end = &reason[reason.ceil_char_boundary(reason.len() - LISTED / 2)..];
+    format!("{} … {end}", cut(reason, LISTED / 2)).into()
+}
+
+/// The message in the export format, with only the start of a body that is too large to show.
+fn stored(message: &QueuedMessage) -> serde_json::Result<String> {
+    if message.body().len() <= LARGEST {
+        return serde_json::to_string(message);
+    }
+    let mut record = serde_json::to_value(message)?;
+    // `SEARCHED` is a multiple of four, so base64 stays valid.
+    for field in ["body_text", "body_base64"] {
+        if let Some(Value::String(body)) = record.get_mut(field) {
+            body.truncate(body.floor_char_boundary(SEARCHED));
+        }
+    }
+    serde_json::to_string(&record)
+}
+
+pub(super) fn restored(stored: &str) -> sqlx::Result<QueuedMessage> {
+    serde_json::from_str(stored).map_err(|error| sqlx::Error::Decode(error.into()))
+}

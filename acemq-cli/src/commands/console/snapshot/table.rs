@@ -1,0 +1,186 @@
+//! Filling, paging and changing a snapshot.
+
+use std::time::SystemTime;
+
+use acemq::QueuedMessage;
+use futures_util::TryStreamExt as _;
+use sqlx::{
+    QueryBuilder, Sqlite, SqlitePool,
+    sqlite::{SqliteConnectOptions, SqlitePoolOptions},
+};
+
+use super::{
+    index,
+    letter::{self, Letter, SELECT},
+    selection::{Cursor, Period, Selection, Sort},
+    summary::{Causes, Depth, Summary},
+};
+use crate::{
+    commands::console::shared::{Shared, random_id},
+    exit::Exit,
+    failure::{Failure, Result},
+};
+
+pub(crate) const PAGE: usize = 50;
+/// How many messages a preview shows.
+const SAMPLES: u32 = 5;
+
+pub(crate) struct Snapshot {
+    pub(crate) id: String,
+    pub(crate) taken_at: SystemTime,
+    summary: Shared<Summary>,
+    pool: SqlitePool,
+}
+
+pub(crate) struct LetterPage {
+    pub(crate) letters: Vec<Letter>,
+    pub(crate) has_previous: bool,
+    pub(crate) has_next: bool,
+}
+
+impl Snapshot {
+    pub(crate) async fn create() -> Result<Self> {
+        // The database exists only as long as its one connection.
+        let pool = SqlitePoolOptions::new()
+            .max_connections(1)
+            .idle_timeout(None)
+            .max_lifetime(None)
+            .test_before_acquire(false)
+            .connect_with(SqliteConnectOptions::new().filename("").create_if_missing(true))
+            .await
+            .map_err(failed)?;
+        for schema in [letter::SCHEMA, index::SCHEMA] {
+            sqlx::raw_sql(schema).execute(&pool).await.map_err(failed)?;
+        }
+        Ok(Self { id: random_id()?, taken_at: SystemTime::now(), summary: Shared::default(), pool })
+    }
+
+    pub(crate) async fn insert(&self, messages: &[QueuedMessage]) -> Result {
+        if messages.is_empty() {
+            return Ok(());
+        }
+        letter::insert(&self.pool, messages).await.map_err(failed)
+    }
+
+    /// Ends the reading of a queue in which `unread` messages were not reached.
+    pub(crate) async fn complete(&self, unread: u64) -> Result {
+        let mut fresh = Summary::read(&self.pool, unread).await.map_err(failed)?;
+        let mut summary = self.summary.lock();
+        if summary.has_changed() {
+            fresh.depth = Depth::Changed;
+        }
+        *summary = fresh;
+        Ok(())
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        self.summary.lock().clone()
+    }
+
+    /// Compares a sample of the queue's depth with the snapshot.
+    pub(crate) fn observe(&self, depth: u64) {
+        self.summary.lock().observe(depth);
+    }
+
+    pub(crate) async fn causes(&self, period: Period) -> Result<Causes> {
+        if period.is_bounded() {
+            return Causes::read(&self.pool, period).await.map_err(failed);
+        }
+        Ok(self.summary.lock().causes.clone())
+    }
+
+    /// At most `size` messages. If the cursor's message is gone, this is the first page.
+    pub(crate) async fn page(
+        &self,
+        of: &Selection,
+        sort: Sort,
+        cursor: Cursor,
+        size: usize,
+    ) -> Result<LetterPage> {
+        let from = match cursor {
+            Cursor::Start => None,
+            Cursor::After(position) | Cursor::Before(position) => self.sort_key(position).await?,
+        };
+        let is_backwards = from.is_some() && matches!(cursor, Cursor::Before(_));
+        let (beyond, direction) =
+            if (sort == Sort::Newest) == is_backwards { (">", "ASC") } else { ("<", "DESC") };
+        let message = if of.search.is_some() { ", message" } else { "" };
+        let mut query = self.query(&format!("{SELECT}{message}"), of).await?;
+        if let Some((time, position)) = from {
+            query.push(format_args!(" AND (failed, tiebreak) {beyond} ("));
+            query.push_bind(time).push(", ").push_bind(position).push(")");
+        }
+        query.push(format_args!(" ORDER BY failed {direction}, tiebreak {direction}"));
+        query.push(format_args!(" LIMIT {}", size + 1));
+        let rows = query.build().fetch_all(&self.pool).await.map_err(failed)?;
+        let letters = rows.iter().take(size).map(|row| Letter::read(row, of.search.as_ref()));
+        let mut letters = letters.collect::<sqlx::Result<Vec<_>>>().map_err(failed)?;
+        let has_more = rows.len() > size;
+        if is_backwards {
+            letters.reverse();
+            return Ok(LetterPage { letters, has_previous: has_more, has_next: true });
+        }
+        Ok(LetterPage { letters, has_previous: from.is_some(), has_next: has_more })
+    }
+
+    async fn sort_key(&self, position: i64) -> Result<Option<(i64, i64)>> {
+        let query = sqlx::query_as("SELECT failed, position FROM letters WHERE position = ?");
+        query.bind(position).fetch_optional(&self.pool).await.map_err(failed)
+    }
+
+    /// A few selected messages, from as many groups as possible.
+    pub(crate) async fn samples(&self, of: &Selection) -> Result<Vec<Letter>> {
+        let mut query = self.query(SELECT, of).await?;
+        query.push(" ORDER BY row_number() OVER (PARTITION BY cause ORDER BY position), position");
+        query.push(format_args!(" LIMIT {SAMPLES}"));
+        let rows = query.build().fetch_all(&self.pool).await.map_err(failed)?;
+        rows.iter().map(|row| Letter::read(row, None)).collect::<sqlx::Result<_>>().map_err(failed)
+    }
+
+    /// The queues to which the selected messages would be replayed, with their counts.
+    pub(crate) async fn targets(&self, of: &Selection) -> Result<Vec<(String, u64)>> {
+        let mut query = self.query("SELECT target, count(*)", of).await?;
+        query.push(" GROUP BY 1 ORDER BY 1");
+        query.build_query_as().fetch_all(&self.pool).await.map_err(failed)
+    }
+
+    pub(crate) async fn count(&self, of: &Selection) -> Result<u64> {
+        let mut query = self.query("SELECT count(*)", of).await?;
+        query.build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
+    }
+
+    pub(crate) async fn fingerprints(&self, of: &Selection) -> Result<Vec<String>> {
+        let mut query = self.query("SELECT fingerprint", of).await?;
+        query.build_query_scalar().fetch(&self.pool).try_collect().await.map_err(failed)
+    }
+
+    /// The full-text index keeps the removed positions, which then match no row.
+    pub(crate) async fn remove(&self, of: &Selection) -> Result {
+        self.query("DELETE", of).await?.build().execute(&self.pool).await.map_err(failed)?;
+        self.complete(self.summary().unread).await
+    }
+
+    /// The message with this fingerprint, and the full size of its body, which may be truncated.
+    /// Among identical ones, prefers the one at `position`.
+    pub(crate) async fn find(
+        &self,
+        fingerprint: &str,
+        position: Option<i64>,
+    ) -> Result<Option<(QueuedMessage, usize)>> {
+        const FIND: &str = "SELECT message, size FROM letters WHERE position = (SELECT position FROM \
+                            letters WHERE fingerprint = ? ORDER BY position IS ? DESC, 1 LIMIT 1)";
+        let query = sqlx::query_as(FIND).bind(fingerprint).bind(position);
+        let row: Option<(String, u32)> = query.fetch_optional(&self.pool).await.map_err(failed)?;
+        let Some((stored, size)) = row else { return Ok(None) };
+        Ok(Some((letter::restored(&stored).map_err(failed)?, size as usize)))
+    }
+
+    async fn query(&self, start: &str, of: &Selection) -> Result<QueryBuilder<Sqlite>> {
+        of.query(&self.pool, start).await.map_err(failed)
+    }
+}
+
+fn failed(error: sqlx::Error) -> Failure {
+    Failure::new(Exit::Failed, format!("use the dead-letter index: {error}"))
+        .help("check the free space in TMPDIR, or lower --index-limit")
+}

@@ -1,0 +1,61 @@
+//! Selecting and describing outbox records.
+
+use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
+
+use crate::{
+    exit::Exit,
+    failure::{Failure, Result},
+    store::Store,
+};
+
+/// The same outbox, in which every record that has failed once counts as stuck.
+pub(super) fn failed_once<DB: SqlDatabase>(outbox: &SqlOutbox<DB>) -> SqlOutbox<DB> {
+    outbox.clone().max_attempts(1)
+}
+
+/// The ids, each once, if all their records are in one of the states: a mistyped id changes nothing.
+pub(super) async fn checked(
+    mut ids: Vec<String>,
+    allowed: &[RecordState],
+    outbox: &SqlOutbox<impl SqlDatabase>,
+    store: &Store<'_>,
+) -> Result<Vec<String>> {
+    ids.sort_unstable();
+    ids.dedup();
+    for id in &ids {
+        let (exit, why) = match store.bounded_call(outbox.state_of(id)).await? {
+            Some(state) if allowed.contains(&state) => continue,
+            None => (Exit::NotFound, "is not in the outbox"),
+            Some(RecordState::Published) => (Exit::Failed, "is already published"),
+            Some(RecordState::Claimed) => (Exit::Failed, "is being published by a relay"),
+            Some(RecordState::Scheduled) => (Exit::Failed, "is scheduled for later, not stuck"),
+            Some(_) => (
+                Exit::Failed,
+                "is not stuck: it has attempts left, unless the relay's --max-attempts is lower",
+            ),
+        };
+        return Err(Failure::new(exit, format!("record {id} {why}; nothing was changed"))
+            .help(format!("{} lists the stuck records", store.command("stuck"))));
+    }
+    Ok(ids)
+}
+
+/// A record's destination, for display.
+pub(crate) fn destination(exchange: &str, routing_key: &str) -> String {
+    match (exchange, routing_key) {
+        ("", queue) => format!("queue {queue}"),
+        (exchange, "") => exchange.to_owned(),
+        (exchange, key) => format!("{exchange}, key {key}"),
+    }
+}
+
+/// A record's state, in the words of `acemq outbox status`.
+pub(crate) const fn state_name(state: RecordState) -> &'static str {
+    match state {
+        RecordState::Scheduled => "scheduled",
+        RecordState::Claimed => "claimed",
+        RecordState::Exhausted => "stuck",
+        RecordState::Published => "published",
+        _ => "waiting",
+    }
+}

@@ -1,0 +1,139 @@
+//! The texts of a message, record or instance that a search covers.
+
+use std::{borrow::Cow, io::Read as _};
+
+use acemq::{ClaimCheck, HeaderValue, Headers, QueuedMessage, SagaInstance};
+use acemq_sql::OutboxEntry;
+use flate2::read::MultiGzDecoder;
+use serde_json::Value;
+
+use super::term::{Match, Term, folded, readable};
+use crate::output::header_value;
+
+/// How many bytes of a body are searched without an index. This bounds decompression.
+const MAX_BODY: usize = 16 * 1024 * 1024;
+
+/// Named texts, the most telling first.
+#[derive(Default)]
+pub(crate) struct Fields<'a> {
+    texts: Vec<(&'static str, Cow<'a, str>)>,
+    /// Whether the end of the body was left out.
+    pub(crate) is_partial: bool,
+}
+
+impl<'a> Fields<'a> {
+    pub(crate) fn of_message(message: &'a QueuedMessage) -> Self {
+        Self::of_message_up_to(message, MAX_BODY)
+    }
+
+    /// Covers at most `limit` bytes of the decoded body.
+    pub(crate) fn of_message_up_to(message: &'a QueuedMessage, limit: usize) -> Self {
+        let (mut fields, envelope) = (Self::default(), message.envelope());
+        // A generated id differs at each read, and is also the default correlation id.
+        let is_stable = |id: &&str| message.has_id() || *id != message.id();
+        fields.add("id", Some(message.id()).filter(is_stable));
+        fields.add("correlation id", Some(envelope.correlation_id()).filter(is_stable));
+        fields.add("correlation id", message.properties().correlation_id());
+        fields.add("causation id", envelope.causation_id());
+        fields.add("ordering key", envelope.ordering_key());
+        fields.add_body(message.body(), limit);
+        fields.add_headers(envelope.headers());
+        fields.add("reason", message.reason());
+        fields.add("type", Some(envelope.message_type()));
+        fields.add("origin", envelope.origin());
+        fields.add("exchange", Some(message.original_exchange()));
+        fields.add("routing key", Some(message.original_routing_key()));
+        fields
+    }
+
+    pub(super) fn of_record(entry: &'a OutboxEntry) -> Self {
+        let mut fields = Self::default();
+        fields.add("id", Some(&*entry.id));
+        if let Ok(record) = &entry.record {
+            let header = |name| record.headers().get(name).and_then(HeaderValue::as_str);
+            fields.add("correlation id", header("x-acemq-correlation"));
+            fields.add("causation id", header("x-acemq-causation"));
+            fields.add("ordering key", header("x-acemq-ordering-key"));
+            fields.add_body(record.body(), MAX_BODY);
+            fields.add_headers(record.headers());
+            fields.add("type", header("x-acemq-type"));
+            fields.add("origin", header("x-acemq-origin"));
+            fields.add("exchange", Some(record.exchange()));
+            fields.add("routing key", Some(record.routing_key()));
+        }
+        fields.add("reason", entry.last_error.as_deref());
+        fields
+    }
+
+    pub(super) fn of_saga(instance: &'a SagaInstance) -> Self {
+        let mut fields = Self::default();
+        // This is also the correlation id of the instance's messages.
+        fields.add("id", Some(format!("{}/{}", instance.saga, instance.id)));
+        fields.add("input", Some(&*instance.input));
+        for step in &instance.steps {
+            fields.add("output", step.made.as_deref());
+            fields.add("reason", step.attempts.failure.as_deref());
+            fields.add("reason", step.compensation.failure.as_deref());
+            fields.add("note", step.note.as_deref());
+        }
+        fields
+    }
+
+    pub(crate) fn find(&self, term: &Term) -> Option<Match> {
+        self.texts.iter().find_map(|(field, text)| term.find(field, text))
+    }
+
+    /// One folded text that contains a term exactly if [`find`](Self::find) finds it.
+    pub(crate) fn folded(&self) -> String {
+        Vec::from_iter(self.texts.iter().map(|(_, text)| folded(text))).join("\n")
+    }
+
+    fn add(&mut self, field: &'static str, text: Option<impl Into<Cow<'a, str>>>) {
+        self.texts.extend(text.map(|text| (field, text.into())));
+    }
+
+    fn add_body(&mut self, body: &[u8], limit: usize) {
+        if let Some((text, is_partial)) = body_text(body, limit) {
+            self.add("body", Some(text));
+            self.is_partial = is_partial;
+        }
+    }
+
+    /// Leaves out the reserved headers, whose counters and times would match most numbers.
+    fn add_headers(&mut self, headers: &Headers) {
+        for (name, value) in headers.iter().filter(|(name, _)| !name.starts_with("x-acemq-")) {
+            let text = match header_value(value) {
+                Value::String(text) => format!("{name}={text}"),
+                value => format!("{name}={value}"),
+            };
+            self.add("header", Some(text));
+        }
+    }
+}
+
+/// About the first `limit` bytes of a text body, on one line.
+pub(crate) fn readable_body(body: &[u8], limit: usize) -> Option<String> {
+    let (text, is_partial) = body_text(body, limit)?;
+    Some(readable(&text) + if is_partial { "…" } else { "" })
+}
+
+/// The start of a body without its compression and claim-check frame, and whether more follows.
+/// `None` if it is not UTF-8.
+fn body_text(body: &[u8], limit: usize) -> Option<(String, bool)> {
+    let (body, mut bytes) = (ClaimCheck::inline_payload_of(body).unwrap_or(body), Vec::new());
+    if body.starts_with(&[0x1f, 0x8b]) {
+        // The text before a damaged or missing end is still useful.
+        _ = MultiGzDecoder::new(body).take(limit as u64 + 1).read_to_end(&mut bytes);
+    } else {
+        bytes.extend_from_slice(&body[..body.len().min(limit + 1)]);
+    }
+    let is_partial = bytes.len() > limit;
+    bytes.truncate(limit);
+    // The limit may have split a character.
+    if let Err(error) = str::from_utf8(&bytes)
+        && error.error_len().is_none()
+    {
+        bytes.truncate(error.valid_up_to());
+    }
+    Some((String::from_utf8(bytes).ok()?, is_partial))
+}

@@ -1,0 +1,11 @@
+//! Text search in dead letters, outbox records and saga instances, for the CLI and the console.
+
+mod fields;
+mod stores;
+mod term;
+
+pub(crate) use self::{
+    fields::{Fields, readable_body},
+    stores::{Findings, SCANNED, sagas, stuck_records},
+    term::{Match, Term},
+};

@@ -1,0 +1,84 @@
+//! Searches in the outbox and saga tables. They use only the tables' indexes, and match here.
+
+use std::collections::{BTreeSet, HashMap};
+
+use acemq::{
+    OutboxStore as _, Result, SagaFilter, SagaInstance, SagaInstances, SagaStatus, SagaStore as _,
+    StuckRecord,
+};
+use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
+
+use super::{
+    fields::Fields,
+    term::{Match, Term},
+};
+
+/// How many of the oldest stuck records, or instances of one saga and status, are searched.
+pub(crate) const SCANNED: usize = 10_000;
+/// How many records have their bodies in memory at once.
+const RECORDS_PER_READ: usize = 100;
+
+pub(crate) struct Findings<T> {
+    pub(crate) rows: Vec<(T, Match)>,
+    /// Whether there was more to search than [`SCANNED`].
+    pub(crate) is_partial: bool,
+}
+
+/// The matching stuck records, oldest first.
+pub(crate) async fn stuck_records(
+    outbox: &SqlOutbox<impl SqlDatabase>,
+    term: &Term,
+) -> Result<Findings<StuckRecord>> {
+    let mut stuck = outbox.stuck(SCANNED + 1).await?;
+    let (is_partial, mut matches) = (stuck.len() > SCANNED, HashMap::new());
+    stuck.truncate(SCANNED);
+    for records in stuck.chunks(RECORDS_PER_READ) {
+        let ids: Vec<&str> = records.iter().map(|record| &*record.id).collect();
+        for entry in outbox.entries(&ids).await? {
+            let found = Fields::of_record(&entry).find(term);
+            matches.extend(found.map(|found| (entry.id, found)));
+        }
+    }
+    let rows = stuck.into_iter().filter_map(|it| matches.remove(&it.id).map(|found| (it, found)));
+    Ok(Findings { rows: rows.collect(), is_partial })
+}
+
+/// The matching instances in `statuses`, and those in any status that the term names as `ID` or
+/// `SAGA/ID`.
+pub(crate) async fn sagas(
+    store: &SqlSagaStore<impl SqlDatabase>,
+    only: Option<&str>,
+    statuses: &[SagaStatus],
+    term: &Term,
+) -> Result<Findings<SagaInstance>> {
+    let (mut findings, mut sagas) =
+        (Findings { rows: Vec::new(), is_partial: false }, BTreeSet::new());
+    let matching = |instance: SagaInstance| {
+        let found = Fields::of_saga(&instance).find(term)?;
+        Some((instance, found))
+    };
+    for status in SagaStatus::ALL {
+        let names = match only {
+            Some(saga) => vec![saga.to_owned()],
+            None => store.sagas_with(status).await?,
+        };
+        for saga in names.iter().filter(|_| statuses.contains(&status)) {
+            let filter = SagaFilter::new().status(status).limit(SCANNED + 1);
+            let instances = SagaInstances::of(saga, store).list(&filter).await?;
+            findings.is_partial |= instances.len() > SCANNED;
+            findings.rows.extend(instances.into_iter().take(SCANNED).filter_map(matching));
+        }
+        sagas.extend(names);
+    }
+    for saga in sagas {
+        let id = term.typed().strip_prefix(&format!("{saga}/")).unwrap_or_else(|| term.typed());
+        let is_listed = findings.rows.iter().any(|(it, _)| it.saga == saga && it.id == id);
+        // The store accepts any text as a key, whereas `SagaInstances` refuses an invalid id.
+        if !is_listed && store.find(&format!("{saga}/{id}")).await?.is_some() {
+            findings
+                .rows
+                .extend(SagaInstances::of(&saga, store).find(id).await?.and_then(matching));
+        }
+    }
+    Ok(findings)
+}
