@@ -186,7 +186,7 @@ pub(super) fn table(
         table.letters {
             thead { tr {
                 @if has_ticks { th.tick { input #tick-all type="checkbox" aria-label="Select all on this page"; } }
-                th { "Message" } th { "Type" } th { "Reason and body" } th.number { "Attempt" }
+                th { "Id and type" } th { "Reason and body" } th.number { "Attempt" }
                 th { @if let Some(heading) = heading { (heading) } @else { "Failed" } }
             } }
             tbody { @for letter in letters { (row(path, letter, has_ticks)) } }
@@ -204,8 +204,10 @@ fn row(path: &str, letter: &Letter, has_tick: bool) -> Markup {
                         aria-label={ "Select " (letter.id) };
                 }
             }
-            td.key { a.id.line href=(href) title=(letter.id) data-row { (letter.id) } }
-            td.kind { span.line title=(letter.kind) { (letter.kind) } }
+            td.key {
+                a.id.line href=(href) title=(letter.id) data-row { (letter.id) }
+                small.line.muted title=(letter.kind) { (letter.kind) }
+            }
             td.rest {
                 (letter.reason)
                 @if let Some(matched) = &letter.matched { (excerpt(matched)) }

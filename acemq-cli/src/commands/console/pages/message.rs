@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{
     moves,
     parameters::Parameters,
-    parts::{act, ago, amount, body, failure, field, post},
+    parts::{act, ago, amount, body, failure, field, moment, post},
     request::{Page, State, form, home, link, query, queue_path},
     view::View,
 };
@@ -29,7 +29,7 @@ use crate::{
     },
     exit::Exit,
     failure::Failure,
-    output::{Body, size, timestamp},
+    output::{Body, size},
 };
 
 /// A message of the current snapshot.
@@ -152,8 +152,8 @@ fn route(message: &QueuedMessage) -> Markup {
     html! {
         dl {
             (field("Attempts", Some(envelope.attempt())))
-            (field("Published", message.timestamp().map(|at| html! { (timestamp(at)) " (" (ago(at)) ")" })))
-            (field("Failed", message.failed_at().map(|at| html! { (timestamp(at)) " (" (ago(at)) ")" })))
+            (field("Published", message.timestamp().map(moment)))
+            (field("Failed", message.failed_at().map(moment)))
             (field("Replayed", (replayed.count > 0).then_some(replays)))
             (field("Origin", envelope.origin()))
             (field("Exchange", Some(if exchange.is_empty() { "(default)" } else { exchange })))

@@ -96,7 +96,9 @@ pub(super) async fn preview(
     }
     let filter = parameters.filter();
     details.extend(selection.reason.clone().map(|reason| ("reason", reason)));
-    details.extend(selection.search.as_ref().and(filter.search.clone()).map(|it| ("search", it)));
+    details.extend(
+        filter.search.clone().filter(|_| selection.search.is_some()).map(|it| ("search", it)),
+    );
     details.extend(selection.period.since.map(|at| ("failed since", timestamp(at))));
     details.extend(selection.period.before.map(|at| ("failed before", timestamp(at))));
     details

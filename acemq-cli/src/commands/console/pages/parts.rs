@@ -13,7 +13,7 @@ use crate::{
     },
     exit::Exit,
     failure::Failure,
-    output::{Body, size, timestamp},
+    output::{Body, elapsed, size, timestamp},
     search::Match,
     store::age,
 };
@@ -45,6 +45,17 @@ pub(super) fn amount(count: u64, noun: &str) -> String {
 pub(super) fn ago(at: SystemTime) -> Markup {
     let exact = timestamp(at);
     html! { time datetime=(exact) title=(exact) { (age(at)) " ago" } }
+}
+
+/// An exact time, with its distance from now on a second line.
+pub(super) fn moment(at: SystemTime) -> Markup {
+    html! {
+        (timestamp(at))
+        div.muted { @match at.elapsed() {
+            Ok(age) => { (elapsed(age)) " ago" }
+            Err(ahead) => { "in " (elapsed(ahead.duration())) }
+        } }
+    }
 }
 
 pub(super) fn failure(failure: &Failure) -> Markup {

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, body, field, sentence},
+    parts::{act, body, field, moment, sentence},
     request::{Page, State, link, query},
     view::View,
 };
@@ -16,7 +16,7 @@ use crate::{
         console::decode::{decode_body, header_texts},
         outbox::records::{destination, state_name},
     },
-    output::{Body, when},
+    output::Body,
 };
 
 #[derive(Deserialize)]
@@ -55,7 +55,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             div { section.card { h2 { "Record" } dl {
                 (field("Table", Some(&table)))
                 (field("Destination", record.ok().map(|it| destination(it.exchange(), it.routing_key()))))
-                (field(time, record.ok().map(|it| when(it.created_at()))))
+                (field(time, record.ok().map(|it| moment(it.created_at()))))
                 (field("Failed attempts", Some(entry.attempts)))
             } } }
         }
