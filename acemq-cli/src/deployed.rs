@@ -70,3 +70,14 @@ fn relay_manifest_parses_and_has_time_to_drain() {
     let grace = pod["terminationGracePeriodSeconds"].as_u64().unwrap();
     assert!(Duration::from_secs(grace) > drain_timeout(&arguments));
 }
+
+#[test]
+fn console_manifest_parses_and_probes_its_prefix() {
+    // With the options that are commented out.
+    let (pod, arguments) = pod(&read("kubernetes/console.yaml").replace("# - --", "- --"));
+    assert!(arguments.contains_id("trusted_proxy"));
+    let path = format!("{}/healthz", arguments.get_one::<String>("path_prefix").unwrap());
+    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
+        assert_eq!(pod["containers"][0][probe]["httpGet"]["path"], path);
+    }
+}
