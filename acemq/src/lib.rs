@@ -77,6 +77,7 @@
 //! | `amqp` (default) | RabbitMQ over AMQP 0-9-1, with TLS. Without it, only `memory://` URLs work |
 //! | `actuator` | metrics, health and info endpoints, standalone or as an axum 0.8 router |
 //! | `avro` | Avro codecs, using apache-avro 0.22 |
+//! | `cron` | [recurring] messages by cron expression and time zone |
 //! | `dev-certificates` | certificate generation for development and tests |
 //! | `encryption` | message body encryption |
 //! | `management` | a read-only client for RabbitMQ's management API |

@@ -36,6 +36,8 @@
 //! - **Clocks.** Occurrences follow the store's clock. Only future ones are added, so purging
 //!   published records cannot repeat one.
 
+#[cfg(feature = "cron")]
+mod cron;
 mod id;
 mod schedule;
 mod task;
@@ -92,6 +94,21 @@ impl Recurring {
     /// ASCII letters, digits, dots, dashes and underscores.
     pub fn every(name: impl Into<String>, interval: Duration) -> RecurringBuilder {
         RecurringBuilder { name: name.into(), schedule: Schedule::every(interval) }
+    }
+
+    /// Recurs by a cron expression, in an IANA time zone such as `Europe/Berlin` or `UTC`. Needs
+    /// the feature `cron`. See [`every`](Self::every) for the `name`.
+    ///
+    /// The fields are minute, hour, day of month, month and day of week (0 or 7 is Sunday). A sixth
+    /// field in front gives the second. Names such as `MON-FRI` and `@daily` work too.
+    ///
+    /// A time that a daylight saving change skips is due at the change, and one that it repeats is
+    /// due once. An expression with `*` or a step in its time fields follows the wall clock instead.
+    /// The time zone rules are compiled in, so the host needs none.
+    #[cfg(feature = "cron")]
+    pub fn cron(name: impl Into<String>, expression: &str, time_zone: &str) -> RecurringBuilder {
+        let cron = cron::Cron::parse(expression, time_zone);
+        RecurringBuilder { name: name.into(), schedule: cron.map(Box::new).map(Schedule::Cron) }
     }
 
     /// Replaces a schedule that you have removed, and cancels its stored occurrence. Without this,

@@ -8,6 +8,8 @@ use crate::util::clock::CENTURY;
 pub(super) enum Schedule {
     /// The multiples of this many seconds since the Unix epoch.
     Every(u64),
+    #[cfg(feature = "cron")]
+    Cron(Box<super::cron::Cron>),
 }
 
 impl Schedule {
@@ -25,6 +27,8 @@ impl Schedule {
         let seconds = time.duration_since(UNIX_EPOCH).ok()?.as_secs();
         let next = match self {
             Self::Every(interval) => (seconds / interval + 1) * interval,
+            #[cfg(feature = "cron")]
+            Self::Cron(cron) => cron.after(seconds)?,
         };
         UNIX_EPOCH.checked_add(Duration::from_secs(next))
     }

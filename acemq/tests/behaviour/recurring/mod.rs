@@ -1,5 +1,7 @@
 //! Recurring messages, on the in-memory outbox with a paused clock.
 
+#[cfg(feature = "cron")]
+mod cron;
 mod deploys;
 mod starting;
 
