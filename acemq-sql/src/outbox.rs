@@ -27,7 +27,7 @@ use sqlx::Pool;
 use tokio::sync::Mutex;
 
 use self::{
-    claim::LastKey,
+    claim::{LastKey, LastScan},
     local_leases::LocalLeases,
     sql::{OutboxSql, OutboxSyntax},
     variant::Variant,
@@ -87,6 +87,7 @@ pub struct SqlOutbox<DB: SqlDatabase> {
     name: HolderName,
     signal: OutboxSignal,
     last_key: LastKey,
+    last_scan: LastScan,
     #[cfg(feature = "postgres")]
     cursor: claim::Cursor,
     local_leases: LocalLeases,
@@ -118,6 +119,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             name: HolderName::new(),
             signal: OutboxSignal::new(),
             last_key: LastKey::default(),
+            last_scan: LastScan::default(),
             #[cfg(feature = "postgres")]
             cursor: claim::Cursor::default(),
             local_leases: LocalLeases::default(),
@@ -400,6 +402,7 @@ impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
             name: HolderName::new(),
             signal: self.signal.clone(),
             last_key: LastKey::default(),
+            last_scan: LastScan::default(),
             #[cfg(feature = "postgres")]
             cursor: claim::Cursor::default(),
             local_leases: LocalLeases::default(),

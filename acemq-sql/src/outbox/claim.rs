@@ -14,6 +14,7 @@ use acemq::{
     ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
 };
 
+pub(super) use self::by_ordering_key::LastScan;
 #[cfg(feature = "postgres")]
 pub(super) use self::cursor::Cursor;
 use self::limits::{MIN_PAGE_ROWS, size, sql_limit, within_byte_limit};
@@ -89,7 +90,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                         format!("{}: {fault}", context()),
                     ));
                 }
-                by_ordering_key::next_ids(&mut session, &sql, request).await
+                self.last_scan.next_ids(&mut session, &sql, request).await
             }
             other => {
                 let fault = format!("{}: order {other:?} is not supported", context());

@@ -39,6 +39,11 @@ impl RelayOrder {
         self != Self::Relaxed
     }
 
+    /// Whether a batch has many confirms in flight. Only then do larger and prefetched batches help.
+    pub(super) fn is_pipelined(self) -> bool {
+        matches!(self, Self::Relaxed | Self::PerOrderingKey)
+    }
+
     /// The sequence within which a record keeps its order, or `None` if it is unordered.
     pub(super) fn sequence_of(self, record: &OutboxRecord) -> Option<(&str, &str)> {
         match self {

@@ -83,6 +83,9 @@ impl ClaimRequest {
 
     /// Whether the relay is working through a backlog. The store may then continue after its last
     /// claim, if it returns to earlier records regularly.
+    ///
+    /// In an ordered mode, the records of the claims that it continues need not block their keys.
+    /// The relay releases the result unless it has published all of them.
     #[must_use]
     pub fn is_continuation(&self) -> bool {
         self.is_continuation

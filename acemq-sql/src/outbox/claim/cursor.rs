@@ -3,20 +3,16 @@
 //! PostgreSQL keeps the index entries of published rows for as long as an old snapshot is open, and
 //! a scan from the start visits them all.
 
-use std::time::Duration;
-
 use sqlx::Row;
 use tokio::time::Instant;
 
+use super::limits::MAX_SCAN_AGE;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     session::Session,
     statement::Statement,
     sync::Mutex,
 };
-
-/// How long claims may skip earlier rows, which include retries, expired leases and late commits.
-const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The part of the backlog that a scan has yet to claim. Times are in the database's own notation.
 #[derive(Debug)]
@@ -39,7 +35,7 @@ impl Cursor {
         from_start: Statement,
         within: Option<Statement>,
     ) -> sqlx::Result<Vec<DB::Row>> {
-        let window = self.0.lock().take().filter(|window| window.opened.elapsed() < MAX_AGE);
+        let window = self.0.lock().take().filter(|window| window.opened.elapsed() < MAX_SCAN_AGE);
         if let (Some(window), Some(within)) = (window, within) {
             let rows = session.fetch(within.text(&window.from).text(&window.to)).await?;
             if let Some(next) = Window::after::<DB>(&rows) {

@@ -1,4 +1,6 @@
-//! The size limits of a claim.
+//! The limits of a claim and of its scan.
+
+use std::time::Duration;
 
 use acemq::ClaimRequest;
 
@@ -6,6 +8,9 @@ use crate::database::{Dialect, DialectOf, SqlDatabase};
 
 /// The minimum page size of a scan that may skip rows.
 pub(super) const MIN_PAGE_ROWS: usize = 250;
+
+/// How long claims may skip earlier rows, which include retries, expired leases and late commits.
+pub(super) const MAX_SCAN_AGE: Duration = Duration::from_secs(1);
 
 /// The ids of the leading rows that fit the byte limit. Always includes the first row.
 pub(super) fn within_byte_limit(

@@ -55,11 +55,9 @@ impl Settings {
 
     /// The claim of the background task.
     pub(super) fn background_request(&self) -> ClaimRequest {
-        match (self.batch, self.order) {
-            (None, RelayOrder::Relaxed | RelayOrder::PerOrderingKey) => {
-                self.request().up_to(BACKLOG_BATCH)
-            }
-            _ => self.request(),
+        match self.batch.is_none() && self.order.is_pipelined() {
+            true => self.request().up_to(BACKLOG_BATCH),
+            false => self.request(),
         }
     }
 }

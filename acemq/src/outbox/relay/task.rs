@@ -123,7 +123,7 @@ impl<'a> RelayTask<'a> {
             return Ok(false);
         }
         relay.is_publishing.store(true, Ordering::SeqCst);
-        let has_more = if self.lock.is_none() && batch.is_full() {
+        let has_more = if relay.settings.order.is_pipelined() && batch.is_full() {
             self.publish_and_prefetch(batch).await
         } else {
             let summary = relay.publish_and_mark(batch, self.lock.as_ref()).await;
@@ -179,10 +179,15 @@ impl<'a> RelayTask<'a> {
     async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<bool> {
         let relay = self.relay;
         let next = relay.settings.background_request().continuing();
+        let (size, lock) = (batch.ids().count(), self.lock.as_ref());
         let (summary, written, claimed) =
-            tokio::join!(relay.publish(batch, None), relay.write_marks(), relay.claim(next));
+            tokio::join!(relay.publish(batch, lock), relay.write_marks(), relay.claim(next));
         if let Ok(batch) = claimed {
             self.prefetched = (!batch.is_empty()).then_some(batch);
+        }
+        if relay.settings.order.is_ordered() && summary.published < size {
+            // Its records may follow one that was not published.
+            self.release_prefetched();
         }
         match summary.into_result(written) {
             Ok(summary) => {

@@ -41,11 +41,11 @@ on_every_rabbitmq! {
 // promise: OB-11
 #[tokio::test(start_paused = true)]
 async fn only_default_batch_of_started_relay_grows() {
-    // A relaxed relay also holds its next batch.
+    // The first two modes also hold their next batch.
     for (order, batch, claimed) in [
         (Relaxed, None, 2_000),
         (Relaxed, Some(100), 200),
-        (PerOrderingKey, None, 1_000),
+        (PerOrderingKey, None, 2_000),
         (PerKey, None, 100),
     ] {
         let broker = MemoryBroker::new();

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use acemq::{ClaimRequest, ClaimedRecord, OutboxRecord, OutboxStore, RelayOrder};
+use acemq::{
+    ClaimRequest, ClaimedRecord, OutboxRecord, OutboxRelay, OutboxStore, Queue, RelayOrder,
+    testing::MemoryBroker,
+};
+use testkit::eventually;
 
 use super::{
     LEASE, add,
@@ -73,4 +77,39 @@ async fn hot_ordering_key_ends_batch_after_100_records() {
     add(&database, &outbox, &records).await;
     assert_eq!(claim(&outbox, 1_000).await.len(), 100);
     assert_eq!(ids(&claim(&outbox, 1_000).await), ["b"]);
+}
+
+#[tokio::test]
+async fn continuation_passes_own_claims_but_not_blocked_keys() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    add(&database, &outbox, &keyed(["a1", "b1", "a2", "b2"]).await).await;
+    database.execute("UPDATE acemq_outbox SET attempts = 10 WHERE id = 'a1'").await;
+    assert_eq!(ids(&claim(&outbox, 1).await), ["b1"]);
+    let next = ClaimRequest::new(10, LEASE).order(RelayOrder::PerOrderingKey).continuing();
+    assert_eq!(ids(&outbox.claim(next).await.unwrap()), ["b2"]);
+    assert!(outbox.claim(next).await.unwrap().is_empty());
+}
+
+// promise: OB-12
+#[tokio::test]
+async fn prefetched_batch_never_overtakes_failed_record() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let mut records = Vec::new();
+    for (queue, key) in [("missing", "a"), ("orders", "b"), ("orders", "a"), ("orders", "b")] {
+        let publisher = mq.publisher::<&str>("", queue);
+        records.push(publisher.record(&key).ordering_key(key).await.unwrap());
+    }
+    add(&database, &outbox, &records).await;
+
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey);
+    let relay = relay.batch(2).start();
+    eventually("the other key is published", LEASE, async || relay.published() >= 2).await;
+    relay.close().await.unwrap();
+    let queue = broker.queue("orders").unwrap();
+    assert_eq!(queue.iter().map(|it| it.body().to_vec()).collect::<Vec<_>>(), [b"\"b\""; 2]);
 }
