@@ -12,6 +12,7 @@ mod row;
 mod sample;
 pub(crate) mod sql;
 mod store;
+pub(crate) mod terms;
 mod testing;
 mod timer_sql;
 pub(crate) mod variant;

@@ -4,10 +4,7 @@ use super::{NOW, OPTIONS, READ_COMMITTED, cast, syntax::MySqlSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::{
-        sql::{OutboxSyntax, Terms},
-        variant::Lease,
-    },
+    outbox::{sql::OutboxSyntax, terms::Terms, variant::Lease},
     syntax::Syntax,
 };
 

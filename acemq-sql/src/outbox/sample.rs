@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use acemq::{Result, outbox::OutboxSample};
 
-use super::{
-    SqlOutbox,
-    sql::{OutboxSyntax, Terms},
-};
+use super::{SqlOutbox, sql::OutboxSyntax, terms::Terms};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,

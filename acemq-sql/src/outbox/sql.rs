@@ -6,12 +6,13 @@ use acemq::RelayOrder;
 use uuid::Uuid;
 
 use super::{
+    terms::{Terms, created_at},
     timer_sql::TimerSql,
     variant::{Lease, Published, Variant},
 };
 use crate::{
     database::{Batch, Claim, OutboxOptions},
-    insert::{IS_DELAYED, Insert},
+    insert::Insert,
     syntax::Syntax,
     table::{Kind, Layout},
 };
@@ -44,101 +45,6 @@ pub trait OutboxSyntax: Syntax {
 
     /// Deletes a batch of the rows that match `old`, in the order of a column.
     fn purge(&self, old: &str, order: &str) -> Batch;
-}
-
-/// The parts of statements that depend on the table variant.
-#[derive(Debug)]
-pub struct Terms {
-    pub(crate) lease: Lease,
-    pub(crate) unpublished: &'static str,
-    /// Unpublished, with attempts left.
-    pub(crate) waiting: String,
-    /// Neither leased nor waiting for its next attempt.
-    pub(crate) free: String,
-    /// Delayed, and not yet due.
-    pub(crate) scheduled: String,
-    /// A further condition, with its `AND`, that ends a scan before the scheduled rows.
-    pub(crate) horizon: String,
-    /// The opposite condition, if the table can have scheduled rows.
-    pub(crate) past_horizon: Option<String>,
-    pub(crate) oldest_first: String,
-    /// The body's length in bytes.
-    pub(crate) size: String,
-    /// The columns of a claimed record, in the order that `row` reads them.
-    pub(crate) record: String,
-}
-
-impl Terms {
-    fn new<S: Syntax>(syntax: &S, layout: &Layout, max_attempts: u32) -> Self {
-        let variant = Variant::of(layout);
-        let (unpublished, leading) = match variant.published {
-            Published::Time => ("published_at IS NULL", "published_at, "),
-            Published::Flag => ("published = 0", "published, "),
-            Published::Deleted => ("TRUE", ""),
-        };
-        let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
-        let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
-        let (t, now, is_own) = (syntax.table(), syntax.now(), variant.language.is_none());
-        let scheduled = match is_own {
-            true => format!("({IS_DELAYED} AND locked_until > {now})"),
-            false => "FALSE".to_owned(),
-        };
-        // A writer whose clock is ahead also adds rows with a future time, which are due at once. So
-        // the scan ends at the present only if the last row is scheduled.
-        let has_times = layout.column("created_at").is_some_and(|column| !column.nullable);
-        // Without the alias, PostgreSQL would name the result `created_at` and sort every row by it.
-        let end = (is_own && has_times).then(|| {
-            format!(
-                "(SELECT CASE WHEN {scheduled} THEN {now} ELSE created_at END AS horizon \
-                 FROM {t} WHERE {unpublished} ORDER BY {}created_at DESC LIMIT 1)",
-                leading.replace(',', " DESC,")
-            )
-        });
-        let range = |operator| end.as_ref().map(|end| format!(" AND created_at {operator} {end}"));
-        Self {
-            scheduled,
-            horizon: range("<=").unwrap_or_default(),
-            past_horizon: range(">"),
-            lease: variant.lease,
-            unpublished,
-            waiting: format!("{unpublished} AND attempts < {max_attempts}"),
-            free: match variant.lease {
-                Lease::Fenced => expired("locked_until"),
-                Lease::Anonymous => expired("leased_until"),
-                Lease::None => "TRUE".to_owned(),
-            },
-            oldest_first: format!("ORDER BY {leading}created_at, id"),
-            size: format!("COALESCE(octet_length({}), 0)", variant.body),
-            record: record(syntax, variant, layout),
-        }
-    }
-
-    /// The assignments that set the lease, each after a comma.
-    fn and_lease(&self, token: &str, until: &str) -> String {
-        match self.lease {
-            Lease::Fenced => format!(", locked_by = {token}, locked_until = {until}"),
-            Lease::Anonymous => format!(", leased_until = {until}"),
-            Lease::None => String::new(),
-        }
-    }
-
-    /// The assignments that set the lease.
-    pub(crate) fn set_lease(&self, token: &str, until: &str) -> String {
-        self.and_lease(token, until).trim_start_matches(", ").to_owned()
-    }
-
-    /// The assignments that count a failure and delay the next attempt.
-    pub(crate) fn set_failed(&self, reason: &str, until: &str) -> String {
-        format!("attempts = attempts + 1, last_error = {reason}{}", self.and_lease("NULL", until))
-    }
-
-    /// Whether the record is still held under `token`, as far as the table can tell.
-    pub(crate) fn held_by(&self, token: &str) -> String {
-        match self.lease {
-            Lease::Fenced => format!("locked_by = {token}"),
-            Lease::Anonymous | Lease::None => "TRUE".to_owned(),
-        }
-    }
 }
 
 /// The outbox's statements. Durations are in microseconds. A statement is `None` if the table lacks
@@ -451,36 +357,4 @@ impl OutboxSql {
         }
         warnings
     }
-}
-
-fn created_at(syntax: &impl Syntax, layout: &Layout) -> String {
-    match layout.is("created_at", Kind::Integer) {
-        true => syntax.integer("created_at"),
-        false => syntax.time("created_at"),
-    }
-}
-
-fn record(syntax: &impl Syntax, variant: &Variant, layout: &Layout) -> String {
-    let text = |column: &str| syntax.text(column);
-    let (body, encoding) = syntax.body(variant.body);
-    let mut columns = vec![
-        text("id"),
-        text(variant.exchange),
-        text("routing_key"),
-        body,
-        text(
-            &variant
-                .language
-                .map_or_else(|| "body_encoding".to_owned(), |_| format!("'{encoding}'")),
-        ),
-        // Java and .NET store no content type, and default to JSON.
-        text(if variant.message_type.is_some() { "'application/json'" } else { "content_type" }),
-        text(if layout.has("headers") { "headers" } else { "NULL" }),
-        created_at(syntax, layout),
-        syntax.integer("attempts"),
-    ];
-    if let Some(message_type) = variant.message_type {
-        columns.extend([message_type, "correlation_id", "causation_id"].map(text));
-    }
-    columns.join(", ")
 }

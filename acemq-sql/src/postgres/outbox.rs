@@ -4,7 +4,7 @@ use super::{notify::channel, syntax::PostgresSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::sql::{OutboxSyntax, Terms},
+    outbox::{sql::OutboxSyntax, terms::Terms},
     syntax::Syntax,
     table::{Kind, Times},
 };

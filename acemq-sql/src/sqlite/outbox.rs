@@ -4,7 +4,7 @@ use super::{NOW, syntax::SqliteSyntax};
 use crate::{
     database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::sql::{OutboxSyntax, Terms},
+    outbox::{sql::OutboxSyntax, terms::Terms},
     syntax::Syntax,
 };
 
