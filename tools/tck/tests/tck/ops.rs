@@ -88,7 +88,8 @@ async fn consume_op_retries_deduplicates_and_has_metrics() {
     assert_eq!(metrics["samples"].as_array().unwrap().iter().filter(is_retry).count(), 2);
     assert!(metrics["names"].as_array().unwrap().contains(&json!("acemq.publish.duration")));
     driver.ok("begin", json!({}));
-    assert_eq!(driver.ok("metrics", json!({}))["names"], json!([]));
+    // Only the new case's connections remain.
+    assert_eq!(driver.ok("metrics", json!({}))["names"], json!(["acemq.connections"]));
     driver.finish();
 }
 
