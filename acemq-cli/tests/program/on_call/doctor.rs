@@ -85,6 +85,15 @@ async fn doctor_finds_failing_stuck_and_stale_records() {
                 finding(&site.json(1, doctor), "outbox", "problem")["message"],
                 "outgoing holds 2 waiting records, and none was published recently"
             );
+
+            let due = "'2099-01-01 00:00:00.000000'";
+            let delay = format!(
+                "UPDATE outgoing SET attempts = 0, created_at = {due}, locked_until = {due}"
+            );
+            database.run(&delay).await;
+            let findings = site.json(0, doctor);
+            let text = finding(&findings, "outbox", "ok")["message"].as_str().unwrap();
+            assert!(text.ends_with("3 scheduled for later, none stuck or late"), "{text}");
         }
     })
     .await;

@@ -8,6 +8,7 @@ mod fixture;
 mod leases;
 mod marking;
 mod ordering;
+mod ordering_keys;
 mod pipelining;
 mod relaying;
 mod wire;

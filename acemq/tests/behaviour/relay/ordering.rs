@@ -11,7 +11,7 @@ use std::{
 use acemq::{
     ClaimRequest, ClaimedRecord, Client, ErrorKind, FailedRecord, MemoryOutboxStore, OutboxRecord,
     OutboxRelay, OutboxStore, Queue, RecordClaim, RelayLock,
-    RelayOrder::{PerKey, PerOrderingKey, Relaxed, Strict},
+    RelayOrder::{PerKey, Relaxed, Strict},
     RelayState,
     testing::MemoryBroker,
 };
@@ -35,7 +35,7 @@ async fn numbered(mq: &Client, queue: &str, number: usize) -> OutboxRecord {
 }
 
 /// The payloads in a queue of the memory broker, in order.
-fn payloads(broker: &MemoryBroker, queue: &str) -> Vec<String> {
+pub(super) fn payloads(broker: &MemoryBroker, queue: &str) -> Vec<String> {
     let messages = broker.queue(queue).unwrap();
     messages.iter().map(|m| String::from_utf8(m.body().to_vec()).unwrap()).collect()
 }
@@ -468,39 +468,4 @@ async fn unreadable_row_blocks_its_key() {
         assert_eq!(relay.failed(), 1);
         relay.close().await.unwrap();
     }
-}
-
-// promise: OB-10
-// promise: OB-12
-#[tokio::test(start_paused = true)]
-async fn failed_record_blocks_its_ordering_key_across_routing_keys() {
-    let broker = MemoryBroker::new();
-    let mq = connected(&broker).await;
-    let outbox = MemoryOutboxStore::new();
-    for (queue, key, number) in [("late", "a", 1), ("orders", "a", 2), ("orders", "b", 3)] {
-        let publisher = mq.publisher::<u8>("", queue);
-        outbox.add(&publisher.record(&number).ordering_key(key).await.unwrap());
-    }
-    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(PerOrderingKey).start();
-    sleep(Duration::from_millis(100)).await;
-    assert_eq!(payloads(&broker, "orders"), ["3"]);
-
-    mq.declare_queue(&Queue::new("late")).await.unwrap();
-    sleep(Duration::from_secs(5)).await;
-    assert_eq!(payloads(&broker, "late"), ["1"]);
-    assert_eq!(payloads(&broker, "orders"), ["3", "2"]);
-    relay.close().await.unwrap();
-}
-
-#[tokio::test]
-async fn relaxed_relay_warns_once_about_ordering_keys() {
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let broker = MemoryBroker::new();
-    let mq = connected(&broker).await;
-    let (outbox, orders) = (MemoryOutboxStore::new(), mq.publisher::<u8>("", "orders"));
-    for number in 0..2 {
-        outbox.add(&orders.record(&number).ordering_key("a").await.unwrap());
-    }
-    assert_eq!(OutboxRelay::builder(&mq, outbox).batch(1).build().drain().await.unwrap(), 2);
-    assert_eq!(log.lines_with(&["WARN", "RelayOrder::PerOrderingKey"]).len(), 1);
 }

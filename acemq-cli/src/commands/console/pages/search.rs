@@ -39,7 +39,7 @@ struct Results {
     sections: Vec<Markup>,
     /// The queues and tables that were searched.
     searched: Vec<String>,
-    /// What was not searched, or not completely.
+    /// The sources that were skipped or only partly searched.
     gaps: Vec<Markup>,
 }
 

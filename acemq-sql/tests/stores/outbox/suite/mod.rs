@@ -16,6 +16,7 @@ mod purging;
 mod recurring;
 mod relaying;
 mod repeats;
+mod replicas;
 mod rows;
 mod sampling;
 mod tables;
