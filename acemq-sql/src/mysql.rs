@@ -7,9 +7,9 @@
 //! the connection and permanently costs the pool a slot; text also allows several statements per
 //! round trip. The text contains message bodies and must not be logged: see [`without_logging`].
 //!
-//! Writes use the primary key at READ COMMITTED, so they take no gap locks, lock in a consistent
-//! order and never touch uncommitted rows. The isolation level is set per statement, never per
-//! session.
+//! Writes use the primary key at READ COMMITTED, so they lock in a consistent order, never touch
+//! uncommitted rows and take gap locks only to check for duplicates. The isolation level is set per
+//! statement, never per session.
 
 mod checkpoints;
 mod idempotency;

@@ -12,8 +12,8 @@ use crate::{
     transaction::dialect::Fault,
 };
 
-/// How often a statement is repeated on a new connection after a read-only server refused it.
-const RECONNECTS: usize = 2;
+/// How often a statement is repeated after a deadlock or after a read-only server refused it.
+const RERUNS: usize = 2;
 
 /// Returns its connection to the pool on drop, unless a session setting may be left behind.
 pub(crate) struct Session<DB: SqlDatabase> {
@@ -39,37 +39,42 @@ impl<DB: SqlDatabase> Session<DB> {
 
     /// Returns the number of affected rows.
     pub(crate) async fn run(&mut self, statement: Statement) -> sqlx::Result<u64> {
-        let mut reconnects = 0..RECONNECTS;
+        let mut reruns = 0..RERUNS;
         loop {
             self.clean = false;
             let result = DialectOf::<DB>::run(self.connection().await?, statement.clone()).await;
-            if !self.left_read_only_server(&result) || reconnects.next().is_none() {
+            if !self.prepare_rerun(&result) || reruns.next().is_none() {
                 return result;
             }
         }
     }
 
     pub(crate) async fn fetch(&mut self, statement: Statement) -> sqlx::Result<Vec<DB::Row>> {
-        let mut reconnects = 0..RECONNECTS;
+        let mut reruns = 0..RERUNS;
         loop {
             self.clean = false;
             let result = DialectOf::<DB>::fetch(self.connection().await?, statement.clone()).await;
-            if !self.left_read_only_server(&result) || reconnects.next().is_none() {
+            if !self.prepare_rerun(&result) || reruns.next().is_none() {
                 return result;
             }
         }
     }
 
-    /// Records a statement's result, and closes the connection if its server is read-only.
-    fn left_read_only_server<T>(&mut self, result: &sqlx::Result<T>) -> bool {
+    /// Records a statement's result. If it had no effect and may succeed next time, gives up the
+    /// connection and returns `true`.
+    fn prepare_rerun<T>(&mut self, result: &sqlx::Result<T>) -> bool {
         self.clean = result.is_ok();
-        let is_read_only =
-            matches!(result, Err(error) if Fault::of::<DB>(error) == Fault::ReadOnly);
-        if let Some(mut connection) = self.connection.take_if(|_| is_read_only) {
-            connection.set_close_on_drop(true);
+        let Err(error) = result else { return false };
+        if Fault::of::<DB>(error) == Fault::ReadOnly {
+            if let Some(connection) = &mut self.connection {
+                connection.set_close_on_drop(true);
+            }
             close_idle(&self.pool);
+        } else if !is_rolled_back(error) {
+            return false;
         }
-        is_read_only
+        *self = Self::new(&self.pool);
+        true
     }
 
     /// Runs DDL, ignoring objects that already exist.
@@ -107,6 +112,14 @@ impl<DB: SqlDatabase> Drop for Session<DB> {
             connection.set_close_on_drop(true);
         }
     }
+}
+
+/// A deadlock or a serialization failure. Even single statements that lock in order can deadlock:
+/// InnoDB takes gap locks when it checks for a duplicate key. SQLite's busy error is a timeout,
+/// which a rerun would only prolong.
+fn is_rolled_back(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(|error| error.code());
+    matches!(code.as_deref(), Some("40001" | "40P01"))
 }
 
 /// Closes the pool's idle connections. After a failover they still lead to the former primary, and

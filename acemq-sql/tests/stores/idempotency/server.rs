@@ -99,3 +99,34 @@ async fn connection_loss_at_any_claim_step_is_error() {
     }
     assert!(lost >= 6, "the connection was lost {lost} times only");
 }
+
+#[tokio::test]
+async fn statement_that_loses_a_deadlock_is_rerun() {
+    let Some(database) = Database::create().await else { return };
+    let store = database.idempotency().await;
+    let leases = [own(&store, "a").await, own(&store, "b").await];
+    database.execute("CREATE TABLE ballast (n INT)").await;
+    let lock = |key: &str, option: &str| {
+        let row = format!("SELECT 1 FROM acemq_idempotency WHERE message_id = '{key}'");
+        sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{row} FOR UPDATE {option}")))
+    };
+
+    // InnoDB aborts the transaction that wrote less, and PostgreSQL the one that waited longer.
+    let mut other = database.pool.begin().await.unwrap();
+    for _ in 0..20 {
+        sqlx::raw_sql("INSERT INTO ballast VALUES (1)").execute(&mut *other).await.unwrap();
+    }
+    lock("b", "").execute(&mut *other).await.unwrap();
+    let close_the_cycle = async {
+        let is_locked =
+            async || lock("a", "SKIP LOCKED").fetch_all(&database.pool).await.unwrap().is_empty();
+        testkit::eventually("the store locks a", Duration::from_secs(20), is_locked).await;
+        // On a slow machine PostgreSQL can abort this side instead.
+        let _ = lock("a", "").execute(&mut *other).await;
+        other.rollback().await.unwrap();
+    };
+    let (confirmed, ()) = tokio::join!(store.confirm_batch(&leases), close_the_cycle);
+
+    confirmed.unwrap();
+    assert!(store.is_confirmed("a").await.unwrap() && store.is_confirmed("b").await.unwrap());
+}
