@@ -16,7 +16,7 @@ const DEFAULT_REPORT: &str = "docs/benchmarks/report.md";
 #[derive(Clone, Debug, Parser)]
 #[command(bin_name = "./bench")]
 pub(crate) struct Options {
-    /// Only the rows whose name starts with this. Can be repeated.
+    /// Only this row or, if no row has that name, those that start with it. Can be repeated.
     #[arg(long, value_name = "ROW")]
     only: Vec<String>,
     /// Lists the rows instead of measuring them.
@@ -78,7 +78,11 @@ impl Options {
             let known = rows.iter().any(|row| row.name.starts_with(prefix));
             ensure!(known, "no row starts with {prefix:?}; see --list");
         }
-        let is_named = |row: &Row| self.only.iter().any(|prefix| row.name.starts_with(prefix));
+        let selects = |name: &String, row: &Row| match rows.iter().any(|row| row.name == *name) {
+            true => row.name == *name,
+            false => row.name.starts_with(name),
+        };
+        let is_named = |row: &Row| self.only.iter().any(|name| selects(name, row));
         Ok(rows.iter().filter(|row| self.only.is_empty() || is_named(row)).collect())
     }
 
@@ -122,5 +126,12 @@ mod tests {
         let rows = crate::all_rows();
         assert_eq!(options("bench --only publish/serial").select(&rows).unwrap().len(), 2);
         assert!(options("bench --only publish/serial --only pubish").select(&rows).is_err());
+    }
+
+    #[test]
+    fn exact_row_name_selects_only_that_row() {
+        let rows = crate::all_rows();
+        assert_eq!(options("bench --only relay/ordered").select(&rows).unwrap().len(), 1);
+        assert_eq!(options("bench --only relay/order").select(&rows).unwrap().len(), 2);
     }
 }

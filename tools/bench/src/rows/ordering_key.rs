@@ -36,8 +36,10 @@ type Transaction = HandlerTransaction<Postgres>;
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
     vec![
-        Row::compare("relay/ordered", RELAY, at_least(0.80), to_broker).rounds(9).messages(10_000),
-        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect).messages(8_000),
+        Row::compare("relay/ordered", RELAY, at_least(0.80), to_broker).rounds(17).messages(10_000),
+        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect)
+            .rounds(9)
+            .messages(8_000),
     ]
 }
 

@@ -79,7 +79,7 @@ pub(super) fn rows() -> Vec<Row> {
             at_least(0.85),
             defaults_against_tuned,
         )
-        .rounds(9)
+        .rounds(17)
         .messages(10_000),
         Row::compare(
             "relay/defaults/by-hand",
@@ -87,6 +87,7 @@ pub(super) fn rows() -> Vec<Row> {
             Measure::FOR_INFORMATION,
             defaults_against_baseline,
         )
+        .rounds(9)
         .messages(10_000),
         Row::compare("relay/by-hand/mysql", BASELINE, at_least(0.90), mysql_baseline)
             .rounds(17)
