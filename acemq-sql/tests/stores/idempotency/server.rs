@@ -100,6 +100,7 @@ async fn connection_loss_at_any_claim_step_is_error() {
     assert!(lost >= 6, "the connection was lost {lost} times only");
 }
 
+// promise: ID-27
 #[tokio::test]
 async fn statement_that_loses_a_deadlock_is_rerun() {
     let Some(database) = Database::create().await else { return };
