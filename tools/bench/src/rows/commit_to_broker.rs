@@ -13,7 +13,11 @@ use acemq_sql::PostgresOutbox;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use lapin::{Channel, options::BasicConsumeOptions, types::FieldTable};
+use lapin::{
+    Channel,
+    options::{BasicCancelOptions, BasicConsumeOptions},
+    types::FieldTable,
+};
 use sqlx::{PgPool, Postgres, postgres::PgListener};
 use tokio::{
     sync::Notify,
@@ -178,9 +182,9 @@ async fn reading(
                 "{id} was delivered twice"
             );
         }
-        Ok(arrived)
+        Ok((arrived, consumer))
     });
-    let (took, (committed, arrived)) = timed_with_output(async move {
+    let (took, (committed, (arrived, consumer))) = timed_with_output(async move {
         let (mut ticks, mut committed) = (interval(COMMIT_INTERVAL), Vec::with_capacity(messages));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for _ in 0..messages {
@@ -190,6 +194,8 @@ async fn reading(
         Ok((committed, arrived.await??))
     })
     .await?;
+    // Dropping the consumer would cancel it in the background, racing with the close.
+    channel.basic_cancel(consumer.tag(), BasicCancelOptions::default()).await?;
     channel.close(200, "OK".into()).await?;
     wait_for_depth(&bench.mq, &queue, 0).await?;
     bench.mq.delete_queue(&queue).await?;
