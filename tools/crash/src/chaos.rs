@@ -139,6 +139,7 @@ async fn run_on(
     for role in Role::value_variants() {
         fleet.start_replicas(*role, &[])?;
     }
+    eprintln!("warming up and deploying");
     settle::warm_up(&mut fleet, &shop).await?;
     let deploys = match settings.without.contains(&Fault::WorkerDeploy) {
         true => None,
@@ -164,6 +165,7 @@ async fn run_on(
     let untried = system.settle(&mut fleet, run_log).await?;
     let took = started.elapsed();
 
+    eprintln!("checking");
     let history =
         History::gather(fleet.into_processes(), &*tables, &observer, &names, run_log).await?;
     let mut evidence = Evidence { deploys, ..Evidence::of_database(&shop).await? };

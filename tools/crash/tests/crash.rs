@@ -2,10 +2,7 @@
 
 #![expect(clippy::expect_used, clippy::panic, reason = "what goes wrong here fails the test")]
 
-use std::{
-    io::Write as _,
-    process::{Command, Stdio},
-};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use testkit::{BrokerVersion, PostgresDatabase, VirtualHost};
@@ -23,23 +20,16 @@ fn run(arguments: &[&str]) -> Option<Numbers> {
         .args(arguments)
         .arg("--json")
         .stdin(Stdio::null())
+        // Shows how far a run got, also when the test is stopped at its timeout.
+        .stderr(Stdio::inherit())
         .env_remove("RUST_LOG")
         .output()
         .expect("run the program");
     if output.status.code() == Some(LEFT_OUT) {
-        // Bypasses the harness, which hides the output of a passing test.
-        let test = format!("LEFT OUT: {}", std::thread::current().name().unwrap_or("main"));
-        let lines = String::from_utf8_lossy(&output.stderr).replace("LEFT OUT: main", &test);
-        std::io::stderr().write_all(lines.as_bytes()).ok();
         return None;
     }
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success(),
-        "{arguments:?}: {}\n{said}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{arguments:?}: {}\n{said}", output.status);
     Some(Numbers(serde_json::from_str(&said).expect("JSON on stdout")))
 }
 

@@ -1,6 +1,6 @@
 //! The fault-free phases at the start and end of a chaos run.
 
-use std::time::Duration;
+use std::{iter, time::Duration};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
@@ -23,6 +23,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// dead-lettering from a quorum delay queue after three minutes, and the library's longest backoff
 /// is one.
 const STALL_TIMEOUT: Duration = Duration::from_secs(240);
+/// The longest time that undisturbed workers get to settle the messages that they hold.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(64);
+/// How often the backlog is printed while it drains.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Waits until an order has completed each route, so that faults hit a busy system.
 pub(super) async fn warm_up(fleet: &mut Fleet<'_>, shop: &Shop) -> Result<()> {
@@ -56,54 +60,68 @@ impl System<'_> {
         fleet.kill_all(Role::Writer).await?;
         self.tables.decide(&undecided(fleet, run_log)?).await?;
         let roles = || Role::value_variants().iter().copied().filter(|role| *role != Role::Writer);
-        let mut undone = Vec::new();
+        let (mut undone, mut first_poll) = (Vec::new(), POLL_INTERVAL);
         loop {
-            let left = self.drain(fleet, run_log).await?;
-            undone.extend(
-                (left > 0).then(|| format!("{left} things stood still for {STALL_TIMEOUT:?}")),
-            );
+            let left = self.drain(fleet, first_poll, run_log).await?;
+            undone.extend(left.iter().map(|work| format!("{work}: stuck for {STALL_TIMEOUT:?}")));
             for role in roles() {
                 // The history is still checked.
                 undone.extend(fleet.close(role).await.err().map(|error| format!("{error:#}")));
             }
             // Unacknowledged messages become visible only after their consumer closes.
-            if !undone.is_empty() || self.left().await? == 0 {
+            let held = self.left().await?;
+            if !undone.is_empty() || held.is_empty() {
                 return Ok(undone);
+            }
+            // New workers hide them again at once, and may need longer than a poll to settle them.
+            first_poll *= 2;
+            if first_poll > HOLD_TIMEOUT {
+                return Ok(held.iter().map(|work| format!("{work}: never settled")).collect());
             }
             roles().try_for_each(|role| fleet.start_undisturbed(role))?;
         }
     }
 
-    /// Waits until the backlog is empty or stuck, and returns its size.
-    async fn drain(&self, fleet: &mut Fleet<'_>, run_log: &RunLog) -> Result<usize> {
-        let (mut least, mut shrunk) = (usize::MAX, Instant::now());
-        let mut pause = POLL_INTERVAL;
+    /// Waits until the backlog is empty or stuck, and returns it.
+    async fn drain(
+        &self,
+        fleet: &mut Fleet<'_>,
+        first_poll: Duration,
+        run_log: &RunLog,
+    ) -> Result<Vec<String>> {
+        let (mut least, mut shrunk, mut printed) = (usize::MAX, Instant::now(), Instant::now());
+        let mut pause = first_poll;
         loop {
             supervise(fleet, pause).await?;
             let looking = Instant::now();
             let left = self.left().await?;
             // Reading a long journal must not starve the workers of CPU time.
             pause = POLL_INTERVAL.max(2 * looking.elapsed());
-            if left < least {
-                (least, shrunk) = (left, Instant::now());
-                run_log.record(format_args!("{left} things are left"))?;
+            if left.len() < least {
+                (least, shrunk) = (left.len(), Instant::now());
+                run_log.record(format_args!("{least} things are left"))?;
             }
-            if left == 0 || shrunk.elapsed() > STALL_TIMEOUT {
+            if printed.elapsed() > PROGRESS_INTERVAL {
+                printed = Instant::now();
+                eprintln!("{} things are left: {:?}", left.len(), &left[..left.len().min(8)]);
+            }
+            if left.is_empty() || shrunk.elapsed() > STALL_TIMEOUT {
                 return Ok(left);
             }
         }
     }
 
-    /// Counts the outstanding effects, records and messages.
-    async fn left(&self) -> Result<usize> {
+    /// Lists the outstanding effects, records and messages.
+    async fn left(&self) -> Result<Vec<String>> {
         let orders = self.tables.rows(Table::Orders).await?.into_iter().flatten().collect();
         let evidence = Evidence::of_database(self.shop).await?;
-        let mut left = rules::missing(&orders, &evidence).len()
-            + evidence.unpublished.len()
-            + self.tables.backlog().await?
-            + unfinished(self.tables, self.observer, self.names).await?;
+        let mut left = rules::missing(&orders, &evidence);
+        left.extend(evidence.unpublished.iter().map(|id| format!("{id}: unpublished")));
+        let mut add = |count, what: &str| left.extend(iter::repeat_n(what.to_owned(), count));
+        add(self.tables.backlog().await?, "an unpublished order");
+        add(unfinished(self.tables, self.observer, self.names).await?, "an unhandled order");
         for queue in routes::CONSUMED.into_iter().chain(routes::IN_TRANSIT) {
-            left += self.observer.waiting(queue).await? as usize;
+            add(self.observer.waiting(queue).await? as usize, &format!("a message in {queue}"));
         }
         Ok(left)
     }
