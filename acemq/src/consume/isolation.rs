@@ -74,7 +74,12 @@ pub(super) async fn isolate(
         let mut task = Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered);
         match screening {
             Screening::Clear | Screening::Redelivered => {}
-            Screening::DeadLetter(reason) => task.key = OrderKey::Invalid(reason),
+            // At once: a shutdown during the waits below would requeue it and forget its last crash.
+            Screening::DeadLetter(reason) => {
+                task.key = OrderKey::Invalid(reason);
+                shared.spawn(dispatcher.add(task));
+                continue;
+            }
             Screening::Suspect if permit.is_some() => task.suspect = permit.take(),
             Screening::Suspect | Screening::Record => {
                 moved.push(task);

@@ -279,6 +279,31 @@ async fn later_poison_messages_are_not_blamed_on_suspects() {
 
 // promise: RT-6
 #[tokio::test(start_paused = true)]
+async fn close_soon_after_restart_does_not_forget_last_crash() {
+    for (configure, limit) in LIMITS {
+        let service = Service::default();
+        service.fill(Queue::new("orders"), "orders", ["poison"; 2].map(String::from)).await;
+        for crashes in 0.. {
+            assert!(crashes < 2 * limit, "the crashes do not end");
+            let mq = acemq::connect(service.broker.url()).await.unwrap();
+            if !service.run_until_crash(&mq, &["orders"], configure).await {
+                break;
+            }
+            // One poison has reached the limit. Close while the other waits to run as a suspect.
+            if crashes + 1 >= limit {
+                let mq = acemq::connect(service.broker.url()).await.unwrap();
+                let builder = configure(mq.consumer("orders")).with_state(service.clone());
+                let _consumer = builder.start(Service::handle).await.unwrap();
+                sleep(Duration::from_millis(500)).await;
+                mq.close().await.unwrap();
+            }
+        }
+        assert_eq!(service.dead_letters("orders").await, ["poison"; 2]);
+    }
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
 async fn unrelated_kills_keep_order_and_dead_letter_nothing() {
     let run = async |kills, configure: Configure| {
         let service = Service::default();
