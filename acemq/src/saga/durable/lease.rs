@@ -201,8 +201,10 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
                 // Other calls succeed, so this is no outage: the store rejects this write.
                 Ok(WriteStatus::NotApplied) => {
                     unsaved = None;
-                    let since = *rejected_since.get_or_insert(sent_at);
-                    if since.elapsed() >= engine.settings.lease || budget.is_spent(started) {
+                    // The check may have waited out an outage, so its duration does not count.
+                    let since = *rejected_since.get_or_insert_with(Instant::now);
+                    let rejected_for = sent_at.saturating_duration_since(since);
+                    if rejected_for >= engine.settings.lease || budget.is_spent(started) {
                         return Err(SaveError::Rejected(error));
                     }
                 }

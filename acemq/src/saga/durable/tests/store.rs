@@ -24,6 +24,10 @@ pub(crate) enum Down {
     Yes,
     /// The next write is applied, but its response is lost.
     Deaf,
+    /// The next write fails without effect. The store is then `Slow`.
+    Disconnected(Duration),
+    /// The next renewal takes this long, as when the pool waits for the database to return.
+    Slow(Duration),
     /// Every call panics.
     Panicking,
 }
@@ -86,6 +90,17 @@ impl Spy {
         assert!(down != Down::Panicking, "a bug in the store");
         if down == Down::Yes {
             return Err(Error::new(ErrorKind::Store, "the database is away"));
+        }
+        match (down, call) {
+            (Down::Disconnected(outage), "write") => {
+                self.is(Down::Slow(outage));
+                return Err(Error::new(ErrorKind::Store, "the connection was reset"));
+            }
+            (Down::Slow(outage), "renew") => {
+                self.is(Down::No);
+                tokio::time::sleep(outage).await;
+            }
+            _ => {}
         }
         let answer = question.await;
         if down == Down::Deaf && call == "write" {
@@ -238,4 +253,22 @@ async fn unacknowledged_write_does_not_rerun_step() {
         assert_eq!(result.output(), Some(if last { &2 } else { &3 }));
         assert_eq!(trace.count("pay"), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_longer_than_lease_does_not_postpone_instance() {
+    let (store, trace) = (Spy::new(), Trace::default());
+    let cut = {
+        let (store, trace) = (store.clone(), trace.clone());
+        move |given: u32, step: StepContext| {
+            trace.note(step.step());
+            store.is(Down::Disconnected(10 * SECOND));
+            std::future::ready(Ok::<_, HandlerError>(given))
+        }
+    };
+    let saga = Saga::durable("order", store).lease(5 * SECOND).step("pay", cut).build().unwrap();
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let worker = saga.worker().concurrency(1).start();
+    until(&saga, "o-1", SagaStatus::Completed).await;
+    assert_eq!((trace.count("pay"), worker.counters().failed), (1, 0));
 }
