@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashSet,
+    ops::ControlFlow,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -18,11 +19,12 @@ use super::{
 use crate::{
     error::{ErrorKind, Result},
     idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore},
-    runtime::store_call::{self, bounded},
+    runtime::{
+        renew_periodically,
+        store_call::{self, bounded},
+    },
     util::sync::Mutex,
 };
-
-const SHORTEST_RENEWAL: Duration = Duration::from_millis(1);
 
 /// A claim may wait for a row lock, which must not hold up the claims of other keys for longer.
 const MAX_CLAIM_DELAY: Duration = Duration::from_millis(50);
@@ -123,21 +125,20 @@ impl Idempotency {
         }
     }
 
-    /// Renews the lease at a third of its length. Returns if it is lost or does not expire.
+    /// Renews the lease. Returns if it is lost or does not expire.
     pub(super) async fn keep_renewing(&self, lease: &Lease) {
         let Some(length) = self.store.lease().filter(|length| !length.is_zero()) else { return };
-        let mut interval = tokio::time::interval((length / 3).max(SHORTEST_RENEWAL));
-        interval.tick().await;
-        loop {
-            interval.tick().await;
+        let renew = || async {
             match bounded(|| self.store.renew(lease)).await {
                 Ok(true) => {}
-                Ok(false) => break,
+                Ok(false) => return ControlFlow::Break(()),
                 Err(error) => {
                     tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
                 }
             }
-        }
+            ControlFlow::Continue(())
+        };
+        renew_periodically(length, renew).await;
         tracing::warn!(
             key = lease.key(),
             "the idempotency claim was lost during handling; another consumer may also handle the \

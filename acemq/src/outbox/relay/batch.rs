@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, HashMap},
     convert::Infallible,
+    ops::ControlFlow,
     time::Duration,
 };
 
 use futures_util::future::join_all;
 use tokio::{
     sync::watch,
-    time::{Instant, interval, sleep_until},
+    time::{Instant, sleep_until},
 };
 
 use super::{
@@ -25,6 +26,7 @@ use crate::{
         order::RelayOrder,
         store::{ClaimRequest, ClaimedRecord, RecordClaim},
     },
+    runtime::renew_periodically,
 };
 
 /// The records of one claim, oldest first.
@@ -121,16 +123,12 @@ impl BatchLease {
         }
     }
 
-    /// Renews the lease at a third of its length.
     async fn keep_renewing(
         &self,
         store: &dyn ErasedOutboxStore,
         claims: &[RecordClaim],
     ) -> Infallible {
-        let mut renewals = interval(self.length / 3);
-        renewals.tick().await;
-        loop {
-            renewals.tick().await;
+        let renew = || async {
             let started = Instant::now();
             match call_store(self.length, || store.renew(claims, self.length)).await {
                 Ok(()) => {
@@ -140,7 +138,9 @@ impl BatchLease {
                     tracing::warn!(%error, "failed to renew the lease on outbox records");
                 }
             }
-        }
+            ControlFlow::Continue(())
+        };
+        renew_periodically(self.length, renew).await
     }
 }
 

@@ -3,9 +3,9 @@
 //! A database outage must not cause a published batch to be sent again. Outcomes stay here until
 //! the store accepts them, and the relay claims nothing new meanwhile.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, ops::ControlFlow, sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::{
     error::Result,
@@ -13,7 +13,7 @@ use crate::{
         erased::ErasedOutboxStore,
         store::{FailedRecord, RecordClaim},
     },
-    runtime::store_call,
+    runtime::{renew_periodically, store_call},
     util::sync::Mutex,
 };
 
@@ -104,8 +104,7 @@ impl PendingMarks {
     }
 
     async fn keep_renewing(&self, store: &dyn ErasedOutboxStore) -> Infallible {
-        loop {
-            sleep(self.lease / 3).await;
+        let renew = || async {
             let entries = self.entries.lock().clone();
             for entry in entries {
                 let Mark::Published(claims) = &entry.mark else { continue };
@@ -114,7 +113,9 @@ impl PendingMarks {
                     tracing::warn!(%error, "failed to renew the lease on published records");
                 }
             }
-        }
+            ControlFlow::Continue(())
+        };
+        renew_periodically(self.lease, renew).await
     }
 }
 
