@@ -140,8 +140,8 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         self.save(&write, RetryBudget::Unbounded).await.map_err(SaveError::into_error)
     }
 
-    /// Writes under the fencing token, and retries transient errors within `budget`. Returns
-    /// `false` if the claim was lost.
+    /// Writes under the fencing token. Retries within `budget` during an outage, and for one lease
+    /// while only this write fails. Returns `false` if the claim was lost.
     pub(super) async fn save(
         &mut self,
         write: &SagaWrite,
@@ -203,15 +203,12 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
                     unsaved = None;
                     // The check may have waited out an outage, so its duration does not count.
                     let since = *rejected_since.get_or_insert_with(Instant::now);
-                    let rejected_for = sent_at.saturating_duration_since(since);
-                    if rejected_for >= engine.settings.lease || budget.is_spent(started) {
+                    if sent_at.saturating_duration_since(since) >= engine.settings.lease {
                         return Err(SaveError::Rejected(error));
                     }
                 }
+                Err(_) if budget.is_spent(started) => return Err(SaveError::Unavailable(error)),
                 Err(_) => rejected_since = None,
-            }
-            if budget.is_spent(started) {
-                return Err(SaveError::Unavailable(error));
             }
             backoff.pause().await;
         }
@@ -319,7 +316,7 @@ impl RetryBudget {
 pub(super) enum SaveError {
     /// The outage outlasted the retry budget.
     Unavailable(Error),
-    /// The error is permanent, or only this write kept failing for a whole lease or budget.
+    /// The error is permanent, or only this write kept failing for a whole lease.
     Rejected(Error),
 }
 

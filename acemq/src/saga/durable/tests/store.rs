@@ -267,8 +267,10 @@ async fn outage_longer_than_lease_does_not_postpone_instance() {
         }
     };
     let saga = Saga::durable("order", store).lease(5 * SECOND).step("pay", cut).build().unwrap();
-    let _ = saga.start("o-1", &1).await.unwrap();
+    assert_eq!(saga.run("o-1", &1).await.unwrap().output(), Some(&1));
+
+    let _ = saga.start("o-2", &1).await.unwrap();
     let worker = saga.worker().concurrency(1).start();
-    until(&saga, "o-1", SagaStatus::Completed).await;
-    assert_eq!((trace.count("pay"), worker.counters().failed), (1, 0));
+    until(&saga, "o-2", SagaStatus::Completed).await;
+    assert_eq!((trace.count("pay"), worker.counters().failed), (2, 0));
 }
