@@ -65,6 +65,9 @@ pub(super) type Parts<T, C, S> = (Settings, Pipeline<T, C, S>);
 impl Client {
     /// Creates a consumer builder for an existing queue. By default [`AnyFormat`] decodes each
     /// message into a `T` by its content type; see [`codec`](ConsumerBuilder::codec).
+    ///
+    /// By default it has no retries and no handler timeout. `Client::subscribe` presets both, and
+    /// declares the queue.
     pub fn consumer<T>(&self, queue: impl Into<String>) -> ConsumerBuilder<T> {
         ConsumerBuilder {
             settings: Settings::new(self.clone(), queue.into().into()),

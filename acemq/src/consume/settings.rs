@@ -26,7 +26,7 @@ pub(crate) struct Settings {
     pub(super) is_prefetch_set: bool,
     pub(super) concurrency: usize,
     pub(super) exclusive: bool,
-    pub(super) declares: bool,
+    pub(crate) declares: bool,
     pub(crate) policy: RetryPolicy,
     pub(super) in_progress_wait: Duration,
     pub(super) handler_timeout: Option<Duration>,
@@ -94,7 +94,7 @@ impl Settings {
         self.rate_limit.as_ref().map_or(prefetch, |limit| prefetch.min(limit.max_prefetch()))
     }
 
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let breaker = self.breaker.as_deref();
         let batch = self.batching.as_ref().map(|batching| batching.size);
         let faults = [
