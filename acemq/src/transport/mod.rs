@@ -178,6 +178,12 @@ pub(crate) trait Link: Send + Sync + fmt::Debug {
     /// [`PublishFailure::Lost`] with `written: false`.
     fn publish(&self, publish: Publish);
 
+    /// The [`Subscription::arguments`] of an ordered consumer. `priority` ranks it among the
+    /// consumers of a single-active queue, on brokers that hand such a queue over safely.
+    fn ordered_arguments(&self, _priority: Option<i32>) -> Headers {
+        Headers::new()
+    }
+
     /// Subscribes to a queue.
     ///
     /// # Errors
