@@ -77,10 +77,14 @@ fn booking(world: &World, store: SqliteSagaStore) -> acemq::Result<Booking> {
     Saga::durable("booking", store)
         .lease(Duration::from_secs(1)) // after a crash, trips resume when this expires
         .step("flight", book("flight"))
+        .errors_in_doubt() // the airline may have booked it although the call failed
+        .retry(retry.clone())
         .compensate_with(cancel("flight"))
         .compensation_retry(retry.clone())
         .when_in_doubt(cancel("flight"))
         .step("hotel", book("hotel"))
+        .errors_in_doubt()
+        .retry(retry.clone())
         .compensate_with(cancel("hotel"))
         .compensation_retry(retry)
         .when_in_doubt(cancel("hotel"))

@@ -22,6 +22,7 @@ use super::{BoxError, chain};
 /// ```
 pub struct HandlerError {
     fatal: bool,
+    pub(crate) in_doubt: bool,
     pub(crate) retry_after: Option<Duration>,
     cause: BoxError,
 }
@@ -29,12 +30,22 @@ pub struct HandlerError {
 impl HandlerError {
     /// Creates an error to which the retry policy applies.
     pub fn transient(cause: impl Into<BoxError>) -> Self {
-        Self { fatal: false, retry_after: None, cause: cause.into() }
+        Self { fatal: false, in_doubt: false, retry_after: None, cause: cause.into() }
     }
 
     /// Creates an error that dead-letters the message without retrying.
     pub fn fatal(cause: impl Into<BoxError>) -> Self {
-        Self { fatal: true, retry_after: None, cause: cause.into() }
+        Self { fatal: true, ..Self::transient(cause) }
+    }
+
+    /// Creates a transient error for a call that may have taken effect, such as an HTTP request
+    /// that timed out or got a 504.
+    ///
+    /// A saga step that returns it stays in doubt until an attempt succeeds. If none does, its
+    /// [`when_in_doubt`](crate::SagaStepBuilder::when_in_doubt) function runs, or the saga needs
+    /// attention. Consumers and compensations treat it like any transient error.
+    pub fn in_doubt(cause: impl Into<BoxError>) -> Self {
+        Self { in_doubt: true, ..Self::transient(cause) }
     }
 
     /// Replaces the delay before this message's next attempt, for example with an HTTP
@@ -57,6 +68,12 @@ impl HandlerError {
         self.fatal
     }
 
+    /// Whether the failed call [may have taken effect](Self::in_doubt).
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.in_doubt
+    }
+
     pub(crate) fn cause(&self) -> &(dyn std::error::Error + 'static) {
         &*self.cause
     }
@@ -72,6 +89,7 @@ impl fmt::Debug for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HandlerError")
             .field("fatal", &self.fatal)
+            .field("in_doubt", &self.in_doubt)
             .field("cause", &self.cause)
             .finish()
     }

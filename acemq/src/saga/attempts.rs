@@ -18,12 +18,32 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
     pub(super) retry: RetryPolicy,
+    /// Whether the user chose `retry`, even if it is `RetryPolicy::none()`.
+    pub(super) is_retry_set: bool,
     pub(super) timeout: Duration,
+    pub(super) errors_in_doubt: bool,
+}
+
+impl Limits {
+    pub(super) fn set_retry(&mut self, policy: RetryPolicy) {
+        self.retry = policy;
+        self.is_retry_set = true;
+    }
+
+    /// Whether an attempt that returned `error` may have taken effect.
+    pub(super) fn doubts(&self, error: &HandlerError) -> bool {
+        error.is_in_doubt() || (self.errors_in_doubt && !error.is_fatal())
+    }
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { retry: RetryPolicy::none(), timeout: DEFAULT_TIMEOUT }
+        Self {
+            retry: RetryPolicy::none(),
+            is_retry_set: false,
+            timeout: DEFAULT_TIMEOUT,
+            errors_in_doubt: false,
+        }
     }
 }
 
@@ -52,7 +72,7 @@ impl Attempts<'_> {
     where
         Fut: Future<Output = Result<T, HandlerError>>,
     {
-        let Limits { retry, timeout } = self.limits;
+        let Limits { retry, timeout, .. } = self.limits;
         let started = Instant::now();
         let mut in_doubt = false;
         let mut attempt = 1;
@@ -63,7 +83,7 @@ impl Attempts<'_> {
                 Err(failed) => failed,
             };
             // A later failure does not rule out an earlier attempt's effect.
-            in_doubt |= failed.in_doubt;
+            in_doubt |= failed.in_doubt || self.limits.doubts(&failed.error);
             let error = failed.error;
             let may_retry = !error.is_fatal() && retry.retries(attempt, started.elapsed());
             if !may_retry || !sleep_unless_cancelled(stop, retry.jittered_wait_after(attempt)).await

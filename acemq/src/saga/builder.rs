@@ -81,8 +81,8 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         self
     }
 
-    /// Sets a compensation for when this step fails with an unknown outcome, after a timeout or
-    /// panic. It receives the step's input.
+    /// Sets a compensation for when this step fails with an unknown outcome, after a timeout, a
+    /// panic or an [error in doubt](Self::errors_in_doubt). It receives the step's input.
     ///
     /// A failed step is not normally compensated, but a payment that timed out may have gone
     /// through. This function runs before the compensations of earlier steps. It uses the
@@ -100,13 +100,23 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         self
     }
 
+    /// Treats every transient error of this step as [`HandlerError::in_doubt`]. Set it on a step
+    /// that calls another system, where `?` cannot tell a lost request from a lost response.
+    ///
+    /// Return [`HandlerError::fatal`] for a definite refusal, such as a declined card. By default,
+    /// a transient error means that the attempt had no effect.
+    pub fn errors_in_doubt(mut self) -> Self {
+        self.options.limits.errors_in_doubt = true;
+        self
+    }
+
     /// Sets the step's retry policy. Default: no retries.
     ///
     /// Every attempt receives the same input. Delays are spent in the process, and
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
     /// [`HandlerError::fatal`] is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
-        self.options.limits.retry = policy;
+        self.options.limits.set_retry(policy);
         self
     }
 
@@ -120,7 +130,7 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
     /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
     /// unresolved. Default: no retries.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
-        self.options.compensation_limits.retry = policy;
+        self.options.compensation_limits.set_retry(policy);
         self
     }
 

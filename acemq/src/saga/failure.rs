@@ -70,8 +70,8 @@ impl StepFailure {
         self.error.to_string()
     }
 
-    /// Whether the step may have taken effect because an attempt timed out or panicked. An attempt
-    /// that returns an error is assumed to have had no effect.
+    /// Whether the step may have taken effect because an attempt timed out, panicked or returned an
+    /// error [in doubt](HandlerError::in_doubt).
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.in_doubt
@@ -85,8 +85,14 @@ impl StepFailure {
 
     /// Converts to a consumer handler error, preserving [`is_fatal`](Self::is_fatal), so that the
     /// step decides whether the message is retried or dead-lettered.
+    ///
+    /// It also preserves [`is_in_doubt`](Self::is_in_doubt), for a saga inside another's step.
     pub fn into_handler_error(self) -> HandlerError {
-        if self.is_fatal() { HandlerError::fatal(self) } else { HandlerError::transient(self) }
+        let in_doubt = self.in_doubt;
+        let mut error =
+            if self.is_fatal() { HandlerError::fatal(self) } else { HandlerError::transient(self) };
+        error.in_doubt = in_doubt;
+        error
     }
 }
 

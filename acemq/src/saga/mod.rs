@@ -23,7 +23,9 @@
 //!
 //! let checkout = Saga::named("checkout")
 //!     .step("charge", charge)
+//!     .errors_in_doubt() // a failed request may still have charged the card
 //!     .compensate_with(refund)
+//!     .when_in_doubt(refund)
 //!     .step("ship", ship)
 //!     .build()?;
 //!

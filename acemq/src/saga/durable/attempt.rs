@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     envelope,
-    error::Error,
+    error::{Error, HandlerError},
     outbox::OutboxRecord,
     saga::attempts::{AttemptError, guarded},
 };
@@ -168,7 +168,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             }),
             Err(AttemptError { error, in_doubt }) => {
                 let in_doubt = (in_doubt || self.log().crashed > 0) && leaves_doubt;
-                self.fail(Failure::new(&error, in_doubt))
+                self.fail_with(&error, in_doubt)
             }
         })
     }
@@ -198,6 +198,12 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             return self.fail(Failure { reason, in_doubt: false, fatal: true });
         }
         AttemptOutcome::UnreadableInput(Error::new(error.kind(), format!("cannot {reason}")))
+    }
+
+    /// Fails the attempt with an error, which can add doubt of its own.
+    pub(super) fn fail_with(&self, error: &HandlerError, in_doubt: bool) -> AttemptOutcome {
+        let in_doubt = in_doubt || self.instance.engine.limits(self.action).doubts(error);
+        self.fail(Failure::new(error, in_doubt && !self.action.is_compensation()))
     }
 
     pub(super) fn fail(&self, failure: Failure) -> AttemptOutcome {

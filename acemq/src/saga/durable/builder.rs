@@ -184,8 +184,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Sets a compensation for when this step fails with an unknown outcome, after a timeout,
-    /// panic, crash or missing reply. It receives the step's input. See
-    /// [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
+    /// panic, crash, missing reply or [error in doubt](Self::errors_in_doubt). It receives the
+    /// step's input. See [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
     ///
     /// Without it, an in-doubt step leaves the instance
     /// [`Unresolved`](super::SagaStatus::Unresolved).
@@ -212,13 +212,24 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
+    /// Treats every transient error of this step as [`HandlerError::in_doubt`]. The doubt is stored
+    /// and survives a crash. See
+    /// [`SagaStepBuilder::errors_in_doubt`](crate::SagaStepBuilder::errors_in_doubt).
+    ///
+    /// [`build`](Self::build) refuses it on a transactional or message step, whose errors leave no
+    /// effect.
+    pub fn errors_in_doubt(mut self) -> Self {
+        self.latest.options.limits.errors_in_doubt = true;
+        self
+    }
+
     /// Sets the step's retry policy. Default: no retries.
     ///
     /// Delays are stored as due times, so they survive a crash and hold no lease.
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
     /// [`HandlerError::fatal`] or a failure reply is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
-        self.latest.options.limits.retry = policy;
+        self.latest.options.limits.set_retry(policy);
         self
     }
 
@@ -232,7 +243,7 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
     /// unresolved. Default: no retries.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
-        self.latest.options.compensation_limits.retry = policy;
+        self.latest.options.compensation_limits.set_retry(policy);
         self
     }
 
@@ -322,13 +333,18 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
 
     /// Builds the saga, which can run any number of instances.
     ///
+    /// Logs a warning for each plain step or compensation without a retry policy. Set
+    /// [`RetryPolicy::none`] where that is intended.
+    ///
     /// # Errors
     /// [`ErrorKind::Config`] for an empty saga or step name, a saga name with a slash or over 100
-    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, or a
-    /// message step on a store without an outbox.
+    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, a
+    /// message step on a store without an outbox, or a misplaced
+    /// [`errors_in_doubt`](Self::errors_in_doubt).
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
         let draft = self.finish_step();
         draft.validate()?;
+        draft.steps.iter().for_each(|step| warn_without_retries(&draft.saga, step));
         let Draft { saga, store, settings, steps } = draft;
         Ok(DurableSaga::new(Engine::new(saga, store, settings, steps)))
     }
@@ -402,6 +418,14 @@ impl<S: SagaStore> Draft<S> {
                 let reason = format!("duplicate step name \"{}\"", options.name);
                 return Err(build_error(saga, &reason));
             }
+            if options.limits.errors_in_doubt && step.action.is_fenced() {
+                let reason = format!(
+                    "step \"{}\" commits with the saga's progress, so `errors_in_doubt` does not \
+                     apply; call other systems from a plain `step`",
+                    options.name
+                );
+                return Err(build_error(saga, &reason));
+            }
             if step.sends_messages() && !self.store.sends() {
                 let reason = format!(
                     "step \"{}\" sends messages but the store has no outbox; set one with `outbox`",
@@ -411,5 +435,25 @@ impl<S: SagaStore> Draft<S> {
             }
         }
         Ok(())
+    }
+}
+
+/// A function outside a transaction usually calls another system, which fails now and then.
+fn warn_without_retries<S>(saga: &str, step: &Step<S>) {
+    let Step { options, action, compensation, in_doubt, .. } = step;
+    if !action.is_fenced() && !options.limits.is_retry_set {
+        tracing::warn!(
+            %saga, step = %options.name,
+            "the step has no retry policy, so one transient error fails the saga; set `retry`, \
+             with `RetryPolicy::none()` if that is intended"
+        );
+    }
+    let calls_out = compensation.iter().chain(in_doubt).any(|undo| !undo.is_fenced());
+    if calls_out && !options.compensation_limits.is_retry_set {
+        tracing::warn!(
+            %saga, step = %options.name,
+            "the compensation has no retry policy, so one transient error leaves the saga \
+             unresolved; set `compensation_retry`, with `RetryPolicy::none()` if that is intended"
+        );
     }
 }

@@ -67,8 +67,10 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// let store = MemorySagaStore::new(); // acemq_sql::SqlSagaStore outside of tests
 /// let booking = Saga::durable("booking", store)
 ///     .step("flight", book_flight)
+///     .errors_in_doubt()
 ///     .compensate_with(cancel_flight)
 ///     .step("hotel", book_hotel)
+///     .errors_in_doubt()
 ///     .build()?;
 /// let worker = booking.worker().start(); // resumes instances after a crash
 ///

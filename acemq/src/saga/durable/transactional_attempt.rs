@@ -7,7 +7,6 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     attempt::{Attempt, AttemptOutcome, Transition},
-    journal::Failure,
     lease::{Fencing, RetryBudget, WriteStatus},
     step_fn::{CallOutcome, OpenTransaction, TransactionalFn},
     store::{SagaNext, SagaStore},
@@ -84,7 +83,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             backoff.pause().await;
             runs += 1;
         };
-        self.attempt.fail(Failure::new(&error, in_doubt && !action.is_compensation()))
+        self.attempt.fail_with(&error, in_doubt)
     }
 
     /// Begins a transaction, calls the function, and commits or rolls back.
@@ -111,7 +110,10 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
                 RunOutcome::Failed(AttemptError { error, in_doubt: false })
             }
             Err(AttemptError { error, in_doubt: was_interrupted }) => {
-                let is_conflict = !error.is_fatal() && transaction.is_conflict(error.cause());
+                // A rerun would forget the doubt.
+                let is_conflict = !error.is_fatal()
+                    && !error.is_in_doubt()
+                    && transaction.is_conflict(error.cause());
                 // After a timeout or panic a statement may be running, so it is only dropped.
                 if !was_interrupted {
                     roll_back(transaction).await;

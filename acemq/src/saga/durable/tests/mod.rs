@@ -16,6 +16,7 @@ use crate::{
 
 mod backward;
 mod crashing;
+mod doubt;
 mod faults;
 mod looking;
 mod replies;

@@ -1,0 +1,82 @@
+//! Steps that report an unknown outcome, in both kinds of saga.
+
+use std::future::ready;
+
+use super::*;
+
+type MakeError = fn(&'static str) -> HandlerError;
+
+const TRANSIENT: MakeError = HandlerError::transient;
+const FATAL: MakeError = HandlerError::fatal;
+const IN_DOUBT: MakeError = HandlerError::in_doubt;
+
+// promise: SG-8
+#[tokio::test(start_paused = true)]
+async fn doubt_follows_from_errors_and_option() {
+    // The errors of two attempts, `errors_in_doubt`, and whether the step ends in doubt.
+    let cases = [
+        ([TRANSIENT, TRANSIENT], false, false),
+        ([IN_DOUBT, TRANSIENT], false, true),
+        ([IN_DOUBT, FATAL], false, true),
+        ([TRANSIENT, IN_DOUBT], false, true),
+        ([TRANSIENT, FATAL], true, true),
+        ([FATAL, FATAL], true, false),
+    ];
+    for (case, (errors, has_option, in_doubt)) in cases.into_iter().enumerate() {
+        for has_handler in [false, true] {
+            let pay = move |index: u32| ready(Err::<u32, _>(errors[index as usize]("failed")));
+            let calls = AtomicU32::new(0);
+            let mut local = Saga::named("order")
+                .step("pay", move |_: u32| pay(calls.fetch_add(1, Ordering::Relaxed)))
+                .retry(RetryPolicy::fixed(2, SECOND));
+            let mut durable = Saga::durable("order", MemorySagaStore::new())
+                .step("pay", move |_: u32, step: StepContext| pay(step.attempt() - 1))
+                .retry(RetryPolicy::fixed(2, SECOND));
+            if has_option {
+                local = local.errors_in_doubt();
+                durable = durable.errors_in_doubt();
+            }
+            if has_handler {
+                local = local.when_in_doubt(|_| ready(Ok(())));
+                durable = durable.when_in_doubt(|_, _| ready(Ok(())));
+            }
+            let local = local.build().unwrap().run(1).await;
+            let durable = durable.build().unwrap().run("o-1", &1).await.unwrap();
+            for result in [local, durable] {
+                assert_eq!(result.compensated() == ["pay"], in_doubt && has_handler, "{case}");
+                assert_eq!(result.needs_attention(), in_doubt && !has_handler, "{case}");
+                let error = result.into_result().unwrap_err().into_handler_error();
+                assert_eq!(error.is_in_doubt(), in_doubt, "{case}");
+            }
+        }
+    }
+}
+
+// promise: SG-8
+#[tokio::test(start_paused = true)]
+async fn doubt_survives_restart() {
+    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let process = |error: MakeError| {
+        Saga::durable("order", store.clone())
+            .step("pay", move |_: u32, _| ready(Err::<u32, _>(error("failed"))))
+            .retry(RetryPolicy::fixed(2, LEASE))
+            .when_in_doubt(undone(&trace))
+            .build()
+            .unwrap()
+    };
+    tokio::time::timeout(SECOND, process(IN_DOUBT).run("o-1", &1)).await.unwrap_err();
+    assert!(!process(FATAL).run("o-1", &1).await.unwrap().needs_attention());
+    assert_eq!(trace.all(), ["undo pay 1 #1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactional_step_reports_doubt_only_explicitly() {
+    let steps = || {
+        let pay = |_: u32, _, ()| ready(Err::<(u32, ()), _>(IN_DOUBT("504")));
+        Saga::durable("order", Spy::new()).step_in_transaction("pay", pay)
+    };
+    assert!(steps().build().unwrap().run("o-1", &1).await.unwrap().needs_attention());
+    let error = steps().errors_in_doubt().build().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(error.to_string().contains("plain `step`"), "{error}");
+}
