@@ -63,12 +63,12 @@ impl MemoryBroker {
     /// Waits until every message in a consumed queue is settled, including retries and scheduled
     /// messages in delay queues. With tokio's clock paused, those delays take no real time.
     ///
-    /// To wait for a flow that passes through an outbox, call [`watch_outbox`](Self::watch_outbox)
-    /// first.
+    /// To wait for a flow that passes through an outbox or a durable saga, first call
+    /// [`watch_outbox`](Self::watch_outbox) or [`watch_saga`](Self::watch_saga).
     ///
     /// # Errors
-    /// [`ErrorKind::Timeout`] after `timeout`, naming the queues and outboxes that are still busy,
-    /// or the error of an outbox that cannot be read.
+    /// [`ErrorKind::Timeout`] after `timeout`, naming the queues, outboxes and sagas that are still
+    /// busy, or the error of a store that cannot be read.
     ///
     /// # Cancellation
     /// Dropping the future has no effect on the broker.
@@ -97,6 +97,16 @@ impl MemoryBroker {
     /// a relay publishes before its mark, so work that moves between the reads shows as a publish.
     async fn busy(&self) -> Result<Vec<String>> {
         let (publishes, mut busy) = (self.publish_count(), self.busy_queues());
+        let sagas = self.sagas().lock().clone();
+        // Before the outboxes, to which steps add. One pass per saga follows a chain of sagas that
+        // start each other, whatever the order in which they are watched.
+        for (saga, backlog) in sagas.iter().cycle().take(sagas.len().pow(2)) {
+            let instances = backlog().await?;
+            if instances > 0 {
+                busy.push(format!("saga {saga:?} with {}", counted(instances, "active instance")));
+                break;
+            }
+        }
         let outboxes = self.outboxes().lock().clone();
         for backlog in &outboxes {
             let records = backlog().await?;
@@ -104,7 +114,8 @@ impl MemoryBroker {
                 busy.push(format!("an outbox with {}", counted(records, "unpublished record")));
             }
         }
-        if busy.is_empty() && !outboxes.is_empty() && self.publish_count() != publishes {
+        let has_stores = !outboxes.is_empty() || !sagas.is_empty();
+        if busy.is_empty() && has_stores && self.publish_count() != publishes {
             busy.push("a publisher".to_owned());
         }
         Ok(busy)

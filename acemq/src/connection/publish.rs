@@ -13,10 +13,17 @@ use tokio::{
 use super::Client;
 use crate::{
     error::{Error, ErrorKind, Result},
-    transport::{ConfirmSender, Link, LinkState, Outgoing, Publish, PublishFailure, stall},
+    transport::{
+        ConfirmSender, Link, LinkState, MemoryBroker, Outgoing, Publish, PublishFailure, stall,
+    },
 };
 
 impl Client {
+    /// The broker that receives the messages, if it runs in this process.
+    pub(crate) fn memory_broker(&self) -> Option<MemoryBroker> {
+        self.0.transport.memory_broker()
+    }
+
     /// Publishes a message and waits for its confirm.
     ///
     /// The permit is held until the broker answers, even if this future is dropped. A message that

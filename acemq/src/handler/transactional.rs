@@ -43,7 +43,7 @@ pub(crate) struct Open<S: TransactionalStore> {
     hold: S::Hold,
     /// `None` while the handler has it, and if the handler did not return it.
     transaction: Option<S::Transaction>,
-    /// Set if the handler returned an error.
+    /// Set if the handler returned an error, or a test injected one.
     cause: Option<Cause>,
 }
 
@@ -189,6 +189,10 @@ impl<S: TransactionalStore> Open<S> {
         let (handler, received) = (Arc::clone(handler), message.received());
         // The call is inside the future, because it may panic too.
         match invoke(job, &received, async move { handler(message, transaction).await }).await {
+            Ok(Ok(_)) if injects_rollback(job, &received) => {
+                self.cause = Some(Cause::Conflict);
+                Verdict::failed("the memory broker injected a rollback".to_owned())
+            }
             Ok(Ok(transaction)) => {
                 self.transaction = Some(transaction);
                 Verdict::Accepted
@@ -216,6 +220,13 @@ impl<S: TransactionalStore> Open<S> {
             verdict => Ok(verdict),
         }
     }
+}
+
+fn injects_rollback(job: &Job<'_>, received: &Received) -> bool {
+    job.cx.client.memory_broker().is_some_and(|broker| {
+        let handler = format!("the handler of queue {:?}", job.cx.queue);
+        broker.injects_rerun(&handler, received.envelope.id())
+    })
 }
 
 async fn commit<S: TransactionalStore>(

@@ -49,7 +49,8 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Enables every fault with a probability of 0.1.
+    /// Enables every fault of the broker with a probability of 0.1. Add [`reruns`](Self::reruns) for
+    /// a flow with transactional handlers or durable sagas.
     pub fn all() -> Self {
         Self::none()
             .duplicates(DEFAULT_PROBABILITY)
@@ -85,11 +86,25 @@ impl Faults {
         self
     }
 
-    /// Sets the probability of a crash between a handler's work and its ack. The consumer loses its
-    /// channel and resubscribes, and all of its unacknowledged messages are redelivered. A
-    /// redelivered message causes no further crash. The service keeps its memory.
+    /// Sets the probability of a crash just before an ack, and so after a handler's commit. The
+    /// consumer loses its channel and resubscribes, and all of its unacknowledged messages are
+    /// redelivered. A redelivered message causes no further crash. The service keeps its memory.
     pub fn crashes(mut self, probability: f64) -> Self {
         self.rates.crash = probability;
+        self
+    }
+
+    /// Sets the probability that successful work runs a second time, which exposes effects outside
+    /// a transaction and calls without an idempotency key. Default 0, also in [`all`](Self::all).
+    ///
+    /// - A transactional handler is rolled back before its commit, as after a deadlock.
+    /// - A durable saga's step or compensation loses its outcome, as after a crash. The saga must
+    ///   be [watched](MemoryBroker::watch_saga), or have a worker that is
+    ///   [owned by](crate::saga::SagaWorkerBuilder::owned_by) a client of this broker.
+    ///
+    /// A rerun does not count against a retry policy or `max_crashes`.
+    pub fn reruns(mut self, probability: f64) -> Self {
+        self.rates.rerun = probability;
         self
     }
 
@@ -132,8 +147,8 @@ impl Faults {
 
     /// Validates the settings, and returns the seeds to run.
     fn checked_seeds(&self) -> Result<impl Iterator<Item = u64>, String> {
-        let FaultRates { duplicate, reorder, lost_confirm, crash } = self.rates;
-        let rates = [duplicate, reorder, lost_confirm, crash];
+        let FaultRates { duplicate, reorder, lost_confirm, crash, rerun } = self.rates;
+        let rates = [duplicate, reorder, lost_confirm, crash, rerun];
         if let Some(rate) = rates.iter().find(|rate| !(0.0..=1.0).contains(*rate)) {
             return Err(format!("a probability is {rate}; use a number from 0 to 1"));
         }

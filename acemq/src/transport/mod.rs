@@ -75,6 +75,11 @@ pub(crate) trait Transport: Send + Sync + fmt::Debug {
         None
     }
 
+    /// The in-process broker behind this transport, which may inject faults.
+    fn memory_broker(&self) -> Option<MemoryBroker> {
+        None
+    }
+
     /// Connects, within `step_timeout` per address. A timeout or a dropped future leaves no socket,
     /// thread or task behind.
     ///

@@ -31,6 +31,7 @@ mod mysql {
 mod postgres {
     use crate::support::postgres as database;
 
+    mod planted_bugs;
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "server.rs"]
     mod server;

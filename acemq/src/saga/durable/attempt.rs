@@ -159,6 +159,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         };
         let leaves_doubt = instance.engine.leaves_doubt(self.action);
         Err(match result {
+            Ok(CallOutcome::Output(_)) if self.injects_rerun() => self.rerun(),
             Ok(CallOutcome::Output(output)) => return Ok(output),
             Ok(CallOutcome::UnreadableInput(error)) => self.on_unreadable_input(&error),
             Ok(CallOutcome::UnwritableOutput(error)) => self.fail(Failure {
@@ -274,6 +275,23 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
 
     pub(super) fn timeout(&self) -> Duration {
         self.cap_at_deadline(self.instance.engine.limits(self.action).timeout, self.instance.now())
+    }
+
+    pub(super) fn injects_rerun(&self) -> bool {
+        let engine = self.instance.engine;
+        let Some(broker) = engine.faults.lock().clone() else { return false };
+        let kind = if self.action.is_compensation() { "compensation" } else { "step" };
+        let function = format!("{kind} {:?} of saga {:?}", self.step().name(), engine.saga);
+        broker.injects_rerun(&function, &self.instance.id)
+    }
+
+    /// Discards the outcome and starts another attempt, as the next holder does after a crash.
+    pub(super) fn rerun(&self) -> AttemptOutcome {
+        let engine = self.instance.engine;
+        let mut journal = self.instance.journal.clone();
+        journal.record_unsaved(self.action, engine.leaves_doubt(self.action));
+        let write = engine.next_write(&mut journal, self.instance.now(), self.is_stopping());
+        AttemptOutcome::Unsaved(Transition { journal, write })
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -15,6 +15,8 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     saga::{attempts::Limits, step::StepOptions},
+    transport::MemoryBroker,
+    util::sync::Mutex,
 };
 
 /// The state that the handles and workers of one durable saga share.
@@ -28,6 +30,8 @@ pub(super) struct Engine<S> {
     pub(super) signal: Signal,
     /// The number of instances that are retrying a save while the store is unavailable.
     pub(super) unsaved: AtomicUsize,
+    /// The broker that may inject reruns in a test.
+    pub(super) faults: Mutex<Option<MemoryBroker>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +81,7 @@ impl<S> Engine<S> {
             settings,
             signal: Signal::new(),
             unsaved: AtomicUsize::new(0),
+            faults: Mutex::default(),
         }
     }
 

@@ -284,7 +284,7 @@ impl Journal {
         }
     }
 
-    /// Ends an attempt whose outcome the store rejected.
+    /// Ends an attempt whose outcome is not saved.
     pub(super) fn record_unsaved(&mut self, action: NextAction, in_doubt: bool) {
         let log = self.attempts_mut(action);
         log.under_way = false;

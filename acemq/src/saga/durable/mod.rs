@@ -26,6 +26,7 @@ mod signal;
 mod status;
 mod step_fn;
 mod store;
+mod testing;
 #[cfg(test)]
 mod tests;
 mod transaction;

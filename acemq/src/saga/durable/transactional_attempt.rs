@@ -97,6 +97,10 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let call = async { transaction.call(self.input, self.attempt.context()).await };
         let result = guarded(self.timeout, call).await;
         match result {
+            Ok(CallOutcome::Output(_)) if self.attempt.injects_rerun() => {
+                roll_back(transaction).await;
+                RunOutcome::Ended(self.attempt.rerun())
+            }
             Ok(CallOutcome::Output(output)) => self.commit(transaction, output).await,
             Ok(CallOutcome::UnreadableInput(error)) => {
                 let outcome = self.attempt.on_unreadable_input(&error);

@@ -84,6 +84,9 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
     /// Starts the worker. Must be called inside a tokio runtime.
     pub fn start(self) -> SagaWorker {
         let shared = Arc::new(Shared::new(&self.engine.saga, self.settings));
+        if let Some(broker) = self.client.as_ref().and_then(Client::memory_broker) {
+            *self.engine.faults.lock() = Some(broker);
+        }
         if self.client.is_some_and(|client| !client.register(Phase::Producers, &shared)) {
             shared.lifecycle.closing.cancel();
         }

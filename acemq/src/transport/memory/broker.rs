@@ -20,7 +20,7 @@ use crate::{
     util::{BoxFuture, sync::Mutex},
 };
 
-/// Counts the records of an outbox that are due and have attempts left.
+/// Counts the outbox records or saga instances that a test waits for.
 pub(crate) type Backlog = Arc<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 
 pub(super) struct Broker {
@@ -32,6 +32,7 @@ pub(super) struct Broker {
     new_deadline: Arc<Notify>,
     timer: Mutex<Option<JoinHandle<()>>>,
     pub(super) outboxes: Mutex<Vec<Backlog>>,
+    pub(super) sagas: Mutex<Vec<(Arc<str>, Backlog)>>,
 }
 
 impl Broker {
@@ -43,6 +44,7 @@ impl Broker {
             new_deadline: Arc::default(),
             timer: Mutex::default(),
             outboxes: Mutex::default(),
+            sagas: Mutex::default(),
         })
     }
 

@@ -22,6 +22,7 @@ pub(crate) struct FaultRates {
     pub(crate) reorder: f64,
     pub(crate) lost_confirm: f64,
     pub(crate) crash: f64,
+    pub(crate) rerun: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -30,6 +31,7 @@ pub(super) enum Fault {
     Reorder,
     LostConfirm,
     Crash,
+    Rerun,
 }
 
 #[derive(Default)]
@@ -54,19 +56,37 @@ impl Injector {
 
     /// Decides whether a message meets a fault, and logs it if so.
     pub(super) fn strikes(&mut self, fault: Fault, queue: &QueueName, message: &Outgoing) -> bool {
+        let id = message.properties.message_id.as_deref().unwrap_or_default();
+        let key = &*message.routing_key;
+        self.decide(fault, queue, id, || {
+            format!("message {id:?} (routing key {key:?}, queue {queue:?})")
+        })
+    }
+
+    /// The same for a handler or saga step, which takes the place of the queue.
+    pub(super) fn reruns(&mut self, function: &str, id: &str) -> bool {
+        self.decide(Fault::Rerun, &function.into(), id, || format!("{function} for {id:?}"))
+    }
+
+    fn decide(
+        &mut self,
+        fault: Fault,
+        queue: &QueueName,
+        id: &str,
+        target: impl FnOnce() -> String,
+    ) -> bool {
         let (rate, what) = match fault {
             Fault::Duplicate => (self.rates.duplicate, "duplicated"),
             Fault::Reorder => (self.rates.reorder, "reordered"),
             Fault::LostConfirm => (self.rates.lost_confirm, "lost the confirm of"),
             Fault::Crash => (self.rates.crash, "crashed before the ack of"),
+            Fault::Rerun => (self.rates.rerun, "reran"),
         };
-        let id = message.properties.message_id.as_deref().unwrap_or_default();
         let strikes = rate > 0.0
             && self.generator(fault, queue).f64() < rate
             && self.struck.insert((fault, queue.clone(), id.to_owned()));
         if strikes {
-            let key = &*message.routing_key;
-            self.log.push(format!("{what} message {id:?} (routing key {key:?}, queue {queue:?})"));
+            self.log.push(format!("{what} {}", target()));
         }
         strikes
     }

@@ -87,6 +87,10 @@ impl Transport for MemoryTransport {
         "memory"
     }
 
+    fn memory_broker(&self) -> Option<MemoryBroker> {
+        Some(MemoryBroker { broker: Arc::clone(&self.broker) })
+    }
+
     fn dial(&self, options: DialOptions) -> BoxFuture<'_, Result<Arc<dyn Link>>> {
         Box::pin(async move {
             let link: Arc<dyn Link> = Arc::new(MemoryLink::open(&self.broker, &options));

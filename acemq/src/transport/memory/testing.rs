@@ -28,7 +28,7 @@ use crate::{transport::QueueInfo, util::sync::Mutex};
 /// ```
 #[derive(Clone, Debug)]
 pub struct MemoryBroker {
-    broker: Arc<Broker>,
+    pub(super) broker: Arc<Broker>,
 }
 
 impl MemoryBroker {
@@ -57,6 +57,16 @@ impl MemoryBroker {
     /// The outboxes that belong to the flow under test.
     pub(crate) fn outboxes(&self) -> &Mutex<Vec<Backlog>> {
         &self.broker.outboxes
+    }
+
+    /// The sagas that belong to the flow under test, with their names.
+    pub(crate) fn sagas(&self) -> &Mutex<Vec<(Arc<str>, Backlog)>> {
+        &self.broker.sagas
+    }
+
+    /// Decides whether `function`, which has succeeded for a message or instance, must run again.
+    pub(crate) fn injects_rerun(&self, function: &str, id: &str) -> bool {
+        self.broker.act(|state| state.faults.reruns(function, id))
     }
 
     pub(crate) fn publish_count(&self) -> u64 {

@@ -22,6 +22,7 @@ mod looking;
 mod replies;
 mod settings;
 mod store;
+mod testing;
 mod time;
 mod worker;
 
