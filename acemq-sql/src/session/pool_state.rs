@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    sync::{Arc, Weak},
+    sync::{Arc, Once, Weak},
     time::Duration,
 };
 
@@ -34,6 +34,10 @@ pub(crate) struct PoolState {
     /// One permit fewer than the pool has connections. The last connection is left for lease
     /// renewals and for handlers that query the pool, which would otherwise deadlock.
     handlers: Arc<Semaphore>,
+    /// Cloned by each handler that holds or awaits a permit. The permits cannot be counted instead,
+    /// because they outlive their handlers while a session is cleaned up.
+    demand: Arc<()>,
+    too_small: Once,
     /// At most one connection is open outside the pool.
     #[cfg(any(feature = "mysql", feature = "postgres"))]
     extra_connection: Semaphore,
@@ -53,6 +57,8 @@ impl PoolState {
         let handlers = pool.options().get_max_connections().saturating_sub(1).max(1) as usize;
         let state = Arc::new(Self {
             handlers: Arc::new(Semaphore::new(handlers.min(Semaphore::MAX_PERMITS))),
+            demand: Arc::default(),
+            too_small: Once::new(),
             #[cfg(any(feature = "mysql", feature = "postgres"))]
             extra_connection: Semaphore::new(1),
             #[cfg(feature = "postgres")]
@@ -64,13 +70,31 @@ impl PoolState {
     }
 }
 
+pub(crate) struct HandlerPermit {
+    pub(crate) permit: OwnedSemaphorePermit,
+    _demand: Arc<()>,
+}
+
 /// Waits until the pool has room for another transaction of a handler or saga step.
 pub(crate) async fn handler_permit<DB: SqlDatabase>(
     pool: &Pool<DB>,
-) -> sqlx::Result<OwnedSemaphorePermit> {
-    let permit = Arc::clone(&PoolState::of(pool).handlers).acquire_owned();
+) -> sqlx::Result<HandlerPermit> {
+    let state = PoolState::of(pool);
+    let demand = Arc::clone(&state.demand);
+    let handlers = Arc::strong_count(&demand) - 1;
+    if let Some(pool_size) = size(pool).filter(|size| handlers >= (*size).max(2)) {
+        state.too_small.call_once(|| {
+            tracing::warn!(
+                pool_size,
+                "handlers are waiting for database connections; make the pool larger than the \
+                 concurrency of all its consumers and saga workers together"
+            );
+        });
+    }
+    let permit = Arc::clone(&state.handlers).acquire_owned();
     match timeout(pool.options().get_acquire_timeout().min(MAX_PERMIT_WAIT), permit).await {
-        Ok(permit) => permit.map_err(|_| sqlx::Error::PoolClosed),
+        Ok(Ok(permit)) => Ok(HandlerPermit { permit, _demand: demand }),
+        Ok(Err(_)) => Err(sqlx::Error::PoolClosed),
         Err(_) => Err(sqlx::Error::PoolTimedOut),
     }
 }

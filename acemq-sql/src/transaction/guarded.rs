@@ -7,7 +7,7 @@ use std::{
 
 use sqlx::Pool;
 use sqlx_core::transaction::TransactionManager;
-use tokio::{runtime::Handle, sync::OwnedSemaphorePermit, time::timeout};
+use tokio::{runtime::Handle, time::timeout};
 
 use super::{
     dialect::{Fault, TransactionDialect},
@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    session::{Pooled, close_idle, pool_state::handler_permit},
+    session::{
+        Pooled, close_idle,
+        pool_state::{HandlerPermit, handler_permit},
+    },
     statement::Statement,
 };
 
@@ -37,7 +40,7 @@ pub(crate) struct Guarded<DB: SqlDatabase> {
     timeout: Option<Duration>,
     /// Set once the transaction has begun.
     scope: Option<Scope<DB>>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<HandlerPermit>,
     ended: bool,
 }
 
@@ -58,7 +61,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
     pub(super) async fn acquire(
         pool: &Pool<DB>,
         timeout: Option<Duration>,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<HandlerPermit>,
     ) -> sqlx::Result<Self> {
         let mut connection = Pooled::acquire(pool).await?;
         connection.set_close_on_drop(true);
@@ -156,7 +159,7 @@ impl<DB: SqlDatabase> DerefMut for Guarded<DB> {
 impl<DB: SqlDatabase> Drop for Guarded<DB> {
     fn drop(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
-        let (ended, permit) = (self.ended, self.permit.take());
+        let (ended, permit) = (self.ended, self.permit.take().map(|it| it.permit));
         let scope = self.scope.take().filter(|it| !ended || DialectOf::<DB>::needs_restore(it));
         let Some(scope) = scope else {
             connection.set_close_on_drop(!ended);
