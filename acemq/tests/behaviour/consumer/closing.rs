@@ -53,6 +53,17 @@ impl Drop for Flag {
 }
 
 on_every_broker! {
+    async fn close_at_prefetch_1_requeues_next_message_as_redelivered(broker: Broker) {
+        let fixture = Fixture::new(&broker).await;
+        fixture.send("o-1").await;
+        fixture.send("o-2").await;
+        // `take` closes during its handler, whose ack lets the broker deliver the next message.
+        assert!(!fixture.take(&fixture.queue).await.redelivered());
+        let second = fixture.take(&fixture.queue).await;
+        assert_eq!(&second.payload()[..], b"\"o-2\"");
+        assert_eq!((second.redelivered(), second.attempt()), (true, 1));
+    }
+
     async fn close_finishes_running_and_requeues_rest_once(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         for _ in 0..100 {

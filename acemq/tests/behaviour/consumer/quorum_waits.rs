@@ -2,10 +2,10 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use acemq::{Consumer, ErrorKind, HandlerError, Message, Queue, RetryPolicy, Topology};
+use acemq::{Consumer, ErrorKind, HandlerError, Message, Overflow, Queue, RetryPolicy, Topology};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use super::fixture::{Fixture, SOON, recorder, settled};
+use super::fixture::{Fixture, SOON, next, recorder, settled};
 use crate::{on_every_broker, support::Broker};
 
 /// RabbitMQ repeats a move that was not confirmed after three minutes at the latest.
@@ -25,6 +25,26 @@ async fn failing(fixture: &Fixture, policy: RetryPolicy) -> Consumer {
 }
 
 on_every_broker! {
+    async fn refused_retry_returns_without_redelivered_flag(broker: Broker) {
+        let fixture = Fixture::new(&broker).await;
+        let rung = format!("{}.retry.1h", fixture.queue);
+        broker.leaves(&*rung);
+        let full = Queue::new(rung).classic().max_length(0).overflow(Overflow::RejectPublish);
+        fixture.mq.declare_queue(&full).await.unwrap();
+        let (record, mut seen) = recorder::<String>();
+        let fail = move |message| {
+            let recorded = record(message);
+            async { recorded.await.and(Err::<(), _>(HandlerError::transient("not yet"))) }
+        };
+        let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600)).wait_in_classic_queues();
+        let builder = fixture.mq.consumer(&*fixture.queue).retry(policy).declare(false);
+        let _consumer = builder.start(fail).await.unwrap();
+        fixture.send("o-1").await;
+        let (first, again) = (next(&mut seen).await, next(&mut seen).await);
+        assert_eq!((again.id(), again.attempt(), again.redelivered()), (first.id(), 1, false));
+        fixture.mq.close().await.unwrap();
+    }
+
     async fn declare_false_uses_existing_delay_queue(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600));
@@ -129,4 +149,30 @@ async fn retries_due_while_rabbitmq_3_is_down_arrive() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retries_due_while_rabbitmq_4_is_down_arrive() {
     assert_retries_survive_downtime(BrokerVersion::V4).await;
+}
+
+mod soak {
+    use super::*;
+
+    /// Private nodes set `dead_letter_worker_publisher_confirm_timeout` to 5 s. With its default of
+    /// three minutes, the retry would miss this test's deadline.
+    #[tokio::test]
+    async fn retry_rejected_by_full_queue_arrives_after_confirm_timeout() {
+        for version in [BrokerVersion::V3, BrokerVersion::V4] {
+            let Some(host) = testkit::VirtualHost::create(version).await else { return };
+            let mq = acemq::connect(host.url()).await.unwrap();
+            let queue =
+                Queue::new("orders").classic().retries(in_broker(2, Duration::from_secs(1)));
+            mq.declare_queue(&queue.max_length(1).overflow(Overflow::RejectPublish)).await.unwrap();
+            let fixture = Fixture { mq, queue: "orders".to_owned() };
+            fixture.send("fills the queue").await;
+            let sent = tokio::time::Instant::now();
+            fixture.mq.send_to_queue("orders.retry.quorum.1s", "retry").await.unwrap();
+            // No client can observe the rejection.
+            eventually("it is overdue", SOON, async || sent.elapsed().as_secs() >= 4).await;
+            assert_eq!(fixture.mq.purge_queue("orders").await.unwrap(), 1);
+            assert_eq!(&fixture.take("orders").await.payload()[..], b"\"retry\"");
+            assert!(sent.elapsed().as_secs() >= 5, "{version:?}: {:?}", sent.elapsed());
+        }
+    }
 }
