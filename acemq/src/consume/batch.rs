@@ -75,7 +75,9 @@ impl Shared {
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {
             // A message that has failed before would probably fail the batch.
             let is_risky = received.envelope.attempt() > 1 || self.timed_out.may_include(received);
-            if settler.is_open() && !is_risky && !matches!(key, OrderKey::Invalid(_)) {
+            let is_rejected =
+                matches!(key, OrderKey::Invalid(_)) || self.skip_list.contains(received);
+            if settler.is_open() && !is_risky && !is_rejected {
                 let job = Job { cx: &self.cx, source, offset: None, in_place: None, attempts: 1 };
                 members.push(Member { job, received: Arc::clone(received) });
             }

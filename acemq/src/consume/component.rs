@@ -5,12 +5,12 @@ use std::sync::{Arc, atomic::Ordering};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::{order::HaltedKey, shared::Shared};
+use super::shared::Shared;
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
     runtime::{Component, ComponentKind, Condition, Report},
-    util::{BoxFuture, counted},
+    util::BoxFuture,
 };
 
 /// Shuts down consumers of one queue together. `what` names them in an error.
@@ -40,9 +40,10 @@ impl Component for Shared {
         if self.cx.lifecycle.is_closing() {
             return None;
         }
-        let condition = match self.cx.condition() {
-            up @ Condition::Up(_) => self.degraded().unwrap_or(up),
-            condition => condition,
+        let condition = match (self.cx.condition(), self.control.desired().halted) {
+            (up @ Condition::Up(_), _) => self.degraded().unwrap_or(up),
+            (Condition::Degraded(_), Some(halt)) => halt.condition("halted"),
+            (condition, _) => condition,
         };
         let kind = match self.is_group_member {
             true => ComponentKind::ConsumerGroup,
@@ -69,22 +70,19 @@ impl Component for Shared {
 impl Shared {
     /// A degradation that the consumer's state does not show.
     fn degraded(&self) -> Option<Condition> {
-        if let [first, others @ ..] = &*self.dispatcher.halted() {
-            return Some(halted(first, others.len()));
+        if let [first, others @ ..] = &*self.dispatcher.halted()
+            && let Some(halt) = self.dispatcher.halt_of(&first.key)
+        {
+            let key = &first.key;
+            return Some(halt.condition(&match others.len() {
+                0 if key.is_empty() && self.settings.is_partition() => "halted".to_owned(),
+                0 => format!("key \"{key}\" has halted"),
+                others => format!("{} keys have halted, including \"{key}\"", others + 1),
+            }));
         }
         // A half-open consumer is subscribed, but the outage is not over.
         let trip = self.settings.breaker.as_ref().and_then(|it| it.trip.borrow().clone());
         let half_open = trip.map(|trip| ConsumerState::CircuitOpen { reason: trip.reason });
         half_open.map(|state| state.condition()).or_else(|| self.outcomes.condition())
     }
-}
-
-fn halted(first: &HaltedKey, others: usize) -> Condition {
-    let HaltedKey { key, message_id, attempts, reason, .. } = first;
-    let which = match others {
-        0 => format!("key \"{key}\" has halted"),
-        others => format!("{} keys have halted, including \"{key}\"", others + 1),
-    };
-    let times = counted(*attempts, "time");
-    Condition::Degraded(format!("{which}: message {message_id} failed {times}: {reason}"))
 }

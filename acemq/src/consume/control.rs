@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::{sync::watch, time::sleep_until};
 
-use super::{breaker::Trip, dispatch::Halt, settings::Settings};
+use super::{breaker::Trip, halt::Halt, settings::Settings};
 use crate::handler::ConsumerState;
 
 #[derive(Clone, Debug)]

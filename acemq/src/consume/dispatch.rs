@@ -10,15 +10,16 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use tokio::sync::Notify;
 
-use super::order::{HaltedKey, OrderKey};
+use super::{
+    halt::Halt,
+    order::{HaltedKey, OrderKey},
+};
 use crate::{
-    handler::ConsumerState,
-    telemetry::Gauged,
     transport::{Delivery, Settler},
     util::sync::{Mutex, TryLockGuard},
 };
@@ -31,16 +32,18 @@ pub(super) struct Task {
     pub(super) suspect: Option<TryLockGuard>,
     /// Whether a batch has left this delivery unsettled.
     left_batch: bool,
+    /// The attempts that this delivery has failed under `retry_forever`.
+    pub(super) failures: u32,
 }
 
 impl Task {
     pub(super) fn new(delivery: Box<Delivery>, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
-        Self { delivery, settler, key, suspect: None, left_batch: false }
+        Self { delivery, settler, key, suspect: None, left_batch: false, failures: 0 }
     }
 
-    /// Such tasks are at the front of the ready queue.
+    /// A batch ends before such a task.
     fn runs_alone(&self) -> bool {
-        self.left_batch || self.suspect.is_some()
+        self.left_batch || self.suspect.is_some() || self.failures > 0
     }
 }
 
@@ -74,16 +77,8 @@ struct Lane {
     taken: bool,
     behind: VecDeque<Task>,
     halted: Option<Arc<Halt>>,
-}
-
-/// The failure that halted a lane.
-#[derive(Debug)]
-pub(super) struct Halt {
-    pub(super) message_id: String,
-    pub(super) attempts: u32,
-    pub(super) reason: String,
-    /// Raises the halted gauge until dropped.
-    pub(super) _gauged: Gauged,
+    /// The last halt while its delivery is retried, so that health does not flap.
+    retrying: Option<Arc<Halt>>,
 }
 
 /// Whether the caller has to spawn a worker, whose slot is then reserved.
@@ -92,16 +87,6 @@ pub(super) struct Halt {
 pub(super) enum SpawnWorker {
     Yes,
     No,
-}
-
-impl Halt {
-    pub(super) fn state(&self) -> ConsumerState {
-        ConsumerState::Halted {
-            message_id: self.message_id.clone(),
-            attempts: self.attempts,
-            reason: self.reason.clone(),
-        }
-    }
 }
 
 impl Dispatcher {
@@ -223,29 +208,37 @@ impl Dispatcher {
         let Some(lane) = state.lanes.get_mut(key) else { return false };
         lane.taken = false;
         lane.halted = Some(halt);
+        lane.retrying = None;
         lane.behind.push_front(task);
         true
     }
 
     /// Resumes a halted lane. Returns `None` if it is not halted.
     pub(super) fn resume(&self, key: &str) -> Option<SpawnWorker> {
+        self.0.lock().resume(key)
+    }
+
+    /// Resumes a lane, unless `halt` has ended or another has replaced it.
+    pub(super) fn end_backoff(&self, key: &str, halt: &Weak<Halt>) -> Option<SpawnWorker> {
         let mut state = self.0.lock();
-        let lane = state.lanes.get_mut(key)?;
-        lane.halted.take()?;
-        state.advance(key);
-        Some(state.reserve_worker())
+        let current = state.lanes.get(key)?.halted.as_ref()?;
+        if Arc::as_ptr(current) == halt.as_ptr() { state.resume(key) } else { None }
+    }
+
+    pub(super) fn halt_of(&self, key: &str) -> Option<Arc<Halt>> {
+        self.0.lock().lanes.get(key)?.failure().cloned()
     }
 
     pub(super) fn halted(&self) -> Vec<HaltedKey> {
         let state = self.0.lock();
         let halted = state.lanes.iter().filter_map(|(key, lane)| {
-            let halt = lane.halted.as_ref()?;
+            let halt = lane.failure()?;
             Some(HaltedKey {
                 key: key.as_ref().to_owned(),
                 message_id: halt.message_id.clone(),
                 attempts: halt.attempts,
                 reason: halt.reason.clone(),
-                held: lane.behind.len(),
+                held: lane.behind.len() + usize::from(lane.retrying.is_some()),
             })
         });
         let mut halted: Vec<_> = halted.collect();
@@ -287,7 +280,22 @@ impl Dispatcher {
     }
 }
 
+impl Lane {
+    fn failure(&self) -> Option<&Arc<Halt>> {
+        self.halted.as_ref().or(self.retrying.as_ref())
+    }
+}
+
 impl State {
+    fn resume(&mut self, key: &str) -> Option<SpawnWorker> {
+        let lane = self.lanes.get_mut(key)?;
+        let halt = lane.halted.take()?;
+        lane.retrying = halt.backoff.is_some().then_some(halt);
+        // At the back, so that keys that fail slowly cannot starve the others.
+        self.ready.extend(lane.behind.pop_front());
+        Some(self.reserve_worker())
+    }
+
     fn add(&mut self, task: Task) {
         if let OrderKey::Key(key) = &task.key {
             if let Some(lane) = self.lanes.get_mut(key) {
@@ -308,6 +316,7 @@ impl State {
     fn advance(&mut self, key: &str) {
         let Some(lane) = self.lanes.get_mut(key) else { return };
         lane.taken = false;
+        lane.retrying = None;
         match lane.behind.pop_front() {
             Some(task) => self.ready.push_back(task),
             None => {
@@ -388,6 +397,8 @@ mod tests {
             message_id: "id".to_owned(),
             attempts: 1,
             reason: "no".to_owned(),
+            backoff: None,
+            requeues: 0,
             _gauged: ConsumeMeter::new("orders", "memory").halted(),
         })
     }

@@ -18,12 +18,12 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// use acemq::{OnFailure, Message};
     ///
     /// # let mq = acemq::connect("memory://ordered-example").await?;
-    /// # mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
+    /// # mq.declare_queue(&acemq::Queue::new("orders").ordered()).await?;
     /// let consumer = mq
     ///     .consumer::<String>("orders")
     ///     .concurrency(8)
     ///     .ordered_by_key()
-    ///     .on_failure(OnFailure::retry_in_place(3, Duration::from_secs(1)).then_skip())
+    ///     .on_failure(OnFailure::retry_forever(Duration::from_secs(30)))
     ///     .start(async |_: Message<String>| Ok(()))
     ///     .await?;
     /// mq.send_to_queue("orders", "placed").ordering_key("order-42").await?;
@@ -35,8 +35,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// Messages without a key share the empty key, so they run one at a time too.
     ///
-    /// Ordering holds within this process only. With replicas, declare the queue with a
-    /// [`single_active_consumer`](crate::Queue::single_active_consumer) or use
+    /// Ordering holds within this process only. With replicas, declare the queue as
+    /// [`ordered`](crate::Queue::ordered) or use
     /// [`Client::partitions`]. After a lost connection the broker may redeliver handled messages;
     /// [`idempotent`](Self::idempotent) deduplicates them.
     ///
@@ -98,9 +98,11 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// [`Consumer::resume_key`](super::Consumer::resume_key).
     ///
     /// Held messages count against the [`prefetch`](Self::prefetch). The failed message is retried
-    /// after a reconnect, a pause or the broker's consumer timeout (30 minutes by default).
+    /// after a reconnect, a pause or, before RabbitMQ 4.3, the broker's consumer timeout (30
+    /// minutes by default).
     ///
-    /// A claim-check store outage counts as a failure, so allow several attempts if you use one.
+    /// Use [`OnFailure::retry_forever`] to recover from outages, including those of a claim-check
+    /// store.
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.settings.on_failure = Some(on_failure);
         self

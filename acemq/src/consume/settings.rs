@@ -6,7 +6,7 @@ use super::{breaker::Breaker, crashes::SUSPECT, order::OrderedBy, rate::RateLimi
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure},
+    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure, Then},
     retry::RetryPolicy,
     topology::check_names_of,
     transport::Order,
@@ -32,6 +32,8 @@ pub(crate) struct Settings {
     pub(super) handler_timeout: Option<Duration>,
     pub(super) ordered_by: Option<OrderedBy>,
     pub(super) on_failure: Option<OnFailure>,
+    /// The consumer priority, by which the broker assigns a partition.
+    pub(crate) priority: Option<i32>,
     pub(super) crash_limit: Option<u32>,
     pub(super) breaker: Option<Arc<Breaker>>,
     pub(super) rate_limit: Option<RateLimit>,
@@ -63,6 +65,7 @@ impl Settings {
             handler_timeout: None,
             ordered_by: None,
             on_failure: None,
+            priority: None,
             crash_limit: None,
             breaker: None,
             rate_limit: None,
@@ -97,6 +100,7 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<()> {
         let breaker = self.breaker.as_deref();
         let batch = self.batching.as_ref().map(|batching| batching.size);
+        let OnFailure { max_backoff, then, .. } = self.on_failure.unwrap_or_default();
         let faults = [
             (self.queue.is_empty(), "the queue has no name"),
             (batch == Some(0), "the batch size is 0; it must be at least 1"),
@@ -128,6 +132,15 @@ impl Settings {
                 "`retry_in_place` needs at least 1 attempt",
             ),
             (
+                max_backoff.is_some_and(|max| max.is_zero()),
+                "the maximum delay of `retry_forever` must be greater than zero",
+            ),
+            (
+                max_backoff.is_some() && then == Then::Skip,
+                "`retry_forever` has no last attempt for `then_skip` to follow; use \
+                 `retry_in_place` instead",
+            ),
+            (
                 self.crash_limit.is_some_and(|limit| limit <= SUSPECT),
                 "`crash_limit` must be at least 3",
             ),
@@ -152,7 +165,7 @@ impl Settings {
             (
                 breaker.is_some() && self.is_ordered(),
                 "an ordered consumer cannot have a `circuit_breaker`, because probing reorders \
-                 messages; use `on_failure` with `retry_in_place` instead",
+                 messages; use `on_failure` with `retry_forever` or `retry_in_place` instead",
             ),
         ];
         if let Some((_, why)) = faults.into_iter().find(|(is_fault, _)| *is_fault) {

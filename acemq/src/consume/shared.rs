@@ -9,6 +9,7 @@ use super::{
     history::{Outcomes, TimedOut},
     retry_wait::RetryWaits,
     settings::Settings,
+    skip::SkipList,
 };
 use crate::handler::{HandlerContext, Processor};
 
@@ -22,6 +23,7 @@ pub(super) struct Shared {
     pub(super) crashes: Crashes,
     pub(super) retry_waits: RetryWaits,
     pub(super) timed_out: TimedOut,
+    pub(super) skip_list: SkipList,
     pub(super) outcomes: Outcomes,
     pub(super) is_group_member: bool,
     /// Whether the consumer closed before the broker had taken its last acks.

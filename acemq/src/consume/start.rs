@@ -15,6 +15,7 @@ use super::{
     retry_wait::RetryWaits,
     settings::Settings,
     shared::Shared,
+    skip::SkipList,
     subscription::Subscribed,
     supervisor::Supervisor,
 };
@@ -22,7 +23,8 @@ use crate::{
     error::{ErrorKind, Result},
     handler::{ConsumerState, Counters, HandlerContext, Processor},
     runtime::Phase,
-    topology::require_delay_queue,
+    topology::{has_competing_consumers, require_delay_queue},
+    transport::Order,
     util::BoxFuture,
 };
 
@@ -107,6 +109,24 @@ impl StartConsumer {
         }
     }
 
+    /// Runs after subscribing, so that the later of two simultaneous starts sees the other.
+    async fn warn_about_competing_consumers(&self) {
+        let Settings { client, queue, declares, .. } = &self.settings;
+        if self.settings.order() != Order::Required || !declares {
+            return;
+        }
+        match has_competing_consumers(client, queue).await {
+            Ok(false) => {}
+            Ok(true) => tracing::warn!(
+                %queue,
+                "an ordered consumer shares a queue that has no single active consumer, so messages \
+                 are handled out of order; run one consumer, or move to a queue declared with \
+                 `ordered()`"
+            ),
+            Err(error) => tracing::debug!(%queue, %error, "cannot check for competing consumers"),
+        }
+    }
+
     /// Starts one consumer. A group member gets the group's `counters`.
     pub(super) async fn start(
         &self,
@@ -137,6 +157,7 @@ impl StartConsumer {
             crashes: Crashes::new(settings.crash_limit, self.processor.lease()),
             retry_waits: RetryWaits::default(),
             timed_out: TimedOut::default(),
+            skip_list: SkipList::from_env(&settings.queue),
             outcomes: Outcomes::default(),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
@@ -165,7 +186,9 @@ impl IntoFuture for StartConsumer {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             self.check().await?;
-            self.start(Control::new(self.settings.prefetch, false), None).await
+            let consumer = self.start(Control::new(self.settings.prefetch, false), None).await?;
+            self.warn_about_competing_consumers().await;
+            Ok(consumer)
         })
     }
 }

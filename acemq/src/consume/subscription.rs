@@ -51,7 +51,11 @@ impl Subscribed {
                 declared => declared?,
             }
         }
-        let (queue, arguments) = (queue.as_ref().to_owned(), Headers::new());
+        let queue = queue.as_ref().to_owned();
+        let arguments = match settings.is_ordered() {
+            true => link.ordered_arguments(settings.priority),
+            false => Headers::new(),
+        };
         let prefetch = desired.prefetch;
         let subscription = Subscription { queue, prefetch, exclusive: *exclusive, arguments };
         let channel = link.subscribe(subscription).await?;

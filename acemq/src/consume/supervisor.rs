@@ -337,7 +337,7 @@ impl Supervisor {
     async fn payload_key(&self, delivery: &Delivery, settler: &dyn Settler) -> OrderKey {
         let received = self.shared.read(delivery.clone());
         let mut backoff = ResubscribeBackoff::new(&self.shared.cx.client);
-        while settler.is_open() {
+        while settler.is_open() && !self.shared.skip_list.contains(&received) {
             match self.shared.processor.order_key(&received).await {
                 Ok(Some(key)) => return OrderKey::Key(key.into()),
                 Err(Verdict::Rejected(reason)) => return OrderKey::Invalid(reason),

@@ -15,14 +15,17 @@ use futures_util::{FutureExt as _, future::join_all};
 use tokio::time::Instant;
 
 use super::{
-    dispatch::{Halt, SpawnWorker, Task},
+    dispatch::{SpawnWorker, Task},
+    halt::Halt,
     order::OrderKey,
     settle::AckToken,
     shared::Shared,
 };
 use crate::{
+    envelope::HeaderValue,
     handler::{self, Job, OnFailure, Received, Settle, Source, Then, Verdict},
     interceptor::Settlement,
+    telemetry::SpanEvent,
     transport::{Delivery, Settler},
     util::sync::{Mutex, TryLockGuard},
 };
@@ -83,7 +86,7 @@ impl Shared {
         self.dispatcher.worker_started();
         // On tokio's clock, so that a test with a paused clock schedules its workers repeatably.
         let mut slice = Instant::now();
-        while let Some((Task { delivery, settler, key, suspect, .. }, spawn)) =
+        while let Some((Task { delivery, settler, key, suspect, failures, .. }, spawn)) =
             self.next_task().await
         {
             if spawn == SpawnWorker::Yes {
@@ -94,12 +97,14 @@ impl Shared {
                 self.dispatcher.done(&key);
                 continue;
             }
-            let received = Arc::new(self.read(*delivery));
+            let mut received = self.read(*delivery);
+            received.envelope.attempt = received.envelope.attempt.saturating_add(failures);
+            let received = Arc::new(received);
             let mut token = AckToken::new(&self, &*settler, received.tag);
             token.is_suspect = suspect.is_some();
             // At the tail, a message that has reached the crash limit would run again.
             token.keeps_place |= matches!(key, OrderKey::Invalid(_));
-            let slot = WorkerSlot {
+            let mut slot = WorkerSlot {
                 shared: &self,
                 settler: &settler,
                 key: &key,
@@ -108,10 +113,9 @@ impl Shared {
                 released: AtomicBool::new(false),
                 halt: OnceLock::new(),
             };
-            slot.process(&received).await;
-            match slot.halt.into_inner() {
-                Some(halt) if self.settings.is_partition() => self.control.halt(halt),
-                Some(_) => {}
+            slot.process(&received, failures.saturating_add(1)).await;
+            match slot.halt.take() {
+                Some(halt) => Box::pin(slot.hold(halt)).await,
                 None => self.dispatcher.done(&key),
             }
             if slot.released.into_inner() {
@@ -143,8 +147,8 @@ struct WorkerSlot<'a> {
 }
 
 impl WorkerSlot<'_> {
-    async fn process(&self, received: &Arc<Received>) {
-        let Shared { cx, processor, settings, timed_out, .. } = &**self.shared;
+    async fn process(&self, received: &Arc<Received>, attempt: u32) {
+        let Shared { cx, processor, settings, timed_out, skip_list, .. } = &**self.shared;
         if settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open()) {
             self.release_slot();
             Box::pin(self.token.requeue_copy(received, false)).await;
@@ -154,7 +158,7 @@ impl WorkerSlot<'_> {
             let (preset, attempts) = match (self.key, timed_out.take(received)) {
                 (OrderKey::Invalid(reason), _) => (Some(Verdict::Rejected(reason.clone())), 1),
                 (_, Some(attempts)) => (Some(Verdict::broker_timeout()), attempts),
-                (_, None) => (None, 1),
+                (_, None) => (skip_list.verdict(received), attempt),
             };
             let job = Job { cx, source: self, offset: None, in_place: self.on_failure(), attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(received), preset);
@@ -175,22 +179,60 @@ impl WorkerSlot<'_> {
             .then(|| self.shared.settings.on_failure.unwrap_or_default())
     }
 
-    /// Holds the delivery, and all later ones with its key, until the key is resumed.
-    fn halt(&self, key: &str, received: &Received, attempts: u32, reason: &str) -> Settlement {
+    /// Holds the delivery, and all later ones with its key, until the key is resumed. `requested`
+    /// is the handler's `retry_after`.
+    fn halt(
+        &self,
+        key: &str,
+        received: &Received,
+        attempts: u32,
+        reason: &str,
+        requested: Option<Duration>,
+    ) -> Settlement {
         let cx = &self.shared.cx;
-        let (message_id, reason) = (received.envelope.id().to_owned(), reason.to_owned());
-        let halt = Arc::new(Halt { message_id, attempts, reason, _gauged: cx.meter.halted() });
+        let backoff = self.on_failure().and_then(|on_failure| on_failure.backoff(attempts));
+        let requeues = received.properties.headers.get("x-delivery-count");
+        let halt = Arc::new(Halt {
+            message_id: received.envelope.id().to_owned(),
+            attempts,
+            reason: reason.to_owned(),
+            backoff: backoff.map(|delay| delay.max(requested.unwrap_or_default())),
+            requeues: requeues.and_then(HeaderValue::as_i64).unwrap_or(0),
+            _gauged: cx.meter.halted(),
+        });
         let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
-        let task = Task::new(Box::new(delivery), settler, self.key.clone());
+        let mut task = Task::new(Box::new(delivery), settler, self.key.clone());
+        if backoff.is_some() {
+            task.failures = attempts;
+        }
         if !self.shared.dispatcher.halt(task, Arc::clone(&halt)) {
             return Settlement::Returned;
         }
         let halt = self.halt.get_or_init(|| halt);
-        tracing::warn!(
-            queue = %cx.queue, key, message_id = halt.message_id, attempts, reason = halt.reason,
-            "a message failed; its key or partition is halted until resumed"
-        );
-        Settlement::Halted
+        halt.log(&cx.queue, key);
+        let Some(delay) = halt.backoff else { return Settlement::Halted };
+        SpanEvent::Retried { attempt: received.envelope.attempt(), delay, reason }.add();
+        Settlement::Retried
+    }
+
+    /// Resumes the halted key after its backoff. Without one, a partition halts as a whole.
+    async fn hold(&self, halt: Arc<Halt>) {
+        let Shared { cx, settings, dispatcher, control, .. } = &**self.shared;
+        let (Some(backoff), OrderKey::Key(key)) = (halt.backoff, self.key) else {
+            if settings.is_partition() {
+                control.halt(halt);
+            }
+            return;
+        };
+        // The halt and its gauge end early if the channel is lost or the key is resumed.
+        let pending = Arc::downgrade(&halt);
+        drop(halt);
+        self.release_slot();
+        if cx.sleep(backoff).await
+            && let Some(spawn) = dispatcher.end_backoff(key, &pending)
+        {
+            self.shared.spawn(spawn);
+        }
     }
 }
 
@@ -211,10 +253,10 @@ impl Source for WorkerSlot<'_> {
         verdict: &'a Verdict,
         attempts: u32,
     ) -> Settle<'a> {
-        if let (Verdict::Failed(reason, _), OrderKey::Key(key)) = (verdict, self.key)
+        if let (Verdict::Failed(reason, requested), OrderKey::Key(key)) = (verdict, self.key)
             && self.on_failure().is_some_and(|on_failure| on_failure.then == Then::Stop)
         {
-            return Settle::Done(self.halt(key, received, attempts, reason));
+            return Settle::Done(self.halt(key, received, attempts, reason, *requested));
         }
         let suspect = if self.token.is_suspect { self.suspect.lock().take() } else { None };
         match self.token.settle(received, verdict) {

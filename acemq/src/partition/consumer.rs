@@ -22,6 +22,9 @@ use crate::{
 /// The maximum number of concurrent subscribe calls.
 const CONCURRENT_SUBSCRIBES: usize = 16;
 
+/// The number of consumer priorities per rank. 1,024 ranks fit an `i32`.
+const PRIORITIES_PER_RANK: i32 = 1 << 20;
+
 /// Configures a consumer of all partitions. Created by [`Partitions::consumer`].
 #[must_use = "a consumer does nothing until it is started"]
 pub struct PartitionedConsumerBuilder<T, C = AnyFormat> {
@@ -55,7 +58,7 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
     /// partition is [ordered by key](ConsumerBuilder::ordered_by_key) instead of as a whole.
     ///
     /// Messages without an ordering key, such as those from other AceMQ libraries, stay in order
-    /// only among themselves. A failure still halts the whole partition.
+    /// only among themselves. [`OnFailure::stop`] still halts the whole partition.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.each = self.each.concurrency(handlers);
         if handlers > 1 {
@@ -76,6 +79,10 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
     /// and halts it in this process until [`PartitionedConsumer::resume`]. A standby process, if
     /// any, takes over and retries the message. Each halt counts against a quorum queue's delivery
     /// limit (20 by default from RabbitMQ 4.0).
+    ///
+    /// With [`OnFailure::retry_forever`], this process keeps the partition and recovers by itself.
+    /// The waiting keys are listed by [`Consumer::halted`] of each
+    /// [`partition`](PartitionedConsumer::partition).
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.each = self.each.on_failure(on_failure);
         self
@@ -121,9 +128,9 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
 
     /// Starts one consumer per partition. Resolves once all are subscribed.
     ///
-    /// Subscriptions are made in random order, so processes that start together share the
-    /// partitions. Otherwise the first process gets them all, and another takes over when it
-    /// closes.
+    /// With [`without_delivery_limit`](super::DeclarePartitions::without_delivery_limit) on RabbitMQ
+    /// 4.1.2 or later, each process takes over a random share of the partitions. Otherwise the
+    /// first process to subscribe to a partition keeps it until it closes.
     ///
     /// # Errors
     /// See [`ConsumerBuilder::start`]. Consumers already started are stopped.
@@ -177,6 +184,14 @@ impl StartPartitionedConsumer {
     async fn run(self) -> Result<PartitionedConsumer> {
         let mut starts: Vec<_> = (0_u32..).zip(self.starts).collect();
         fastrand::shuffle(&mut starts);
+        if self.partitions.spreads {
+            // Every process uses each rank once, which gives more even shares than independent
+            // priorities. The random part breaks ties, which the oldest process would win.
+            for (rank, (_, start)) in (0..).zip(&mut starts) {
+                let tie_break = fastrand::i32(1..PRIORITIES_PER_RANK);
+                start.settings.priority = Some(rank * PRIORITIES_PER_RANK + tie_break);
+            }
+        }
         let mut consumers: Vec<(u32, Consumer)> = stream::iter(starts)
             .map(
                 |(partition, start)| async move { start.await.map(|started| (partition, started)) },

@@ -12,7 +12,7 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     retry::RetryPolicy,
-    topology::{Exchange, Queue, Topology, check_names_of},
+    topology::{Exchange, NO_DELIVERY_LIMIT, Queue, Topology, check_names_of},
     util::BoxFuture,
 };
 
@@ -30,6 +30,7 @@ pub struct DeclarePartitions {
     count: u32,
     rust_only: bool,
     shared: bool,
+    unlimited: bool,
     declares: bool,
 }
 
@@ -42,7 +43,7 @@ pub struct DeclarePartitions {
 /// use acemq::Message;
 ///
 /// let mq = acemq::connect("memory://partitions-example").await?;
-/// let orders = mq.partitions("orders", 8).await?;
+/// let orders = mq.partitions("orders", 8).without_delivery_limit().await?;
 ///
 /// let publisher = orders.publisher::<String>();
 /// publisher.send("customer-42", &"placed".to_owned()).await?;
@@ -74,6 +75,10 @@ pub struct Partitions {
     pub(super) count: u32,
     /// Whether every queue is known to have `x-single-active-consumer`.
     pub(super) single_active: bool,
+    /// Whether consumers subscribe with priorities. That is unsafe with a delivery limit: if a
+    /// channel closes during a handover and its last delivery exceeds the limit, RabbitMQ 4.2 keeps
+    /// the dead consumer and later activates it, which stalls the queue.
+    pub(super) spreads: bool,
 }
 
 impl Client {
@@ -81,7 +86,8 @@ impl Client {
     ///
     /// This creates a direct exchange `{name}` and quorum queues `{name}.p{i}`, bound with `p{i}`,
     /// with their dead-letter queues. An empty queue, `{name}.partitions`, is declared first to
-    /// record the count.
+    /// record the count. Add [`without_delivery_limit`](DeclarePartitions::without_delivery_limit)
+    /// unless other languages declare the same partitions.
     ///
     /// If the count is a power of two, names and hashing match the AceMQ libraries for other
     /// languages.
@@ -102,6 +108,7 @@ impl Client {
             count,
             rust_only: false,
             shared: false,
+            unlimited: false,
             declares: true,
         }
     }
@@ -112,6 +119,18 @@ impl DeclarePartitions {
     /// only Rust may publish.
     pub fn rust_only(mut self) -> Self {
         self.rust_only = true;
+        self
+    }
+
+    /// Declares the queues without an effective delivery limit, so the broker does not skip a
+    /// failing message however often the service restarts. From RabbitMQ 4.1.2, this also spreads
+    /// the partitions over the consuming processes, which is only safe without that limit.
+    ///
+    /// Existing queues keep their limit, and a warning is logged. Lift it first, with the policy
+    /// that `acemq doctor` prints. This cannot be combined with
+    /// [`shared_with_family`](Self::shared_with_family).
+    pub fn without_delivery_limit(mut self) -> Self {
+        self.unlimited = true;
         self
     }
 
@@ -137,10 +156,12 @@ impl DeclarePartitions {
             name: self.name.clone(),
             count: self.count,
             single_active: false,
+            spreads: self.unlimited,
         };
         if self.declares {
             partitions.declare_count_marker().await?;
             partitions.single_active = self.declare_all(&partitions).await?;
+            partitions.spreads &= partitions.single_active;
             partitions.check_no_extra_partitions().await?;
             if !partitions.single_active && !self.shared {
                 tracing::warn!(
@@ -162,6 +183,10 @@ impl DeclarePartitions {
         let count = self.count;
         let fault = if self.name.is_empty() {
             "the name is empty".to_owned()
+        } else if self.shared && self.unlimited {
+            "`shared_with_family()` queues cannot have the argument that `without_delivery_limit()` \
+             sets; lift their limit with a policy instead"
+                .to_owned()
         } else if count == 0 || count > MAX_PARTITIONS {
             format!("the count must be from 1 to {MAX_PARTITIONS}")
         } else if !count.is_power_of_two() && !self.rust_only {
@@ -192,16 +217,27 @@ impl DeclarePartitions {
     async fn declare_one(&self, partitions: &Partitions, partition: u32) -> Result<bool> {
         let name = partitions.queue(partition);
         let queue = Queue::new(&*name);
-        let queue = if self.shared { queue } else { queue.dead_letters().single_active_consumer() };
-        let single_active = match self.client.declare(&queue.into()).await {
-            Ok(()) => !self.shared,
-            // Another library may have declared the queue with other arguments.
-            Err(error) if error.kind() == ErrorKind::Conflict => false,
-            Err(error) => return Err(error),
+        let single_active = if self.shared {
+            self.try_declare(queue).await?;
+            false
+        } else {
+            let limited = queue.dead_letters().single_active_consumer();
+            let unlimited = limited.clone().delivery_limit(NO_DELIVERY_LIMIT);
+            // Another service may have declared the partitions with `without_delivery_limit`.
+            !self.unlimited && self.try_declare(limited).await?
+                || self.try_declare(unlimited).await?
         };
         let bound = Topology::new().bind(name, &*self.name, routing_key(partition));
         self.client.declare(&bound).await?;
         Ok(single_active)
+    }
+
+    /// Returns `false` if the queue exists with other arguments, such as another library's.
+    async fn try_declare(&self, queue: Queue) -> Result<bool> {
+        match self.client.declare(&queue.into()).await {
+            Err(error) if error.kind() == ErrorKind::Conflict => Ok(false),
+            declared => declared.map(|()| true),
+        }
     }
 
     fn error(&self, kind: ErrorKind, why: &str) -> Error {

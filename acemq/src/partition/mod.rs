@@ -9,7 +9,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! let mq = acemq::connect("memory://partition-intro").await?;
-//! let orders = mq.partitions("orders", 4).await?;
+//! let orders = mq.partitions("orders", 4).without_delivery_limit().await?;
 //! let publisher = orders.publisher::<String>();
 //! // The same key selects the same queue.
 //! publisher.send("customer-42", &"placed".to_owned()).await?;

@@ -335,6 +335,10 @@ impl Settings {
                 "`on_failure` allows no attempt; it must allow at least 1",
             ),
             (
+                self.on_failure.max_backoff.is_some(),
+                "`retry_forever` is for queues and partitions; use `retry_in_place` instead",
+            ),
+            (
                 self.filter.as_ref().is_some_and(|filter| filter.values.is_empty()),
                 "`match_unfiltered` requires a filter; add `filter` or remove it",
             ),

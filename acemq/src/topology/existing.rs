@@ -1,6 +1,6 @@
 //! Using existing queues whose settings differ.
 
-use super::{QUEUE_TYPE, classic_fallback};
+use super::{DELIVERY_LIMIT, NO_DELIVERY_LIMIT, QUEUE_TYPE, SINGLE_ACTIVE, classic_fallback};
 use crate::{
     envelope::HeaderValue,
     error::{Conflict, Error, ErrorKind, Result},
@@ -57,7 +57,7 @@ fn adopt(spec: &mut QueueSpec, Conflict { argument, existing, .. }: &Conflict) -
     if argument == QUEUE_TYPE && existing != "quorum" {
         // Only valid on quorum queues.
         spec.arguments.remove("x-dead-letter-strategy");
-        spec.arguments.remove("x-delivery-limit");
+        spec.arguments.remove(DELIVERY_LIMIT);
     }
     *spec != before
 }
@@ -73,15 +73,19 @@ pub(super) fn is_essential(spec: &QueueSpec, property: &str) -> bool {
     }
 }
 
+/// The argument or property for which the broker refused a declaration.
+fn differing_argument(error: &Error) -> Option<String> {
+    // With a long queue name the broker's reply is cut off before the values.
+    let text = error.to_string();
+    let named = || Some(text.split_once("inequivalent arg '")?.1.split_once('\'')?.0);
+    error.conflict().map(|conflict| &*conflict.argument).or_else(named).map(str::to_owned)
+}
+
 /// Declares a dead-letter, parking or delay queue. An existing one may have any type and extra
 /// arguments, because operators and other languages declare these queues too.
 pub(super) async fn declare_auxiliary(link: &dyn Link, spec: &QueueSpec) -> Result<()> {
     let Err(error) = link.declare_queue(spec).await else { return Ok(()) };
-    // With a long queue name the broker's reply is cut off before the values.
-    let text = error.to_string();
-    let named = || Some(text.split_once("inequivalent arg '")?.1.split_once('\'')?.0);
-    let argument = error.conflict().map(|conflict| &*conflict.argument).or_else(named);
-    if argument.is_none_or(|argument| is_essential(spec, argument)) {
+    if differing_argument(&error).is_none_or(|argument| is_essential(spec, &argument)) {
         return Err(error);
     }
     if spec.arguments.keys().all(|name| name == QUEUE_TYPE) {
@@ -102,7 +106,8 @@ pub(super) async fn declare_auxiliary(link: &dyn Link, spec: &QueueSpec) -> Resu
 /// Declares one of the application's queues.
 ///
 /// A classic queue that was first declared without a type has the virtual host's default type. It
-/// is accepted, since the only alternative is to delete it with its messages.
+/// is accepted, since the only alternative is to delete it with its messages. So is an ordered
+/// queue with the default delivery limit, which a policy can lift.
 pub(super) async fn declare_primary(link: &dyn Link, spec: &QueueSpec) -> Result<QueueInfo> {
     let declared = link.declare_queue(spec).await;
     if let Some(conflict) = declared.as_ref().err().and_then(Error::conflict)
@@ -119,7 +124,32 @@ pub(super) async fn declare_primary(link: &dyn Link, spec: &QueueSpec) -> Result
             return Ok(info);
         }
     }
+    if declared.as_ref().err().and_then(differing_argument).as_deref() == Some(DELIVERY_LIMIT)
+        && let Some(limited) = with_default_limit(spec)
+    {
+        let info = match link.declare_queue(&limited).await {
+            Err(error) if differing_argument(&error).as_deref() == Some(DELIVERY_LIMIT) => {
+                return declared;
+            }
+            redeclared => redeclared?,
+        };
+        tracing::warn!(
+            queue = %spec.name,
+            "this ordered queue already exists with the default delivery limit; unless a policy \
+             lifts it, the broker skips messages after 20 requeues; `acemq doctor` prints that policy"
+        );
+        return Ok(info);
+    }
     declared
+}
+
+/// An ordered queue's declaration without its delivery limit; `None` for other queues.
+fn with_default_limit(spec: &QueueSpec) -> Option<QueueSpec> {
+    let mut limited = spec.clone();
+    let limit = limited.arguments.remove(DELIVERY_LIMIT)?.as_i64()?;
+    let is_ordered =
+        limit == i64::from(NO_DELIVERY_LIMIT) && spec.arguments.contains_key(SINGLE_ACTIVE);
+    is_ordered.then_some(limited)
 }
 
 /// Whether a classic delay queue can stand in for the quorum delay queue `name`. Warns if so.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Queue;
+use super::{DELIVERY_LIMIT, Queue, SINGLE_ACTIVE};
 
 /// The behaviour of a full queue. See [`Queue::overflow`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,14 +59,16 @@ impl Queue {
 
     /// Delivers only to the oldest consumer, and fails over to the next when it leaves. By
     /// contrast, an exclusive consumer locks others out, and only on classic queues.
+    ///
+    /// For an ordered consumer, use [`ordered`](Self::ordered), which includes this.
     pub fn single_active_consumer(self) -> Self {
-        self.argument("x-single-active-consumer", true)
+        self.argument(SINGLE_ACTIVE, true)
     }
 
     /// Sets how often a quorum queue redelivers a message before dropping or dead-lettering it. The
     /// broker's default is 20 from RabbitMQ 4.0.
     pub fn delivery_limit(self, returns: u32) -> Self {
-        self.argument("x-delivery-limit", i64::from(returns))
+        self.argument(DELIVERY_LIMIT, i64::from(returns))
     }
 
     /// Sets a custom dead-letter exchange. Messages keep their routing key. Use

@@ -34,6 +34,7 @@ mod managed;
 mod names;
 mod objects;
 mod on_demand;
+mod ordered;
 mod plan;
 mod stream;
 mod stream_support;
@@ -49,6 +50,7 @@ pub(crate) use self::names::{
     holds_failures, parking_queue,
 };
 pub(crate) use self::on_demand::OnDemandDelayQueues;
+pub(crate) use self::ordered::has_competing_consumers;
 pub(crate) use self::stream_support::require_streams;
 pub use self::{
     headers::HeaderMatch,
@@ -66,6 +68,11 @@ use crate::{
 const ALTERNATE: &str = "alternate-exchange";
 
 const QUEUE_TYPE: &str = "x-queue-type";
+const SINGLE_ACTIVE: &str = "x-single-active-consumer";
+const DELIVERY_LIMIT: &str = "x-delivery-limit";
+
+/// In effect no limit. RabbitMQ 3 reads -1 as zero, and RabbitMQ 4 defaults to 20.
+pub(crate) const NO_DELIVERY_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// An exchange to declare. Durable by default.
 #[derive(Clone, Debug, PartialEq)]

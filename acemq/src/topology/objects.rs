@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, Queue, RETRY_EXCHANGE, Topology,
-    dead_letter_queue,
+    DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, NO_DELIVERY_LIMIT, Queue, RETRY_EXCHANGE,
+    Topology, dead_letter_queue,
     existing::{declare_auxiliary, has_fallback},
     parking_queue,
 };
@@ -19,9 +19,6 @@ use crate::{
         check_queue_name,
     },
 };
-
-/// In effect no limit. RabbitMQ 3 reads -1 as zero, and RabbitMQ 4 defaults to 20.
-const NO_DELIVERY_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// Exchanges, queues and bindings, each once, in the order in which they are declared.
 #[derive(Clone, Debug, Default, PartialEq)]

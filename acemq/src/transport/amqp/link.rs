@@ -16,6 +16,7 @@ use super::{
     error,
 };
 use crate::{
+    envelope::{HeaderValue, Headers},
     error::Result,
     transport::{
         BindingSpec, ConsumeChannel, ExchangeSpec, Limits, Link, LinkState, Publish,
@@ -116,6 +117,21 @@ impl Link for AmqpLink {
                 publish.answer.complete(Err(PublishFailure::Lost { written: false, reason }));
             }
         }
+    }
+
+    fn ordered_arguments(&self, priority: Option<i32>) -> Headers {
+        let quirks = self.connection.quirks;
+        // The broker ignores this one. `acemq doctor` reads it from the management API.
+        let mut arguments = Headers::from([("x-acemq-ordered".to_owned(), true.into())]);
+        if let Some(priority) = priority.filter(|_| quirks.hands_over_by_priority) {
+            arguments.insert("x-priority".to_owned(), HeaderValue::I32(priority));
+        }
+        if quirks.cancels_on_ack_timeout {
+            // This timeout requeues only the expired deliveries and activates a standby, which would
+            // overtake the others. It cannot be disabled, so it is set to 49 days.
+            arguments.insert("x-consumer-timeout".to_owned(), i64::from(u32::MAX).into());
+        }
+        arguments
     }
 
     fn subscribe(

@@ -1,6 +1,7 @@
 //! Ordered consumers, on every broker.
 
 mod by_key;
+mod declaring;
 mod failing;
 mod key_on_messages;
 mod ordering_key;
@@ -9,6 +10,8 @@ mod partitions_by_key;
 mod partitions_failing;
 mod pausing;
 mod replicas;
+mod retry_forever;
+mod spreading;
 mod watching;
 
 use std::{

@@ -35,7 +35,8 @@ async fn streams_are_unsupported_in_memory() {
 #[tokio::test]
 async fn invalid_settings_are_config_errors() {
     let mq: Client = acemq::connect(format!("memory://{}", unique("settings"))).await.unwrap();
-    let wrong: [(fn(Reader) -> Reader, &str); 8] = [
+    let wrong: [(fn(Reader) -> Reader, &str); 9] = [
+        (|it| it.on_failure(OnFailure::retry_forever(Duration::MAX)), "queues and partitions"),
         (|it| it.prefetch(0), "at least 1"),
         (|it| it.concurrency(0), "at least 1"),
         (|it| it.on_failure(OnFailure::retry_in_place(0, Duration::ZERO)), "no attempt"),

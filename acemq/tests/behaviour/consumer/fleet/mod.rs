@@ -2,6 +2,7 @@
 
 mod processes;
 mod replica;
+mod skipping;
 
 use acemq::Queue;
 use futures_util::future::join_all;

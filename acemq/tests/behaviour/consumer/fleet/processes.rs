@@ -27,6 +27,8 @@ pub(super) struct Fleet {
     pub(super) config: Config,
     pub(super) events: Vec<Event>,
     pub(super) crashes: u32,
+    /// `ACEMQ_SKIP_MESSAGES` for the replicas that start from now on.
+    pub(super) skip_messages: String,
     replicas: Vec<Child>,
     log: NamedTempFile,
     unread: BufReader<File>,
@@ -50,6 +52,7 @@ impl Fleet {
             },
             events: Vec::new(),
             crashes: 0,
+            skip_messages: String::new(),
             replicas: Vec::new(),
             unread: BufReader::new(log.reopen().unwrap()),
             log,
@@ -87,6 +90,7 @@ impl Fleet {
             command = Command::new(std::env::current_exe().unwrap());
             command.args(["--exact", &super::replica_entry(), "--nocapture"]).env(CONFIG, config);
         }
+        command.env("ACEMQ_SKIP_MESSAGES", &self.skip_messages);
         self.replicas.push(command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap());
     }
 
@@ -101,6 +105,13 @@ impl Fleet {
         let status = timeout(SOON, replica.wait()).await.unwrap().unwrap();
         assert!(signal == Signal::KILL || status.success(), "{status}");
         self.read_log();
+    }
+
+    pub(super) async fn rolling_restart(&mut self) {
+        for pid in Vec::from_iter(self.replicas.iter().filter_map(Child::id)) {
+            self.start(1).await;
+            self.stop(pid, Signal::TERM).await;
+        }
     }
 
     pub(super) async fn stop_all(&mut self) {

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Write as _, path::PathBuf, sync::Arc, time::Duration};
 
 use acemq::{
-    CommitError, HandlerError, MemoryIdempotencyStore, Message, Result, RetryPolicy,
+    CommitError, HandlerError, MemoryIdempotencyStore, Message, OnFailure, Result, RetryPolicy,
     TransactionClaim, TransactionalStore,
     consume::{BatchClaim, BatchTransactionalStore, KeyClaim},
 };
@@ -15,6 +15,8 @@ pub(super) const CONFIG: &str = "ACEMQ_TEST_REPLICA";
 /// The payload that crashes the process, and the exit code of that crash.
 pub(super) const POISON: i32 = 42_000;
 pub(super) const CRASHED: i32 = 42;
+/// The payload that fails every attempt.
+pub(super) const HOPELESS: i32 = 43_000;
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(super) enum Kind {
@@ -22,6 +24,8 @@ pub(super) enum Kind {
     Plain,
     Concurrent,
     Ordered,
+    RetryForever,
+    RetryForeverInBatches,
     Idempotent,
     Batch,
     Transaction,
@@ -80,6 +84,7 @@ async fn handle(service: Service, batch: Vec<Message<i32>>) -> Result<(), Handle
         event(Step::Started).append_to(log);
         match payload {
             POISON => std::process::exit(CRASHED),
+            HOPELESS => return Err(HandlerError::transient("never")),
             ..0 => return Err(HandlerError::fatal("invalid")),
             _ if config.is_flaky && payload % 2 == 1 && message.attempt() == 1 => {
                 return Err(HandlerError::transient("not yet"));
@@ -106,12 +111,15 @@ pub(super) async fn run(config: Config) {
     let second = Duration::from_secs(1);
     let builder = || mq.consumer::<i32>(&*service.0.queue);
     let retrying = builder().retry(RetryPolicy::exponential(5, second, 60 * second));
+    let forever = builder().ordered_by_key().on_failure(OnFailure::retry_forever(30 * second));
     let (state, wait) = (Arc::clone(&service), Duration::from_millis(20));
     let one = |service, message| handle(service, vec![message]);
     let starting = match service.0.kind {
         Kind::Plain => retrying.with_state(state).start(one),
         Kind::Concurrent => retrying.concurrency(8).with_state(state).start(one),
         Kind::Ordered => builder().ordered_by_routing_key().with_state(state).start(one),
+        Kind::RetryForever => forever.with_state(state).start(one),
+        Kind::RetryForeverInBatches => forever.batch(10, wait).with_state(state).start(handle),
         Kind::Idempotent => {
             retrying.idempotent(MemoryIdempotencyStore::new()).with_state(state).start(one)
         }

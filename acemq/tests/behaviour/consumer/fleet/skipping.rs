@@ -1,0 +1,61 @@
+//! The guide's procedure for getting an ordered queue past a message that never succeeds.
+
+use acemq::Queue;
+
+use super::{
+    REPLICAS, on_rabbitmq_4,
+    processes::Fleet,
+    replica::{Config, HOPELESS, Kind, POISON, Step},
+};
+use crate::support::Broker;
+
+/// Queues `payload`, then 60 messages of which the even ones share its key. Also returns the
+/// entry that skips it.
+async fn blocked_by(broker: &Broker, kind: Kind, payload: i32) -> (Fleet, String) {
+    let fleet = Fleet::new(broker, Config { kind, ..Config::default() }, Queue::ordered).await;
+    let queue = &fleet.config.queue;
+    for payload in [payload].into_iter().chain(0..60) {
+        let send = fleet.mq.send_to_queue(queue, &payload).id(format!("m-{payload}"));
+        send.ordering_key((payload % 2).to_string()).await.unwrap();
+    }
+    let entry = format!("{queue}/m-{payload}");
+    (fleet, entry)
+}
+
+async fn assert_only_one_skipped(mut fleet: Fleet) {
+    fleet.until_handled(60).await;
+    let (even, odd): (Vec<_>, Vec<_>) = fleet.handled().into_iter().partition(|it| it % 2 == 0);
+    assert!(even.is_sorted() && odd.is_sorted(), "{even:?}, {odd:?}");
+    let dead = fleet.mq.peek(fleet.dead_letters()).messages().await.unwrap();
+    let reasons = Vec::from_iter(dead.iter().map(|it| it.reason()));
+    assert_eq!(reasons, [Some("skipped by ACEMQ_SKIP_MESSAGES")]);
+}
+
+#[tokio::test]
+async fn rolling_restart_skips_only_the_listed_message() {
+    on_rabbitmq_4(async |broker| {
+        let (mut fleet, entry) = blocked_by(&broker, Kind::RetryForever, HOPELESS).await;
+        fleet.start(REPLICAS).await;
+        // The other key stops when the failing one holds the whole prefetch.
+        fleet.until_handled(18).await;
+        fleet.skip_messages = entry;
+        fleet.rolling_restart().await;
+        fleet.until_handled(60).await;
+        fleet.stop_all().await;
+        assert_eq!(fleet.count(Step::Handled), 60);
+        assert_only_one_skipped(fleet).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn listed_message_that_crashes_the_process_joins_no_batch() {
+    on_rabbitmq_4(async |broker| {
+        let (mut fleet, entry) = blocked_by(&broker, Kind::RetryForeverInBatches, POISON).await;
+        fleet.start(REPLICAS).await;
+        fleet.until("they crash in a loop", async |it| it.crashes > 25).await;
+        fleet.skip_messages = entry;
+        assert_only_one_skipped(fleet).await;
+    })
+    .await;
+}

@@ -1,0 +1,68 @@
+//! RabbitMQ 4 spreads partitions over replicas.
+
+use std::collections::VecDeque;
+
+use acemq::PartitionedConsumer;
+use testkit::eventually;
+
+use super::{Log, partitions_of, payload};
+use crate::{consumer::fixture::SOON, support::Broker};
+
+const PARTITIONS: u32 = 8;
+const KEYS: u32 = 64;
+
+/// Scales to three replicas and replaces each of them, all under load.
+async fn scale_and_deploy(broker: Broker, prefetch: u16) {
+    let mq = broker.client().await;
+    let name = partitions_of(&broker, "orders", PARTITIONS);
+    let orders = mq.partitions(&*name, PARTITIONS).without_delivery_limit().await.unwrap();
+    let (log, publisher) = (Log::default(), orders.publisher::<String>());
+    let keys = Vec::from_iter((0..KEYS).map(|key| key.to_string()));
+    let send = async |numbers: std::ops::Range<u32>| {
+        for number in numbers {
+            let payloads = Vec::from_iter(keys.iter().map(|key| payload(key, number)));
+            publisher.send_all(keys.iter().map(String::as_str).zip(&payloads)).await.unwrap();
+        }
+    };
+    let mut replicas = VecDeque::<PartitionedConsumer>::new();
+    let mut closed_acks = 0;
+    for round in 0..6 {
+        let first = round * 6;
+        let deploy = async {
+            let log = log.clone();
+            let builder = orders.consumer().prefetch(prefetch);
+            replicas.push_back(builder.start(move |it| log.clone().handle(it)).await.unwrap());
+            if replicas.len() > 3 {
+                let oldest = replicas.pop_front().unwrap();
+                oldest.close().await.unwrap();
+                closed_acks += oldest.counters().acknowledged;
+            }
+        };
+        tokio::join!(deploy, send(first..first + 5));
+        let acks = || Vec::from_iter(replicas.iter().map(|it| it.counters().acknowledged));
+        let acks_after = async |each: u32| {
+            let is_done =
+                async || closed_acks + acks().iter().sum::<u64>() >= u64::from(each * KEYS);
+            eventually("all are handled", SOON, is_done).await;
+            acks()
+        };
+        let before = acks_after(first + 5).await;
+        send(first + 5..first + 6).await;
+        let after = acks_after(first + 6).await;
+        // One replica gets everything only if all draw the same ranking and it wins every tie.
+        let busy = before.iter().zip(&after).filter(|(before, after)| after > before).count();
+        assert!(busy >= replicas.len().min(2), "{before:?}, then {after:?}");
+    }
+    log.in_order(KEYS, 36);
+    mq.delete_exchange(&name).await.unwrap();
+    mq.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_share_partitions_in_order_through_a_deploy() {
+    // With the larger prefetch, a closing replica subscribes once more to flush its acks.
+    for prefetch in [20, 100] {
+        let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+        broker.run(|broker| scale_and_deploy(broker, prefetch)).await;
+    }
+}
