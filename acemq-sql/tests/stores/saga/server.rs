@@ -1,10 +1,15 @@
-//! Tests that need a database server, for its clock.
+//! Tests that need a database server, for its clock or its network.
 
 use std::time::Duration;
 
-use acemq::{NewSaga, SagaNext, SagaStatus, SagaStore, SagaWrite};
+use acemq::{HandlerError, NewSaga, Saga, SagaNext, SagaStatus, SagaStore, SagaWrite};
+use testkit::{Proxy, eventually};
+use tokio::sync::watch;
 
-use super::database::{Database, Sagas};
+use super::{
+    database::{Database, Pool, Sagas},
+    suite::SOON,
+};
 
 // promise: SG-9
 #[tokio::test]
@@ -34,4 +39,47 @@ async fn only_database_clock_counts_despite_skew() {
         assert!(due.stored.deadline_at.unwrap() < due.stored.read_at);
         database.execute("DELETE FROM acemq_saga").await;
     }
+}
+
+// promise: SG-7
+#[tokio::test]
+async fn outage_longer_than_lease_repeats_no_step() {
+    const SAGAS: usize = 8;
+    let Some(database) = Database::create().await else { return };
+    let direct = database.sagas().await;
+    let mut proxy = Proxy::in_front_of(&database.url()).await;
+    let pool = Pool::connect(&proxy.url_for(&database.url())).await.unwrap();
+    let is_cut = watch::Sender::new(false);
+    let gate = is_cut.clone();
+    let saga = Saga::durable("order", Sagas::new(pool))
+        .lease(Duration::from_secs(3))
+        .step("reserve", move |(): (), _| {
+            let mut gate = gate.subscribe();
+            async move { Ok(gate.wait_for(|is_cut| *is_cut).await.map(drop)?) }
+        })
+        .step("pay", |(), _| async {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Err::<(), _>(HandlerError::fatal("the card was declined"))
+        })
+        .build()
+        .unwrap();
+    for id in 0..SAGAS {
+        let _ = saga.start(&id.to_string(), &()).await.unwrap();
+    }
+    let worker = saga.worker().start();
+    eventually("every first step runs", SOON, async || is_cut.receiver_count() == SAGAS).await;
+    proxy.cut().await;
+    is_cut.send_replace(true);
+    let instances = acemq::SagaInstances::of("order", &direct);
+    let all = async || instances.list(&acemq::SagaFilter::new()).await.unwrap();
+    eventually("the leases expire", SOON, async || all().await.iter().all(|it| !it.is_held)).await;
+    proxy.restore().await;
+    eventually("all end", SOON, async || all().await.iter().all(|it| it.status.is_over())).await;
+    let ends: Vec<_> = all()
+        .await
+        .iter()
+        .map(|it| (it.status, it.steps[0].attempts.begun, it.steps[1].attempts.begun))
+        .collect();
+    assert_eq!(ends, [(SagaStatus::Compensated, 1, 1); SAGAS]);
+    worker.close().await.unwrap();
 }

@@ -5,7 +5,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -42,10 +41,7 @@ pub(super) enum AttemptOutcome {
     /// The attempt succeeded, failed or was deferred. The runner must save the transition.
     Unsaved(Transition),
     /// The transition was committed in the step's transaction, which renewed the lease.
-    Committed {
-        transition: Transition,
-        sent_at: Instant,
-    },
+    Committed(Transition),
     /// The function was not called.
     UnreadableInput(Error),
     LeaseLost,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{
+    claims::Claims,
     journal::{Journal, NextAction, Stage, unreadable_state},
     key,
     signal::Signal,
@@ -28,6 +29,7 @@ pub(super) struct Engine<S> {
     pub(super) store: S,
     pub(super) settings: Settings,
     pub(super) signal: Signal,
+    pub(super) claims: Arc<Claims>,
     /// The number of instances that are retrying a save while the store is unavailable.
     pub(super) unsaved: AtomicUsize,
     /// The broker that may inject reruns in a test.
@@ -80,6 +82,7 @@ impl<S> Engine<S> {
             store,
             settings,
             signal: Signal::new(),
+            claims: Arc::default(),
             unsaved: AtomicUsize::new(0),
             faults: Mutex::default(),
         }

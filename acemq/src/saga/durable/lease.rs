@@ -12,10 +12,11 @@ use std::{
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{
+    claims::{Acquired, HeldClaim},
     engine::Engine,
     journal::{Journal, NextAction},
     key,
-    store::{ClaimedSaga, SagaClaim, SagaNext, SagaStore, SagaWrite, StoredSaga},
+    store::{SagaNext, SagaStore, SagaWrite},
 };
 use crate::{
     error::{Error, Result},
@@ -24,33 +25,32 @@ use crate::{
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The number of times in a row that a write may fail while the store answers other calls.
+const MAX_REJECTIONS: u32 = 20;
+/// Bounds the renewals before an attempt, for a store whose every response is late.
+const MAX_REFRESHES: u32 = 3;
 /// The delay before an instance that cannot be resumed is due again.
 const POSTPONE_DELAY: Duration = Duration::from_secs(60);
 
 pub(super) struct LeasedInstance<'e, S> {
     pub(super) engine: &'e Engine<S>,
-    pub(super) claim: SagaClaim,
+    pub(super) claim: HeldClaim,
     pub(super) id: Arc<str>,
     pub(super) journal: Journal,
-    /// When the last claim or write was sent. The store's lease started no earlier.
-    pub(super) leased_at: Instant,
+    /// A write that must be saved before anything else. It supersedes `journal`.
+    pub(super) unsaved: Option<SagaWrite>,
     deadline_at: Option<SystemTime>,
     /// The time of the claim on the store's clock, and on the local one.
     claimed_at: (SystemTime, Instant),
 }
 
 impl<'e, S: SagaStore> LeasedInstance<'e, S> {
-    /// Reads a claimed instance, and counts the crashes since its last write. `claimed_at` is when
-    /// the claim was sent.
+    /// Reads a claimed instance, and counts the crashes since its last write.
     ///
     /// # Errors
     /// Unreadable state. The instance is then postponed, with its state unchanged.
-    pub(super) async fn open(
-        engine: &'e Engine<S>,
-        claimed: ClaimedSaga,
-        claimed_at: Instant,
-    ) -> Result<Self> {
-        let ClaimedSaga { claim, stored } = claimed;
+    pub(super) async fn open(engine: &'e Engine<S>, acquired: Acquired) -> Result<Self> {
+        let Acquired { claim, stored, received_at, unsaved } = acquired;
         let mut journal = match engine.read_journal(&stored) {
             Ok(journal) => journal,
             Err(error) => {
@@ -68,9 +68,9 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             claim,
             id: key::id_or_key(&engine.saga, &stored.key).into(),
             journal,
-            leased_at: claimed_at,
+            unsaved,
             deadline_at: stored.deadline_at,
-            claimed_at: (stored.read_at, claimed_at),
+            claimed_at: (stored.read_at, received_at),
         })
     }
 
@@ -93,6 +93,30 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         self.journal.start_attempt(action, self.now());
     }
 
+    /// Renews the lease if that is overdue, as after a call that waited out an outage. Returns
+    /// `false` if the claim was lost.
+    pub(super) async fn refresh(&self, budget: RetryBudget) -> Result<bool> {
+        for _ in 0..MAX_REFRESHES {
+            if self.claim.leased_at().elapsed() < self.renewal_interval() {
+                break;
+            }
+            if !budget.retry("renew a claim", || self.renew()).await? {
+                self.warn_taken_over();
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn renewal_interval(&self) -> Duration {
+        self.engine.settings.lease / 3
+    }
+
+    async fn renew(&self) -> Result<bool> {
+        let Engine { store, settings, .. } = self.engine;
+        self.claim.call(|claim| async move { store.renew(&claim, settings.lease).await }).await
+    }
+
     /// Runs `work` while renewing the lease. If the lease is lost, drops `work` and returns `None`.
     pub(super) async fn while_renewing<T>(
         &self,
@@ -110,49 +134,51 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     async fn renew_until_lost(&self, fencing: Fencing) {
         let (claim, lease) = (&self.claim, self.engine.settings.lease);
         let is_fenced = fencing == Fencing::Fenced;
-        let mut leased_at = self.leased_at;
-        let mut next_renewal = leased_at + lease / 3;
+        let interval = self.renewal_interval();
+        let mut next_renewal = claim.leased_at() + interval;
         loop {
             // Unfenced work must end with the lease, even if the store hangs.
-            let expires_at = leased_at + lease;
+            let expires_at = claim.leased_at() + lease;
             let capped = |at: Instant| if is_fenced { at } else { at.min(expires_at) };
             sleep_until(capped(next_renewal)).await;
             let sent_at = Instant::now();
             if !is_fenced && sent_at >= expires_at {
                 return;
             }
-            let renew = bounded_as("renew a claim", || self.engine.store.renew(claim, lease));
-            match timeout_at(capped(sent_at + lease / 3), renew).await {
-                Ok(Ok(true)) => leased_at = sent_at,
+            let renew = bounded_as("renew a claim", || self.renew());
+            match timeout_at(capped(sent_at + interval), renew).await {
+                Ok(Ok(true)) => {}
                 Ok(Ok(false)) => return,
                 Ok(Err(error)) => {
                     tracing::debug!(key = claim.key(), %error, "lease renewal failed")
                 }
                 Err(_) => tracing::debug!(key = claim.key(), "lease renewal timed out"),
             }
-            next_renewal = Instant::now() + lease / 3;
+            next_renewal = Instant::now() + interval;
         }
     }
 
     /// Saves the journal, and keeps or releases the lease. Returns `false` if the claim was lost.
-    pub(super) async fn checkpoint(&mut self, next: SagaNext) -> Result<bool> {
+    pub(super) async fn checkpoint(&self, next: SagaNext) -> Result<bool> {
         let write = self.journal.to_write(self.next_action(), next);
         self.save(&write, RetryBudget::Unbounded).await.map_err(SaveError::into_error)
     }
 
-    /// Writes under the fencing token. Retries within `budget` during an outage, and for one lease
-    /// while only this write fails. Returns `false` if the claim was lost.
+    /// Writes under the fencing token. Retries within `budget` during an outage, and a limited
+    /// number of times while only this write fails. Returns `false` if the claim was lost.
     pub(super) async fn save(
-        &mut self,
+        &self,
         write: &SagaWrite,
         budget: RetryBudget,
     ) -> Result<bool, SaveError> {
-        let sent_at = Instant::now();
-        let is_saved = self.write_with_retries(write, budget).await?;
-        if is_saved {
-            self.leased_at = sent_at;
+        let result = self.write_with_retries(write, budget).await;
+        match result {
+            Ok(true) => self.claim.record_saved(write),
+            Ok(false) => self.warn_taken_over(),
+            Err(SaveError::Unavailable(_)) => self.claim.leave_unsaved(write.clone()),
+            Err(SaveError::Rejected(_)) => {}
         }
-        Ok(is_saved)
+        result
     }
 
     async fn write_with_retries(
@@ -164,22 +190,17 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         let started = Instant::now();
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         let mut has_failed = false;
-        let mut rejected_since = None;
+        let mut rejections = 0;
         let mut unsaved = None;
         loop {
-            let sent_at = Instant::now();
-            let error = match bounded_as("write a saga", || engine.store.write(claim, write)).await
-            {
+            let error = match write_once(&engine.store, claim, write).await {
                 Ok(true) => return Ok(true),
                 // An earlier try may have been applied, and have released the claim.
                 Ok(false) if has_failed => {
                     let status = self.verify_write(write, budget).await;
                     return Ok(status.map_err(SaveError::Unavailable)? == WriteStatus::Applied);
                 }
-                Ok(false) => {
-                    self.warn_taken_over();
-                    return Ok(false);
-                }
+                Ok(false) => return Ok(false),
                 Err(error) => error,
             };
             if !error.is_transient() {
@@ -194,21 +215,17 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             unsaved.get_or_insert_with(|| UnsavedGuard::new(&engine.unsaved));
             match self.verify_write(write, RetryBudget::For(Duration::ZERO)).await {
                 Ok(WriteStatus::Applied) => return Ok(true),
-                Ok(WriteStatus::ClaimLost) => {
-                    self.warn_taken_over();
-                    return Ok(false);
-                }
+                Ok(WriteStatus::ClaimLost) => return Ok(false),
                 // Other calls succeed, so this is no outage: the store rejects this write.
                 Ok(WriteStatus::NotApplied) => {
                     unsaved = None;
-                    // The check may have waited out an outage, so its duration does not count.
-                    let since = *rejected_since.get_or_insert_with(Instant::now);
-                    if sent_at.saturating_duration_since(since) >= engine.settings.lease {
+                    rejections += 1;
+                    if rejections == MAX_REJECTIONS {
                         return Err(SaveError::Rejected(error));
                     }
                 }
                 Err(_) if budget.is_spent(started) => return Err(SaveError::Unavailable(error)),
-                Err(_) => rejected_since = None,
+                Err(_) => rejections = 0,
             }
             backoff.pause().await;
         }
@@ -220,16 +237,15 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         write: &SagaWrite,
         budget: RetryBudget,
     ) -> Result<WriteStatus> {
-        let (store, claim, lease) = (&self.engine.store, &self.claim, self.engine.settings.lease);
         // Renew first: a renewal waits for the row lock of a write in progress; a read does not.
-        let is_held = budget.retry("renew a claim", || store.renew(claim, lease)).await?;
-        let found = budget.retry("load a saga", || store.find(claim.key())).await?;
-        let matches_write = |stored: StoredSaga| {
-            stored.state == write.state && stored.status == write.status && stored.claims == 0
-        };
-        Ok(match found.is_some_and(matches_write) {
-            true => WriteStatus::Applied,
-            false if is_held => WriteStatus::NotApplied,
+        let is_held = budget.retry("renew a claim", || self.renew()).await?;
+        let found =
+            budget.retry("load a saga", || self.engine.store.find(self.claim.key())).await?;
+        let has_state = found.is_some_and(|stored| stored.state == write.state);
+        let keeps_claim = matches!(write.next, SagaNext::Keep(_));
+        Ok(match is_held {
+            _ if has_state && is_held == keeps_claim => WriteStatus::Applied,
+            true => WriteStatus::NotApplied,
             false => WriteStatus::ClaimLost,
         })
     }
@@ -249,10 +265,16 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     }
 }
 
+async fn write_once<S: SagaStore>(store: &S, claim: &HeldClaim, write: &SagaWrite) -> Result<bool> {
+    claim.record_sent(write);
+    let send = || claim.call(|claim| async move { store.write(&claim, write).await });
+    bounded_as("write a saga", send).await
+}
+
 /// Logs and returns `error`. Tries `write` only once, because the lease expires anyway.
 async fn release_after_error<S: SagaStore>(
     engine: &Engine<S>,
-    claim: &SagaClaim,
+    claim: &HeldClaim,
     write: &SagaWrite,
     error: Error,
 ) -> Error {
@@ -260,7 +282,7 @@ async fn release_after_error<S: SagaStore>(
         saga = %engine.saga, id = key::id_or_key(&engine.saga, claim.key()), %error,
         "cannot resume the saga; leaving it unchanged and retrying in {POSTPONE_DELAY:?}"
     );
-    if let Err(error) = bounded_as("release a saga", || engine.store.write(claim, write)).await {
+    if let Err(error) = write_once(&engine.store, claim, write).await {
         tracing::debug!(
             key = claim.key(), %error,
             "failed to release the saga; its lease will expire"
@@ -316,7 +338,7 @@ impl RetryBudget {
 pub(super) enum SaveError {
     /// The outage outlasted the retry budget.
     Unavailable(Error),
-    /// The error is permanent, or only this write kept failing for a whole lease.
+    /// The error is permanent, or only this write kept failing.
     Rejected(Error),
 }
 

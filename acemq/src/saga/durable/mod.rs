@@ -6,6 +6,7 @@
 
 mod attempt;
 mod builder;
+mod claims;
 mod context;
 mod engine;
 #[cfg(all(any(test, fuzzing), feature = "management"))]

@@ -14,6 +14,7 @@ use tokio::{
 use tracing::Instrument as _;
 
 use super::{
+    claims::Acquired,
     engine::Engine,
     gauges,
     journal::NextAction,
@@ -21,11 +22,11 @@ use super::{
     lease::{Fencing, LeasedInstance, RetryBudget},
     runner::{RunResult, Runner},
     status::SagaStatus,
-    store::{ClaimedSaga, SagaNext, SagaStore},
+    store::{SagaNext, SagaStore},
     worker_state::{MAX_CONCURRENCY, MAX_STRANDED, SagaWorkerState, Shared},
 };
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
     runtime::{Backoff, GRACE, store_call::bounded_as},
 };
 
@@ -46,8 +47,6 @@ pub(super) struct Poller<S> {
     next_stranded_check: Instant,
     /// The keys of the stranded instances that are already logged.
     stranded: Vec<String>,
-    /// Since when the store has been responding although a save is still pending.
-    responsive_since: Option<Instant>,
 }
 
 impl<S: SagaStore> Poller<S> {
@@ -78,7 +77,6 @@ impl<S: SagaStore> Poller<S> {
             next_store_check: now,
             next_stranded_check: now,
             stranded: Vec::new(),
-            responsive_since: None,
         }
     }
 
@@ -99,7 +97,7 @@ impl<S: SagaStore> Poller<S> {
             match polled {
                 Ok(is_full) => {
                     backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
-                    shared.set_state(SagaWorkerState::Active);
+                    shared.set_state(self.state_after_poll());
                     // A full worker ignores wakeups, and polls when an instance frees its slot.
                     let interval = shared.settings.poll;
                     let delay =
@@ -129,7 +127,6 @@ impl<S: SagaStore> Poller<S> {
             self.next_stranded_check = Instant::now() + STRANDED_CHECK_INTERVAL;
             self.report_stranded().await;
         }
-        self.check_pending_saves().await?;
         while self.running.try_join_next().is_some() {}
         let free = self.slots.available_permits();
         let permits = u32::try_from(free).unwrap_or(MAX_CONCURRENCY);
@@ -137,10 +134,9 @@ impl<S: SagaStore> Poller<S> {
             Ok(reserved) if free > 0 => reserved,
             _ => return Ok(true),
         };
-        let claimed_at = Instant::now();
-        let Engine { store, saga, fingerprint, settings, .. } = &*self.engine;
+        let Engine { store, saga, fingerprint, settings, claims, .. } = &*self.engine;
         let claim = || store.claim_due(saga, fingerprint, free, settings.lease);
-        let claimed = bounded_as("claim due sagas", claim).await?;
+        let claimed = claims.acquire(bounded_as("claim due sagas", claim)).await?;
         let is_full = claimed.len() == free;
         for claimed in claimed {
             self.shared.counters.taken.fetch_add(1, Ordering::Relaxed);
@@ -149,32 +145,17 @@ impl<S: SagaStore> Poller<S> {
                 engine: Arc::clone(&self.engine),
                 slots: Arc::clone(&self.slots),
             };
-            self.running.spawn(task.run(claimed, claimed_at, reserved.split(1)));
+            self.running.spawn(task.run(claimed, reserved.split(1)));
         }
         Ok(is_full)
     }
 
-    /// Fails while an instance is retrying a save: its lease may have expired, and this worker
-    /// would claim it a second time. Once the store has responded for a whole lease, claiming
-    /// resumes, so that one instance cannot block the others.
-    async fn check_pending_saves(&mut self) -> Result<()> {
-        let engine = &*self.engine;
-        if engine.unsaved.load(Ordering::Relaxed) == 0 {
-            self.responsive_since = None;
-            return Ok(());
+    /// A full worker does not call the store, so only its instances notice an outage.
+    fn state_after_poll(&self) -> SagaWorkerState {
+        match self.engine.unsaved.load(Ordering::Relaxed) {
+            0 => SagaWorkerState::Active,
+            _ => SagaWorkerState::Failing { reason: "cannot save a saga's progress".to_owned() },
         }
-        // The probe matches no instance, because every key contains a slash.
-        let probe = bounded_as("check the saga store", || engine.store.find(&engine.saga)).await;
-        if let Err(error) = probe {
-            self.responsive_since = None;
-            return Err(error);
-        }
-        let responsive_since = self.responsive_since.get_or_insert_with(Instant::now);
-        if responsive_since.elapsed() >= engine.settings.lease {
-            return Ok(());
-        }
-        let text = "cannot save a saga's progress; no more instances are claimed until it is saved";
-        Err(Error::new(ErrorKind::Store, text))
     }
 
     /// Counts the instances that were started with a different list of steps, and logs new ones.
@@ -230,16 +211,11 @@ struct InstanceTask<S> {
 
 impl<S: SagaStore> InstanceTask<S> {
     /// Runs the instance in a span, and counts its result.
-    async fn run(
-        self,
-        claimed: ClaimedSaga,
-        claimed_at: Instant,
-        slot: Option<OwnedSemaphorePermit>,
-    ) {
+    async fn run(self, claimed: Acquired, slot: Option<OwnedSemaphorePermit>) {
         let (saga, counters) = (&self.engine.saga, &self.shared.counters);
         let key = claimed.stored.key.clone();
         let span = tracing::info_span!("saga", saga = %saga, id = key::id_or_key(saga, &key));
-        let counter = match self.run_claimed(claimed, claimed_at, slot).instrument(span).await {
+        let counter = match self.run_claimed(claimed, slot).instrument(span).await {
             Ok(RunResult::Suspended) => return,
             Ok(RunResult::LeaseLost) => &counters.lost,
             Ok(RunResult::Finished(SagaStatus::Completed, _)) => &counters.completed,
@@ -256,12 +232,15 @@ impl<S: SagaStore> InstanceTask<S> {
     /// Runs the instance. One that is suspected of crashing the process first takes every slot.
     async fn run_claimed(
         &self,
-        claimed: ClaimedSaga,
-        claimed_at: Instant,
+        claimed: Acquired,
         mut slot: Option<OwnedSemaphorePermit>,
     ) -> Result<RunResult> {
         let lifecycle = &self.shared.lifecycle;
-        let mut instance = LeasedInstance::open(&self.engine, claimed, claimed_at).await?;
+        let mut instance = LeasedInstance::open(&self.engine, claimed).await?;
+        let budget = RetryBudget::Unbounded;
+        if instance.unsaved.is_some() {
+            return Runner { instance, budget, stop: &lifecycle.closing }.run().await;
+        }
         if let Some(action) = suspect_action(&instance) {
             let keep = SagaNext::Keep(self.engine.settings.lease);
             // Saved with no attempt in progress, so that a crash during the wait is not counted.
@@ -271,7 +250,7 @@ impl<S: SagaStore> InstanceTask<S> {
             drop(slot.take());
             let all = u32::try_from(self.shared.settings.concurrency).unwrap_or(MAX_CONCURRENCY);
             let acquire_all = Arc::clone(&self.slots).acquire_many_owned(all);
-            let acquire_all = instance.while_renewing(Fencing::Unfenced, acquire_all);
+            let acquire_all = instance.while_renewing(Fencing::Fenced, acquire_all);
             slot = tokio::select! {
                 acquired = acquire_all => match acquired {
                     Some(permits) => permits.ok(),
@@ -291,7 +270,7 @@ impl<S: SagaStore> InstanceTask<S> {
             let is_saved = instance.checkpoint(SagaNext::After(Duration::ZERO)).await?;
             return Ok(if is_saved { RunResult::Suspended } else { RunResult::LeaseLost });
         }
-        Runner { instance, budget: RetryBudget::Unbounded, stop: &lifecycle.closing }.run().await
+        Runner { instance, budget, stop: &lifecycle.closing }.run().await
     }
 }
 

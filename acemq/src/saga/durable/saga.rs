@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    claims::Acquired,
     engine::Engine,
     instances::SagaInstances,
     journal::Journal,
@@ -15,7 +16,7 @@ use super::{
     reply::{self, Reply, ReplyOutcome},
     result,
     runner::{RunResult, Runner},
-    store::{ClaimedSaga, NewSaga, SagaStore},
+    store::{NewSaga, SagaStore},
     transaction::JoinsTransaction,
     worker::SagaWorkerBuilder,
 };
@@ -158,26 +159,22 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         if inserted.is_none() {
             tracing::info!(saga = %engine.saga, id, "saga instance already exists; joining it");
         }
-        let journal =
-            Box::pin(self.join(&new.key, inserted.map(|claimed| (claimed, claimed_at)))).await?;
+        let claimed = inserted.and_then(|claimed| engine.claims.receive(claimed, claimed_at));
+        let journal = Box::pin(self.join(&new.key, claimed)).await?;
         result::from_journal(&engine.saga, &new.key, &journal)
     }
 
     /// Waits until the instance has finished, and runs it whenever it can be claimed.
-    async fn join(
-        &self,
-        key: &str,
-        mut claimed: Option<(ClaimedSaga, Instant)>,
-    ) -> Result<Box<Journal>> {
+    async fn join(&self, key: &str, mut claimed: Option<Acquired>) -> Result<Box<Journal>> {
         let engine = &*self.engine;
         let budget = RetryBudget::For(engine.settings.lease);
         let never_cancelled = CancellationToken::new();
         let mut changes = engine.signal.watch(key);
         let mut interval = MIN_POLL_INTERVAL;
         loop {
-            if let Some((claimed, claimed_at)) = claimed.take() {
+            if let Some(claimed) = claimed.take() {
                 let run = async {
-                    let instance = LeasedInstance::open(engine, claimed, claimed_at).await?;
+                    let instance = LeasedInstance::open(engine, claimed).await?;
                     Runner { instance, budget, stop: &never_cancelled }.run().await
                 };
                 match run.await {
@@ -200,12 +197,11 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
                 return Ok(Box::new(journal));
             }
             if !stored.is_held && stored.due_at.is_some_and(|due| due <= stored.read_at) {
-                let claimed_at = Instant::now();
                 let lease = engine.settings.lease;
-                let claim = || engine.store.claim(key, &engine.fingerprint, lease);
+                let claim =
+                    || engine.claims.acquire(engine.store.claim(key, &engine.fingerprint, lease));
                 let acquired = budget.retry("claim a saga", claim).await;
-                let acquired = acquired.map_err(|error| with_recovery_hint(key, error))?;
-                claimed = acquired.map(|claimed| (claimed, claimed_at));
+                claimed = acquired.map_err(|error| with_recovery_hint(key, error))?.pop();
             }
         }
     }

@@ -12,7 +12,7 @@ use super::{
     store::{SagaNext, SagaStore},
 };
 use crate::{
-    error::HandlerError,
+    error::{Error, ErrorKind, HandlerError},
     handler::CommitError,
     runtime::{Backoff, store_call::bounded_as},
     saga::attempts::{AttemptError, guarded},
@@ -69,7 +69,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             };
             if runs == MAX_RUNS {
                 // A longer run may have conflicted with its own lease renewal, and always will.
-                if started.elapsed() < engine.settings.lease / 3
+                if started.elapsed() < instance.renewal_interval()
                     && self.function.is_contention(&engine.store, error.cause())
                 {
                     return self.defer();
@@ -144,12 +144,20 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let write = engine.next_write(&mut journal, instance.now(), self.attempt.is_stopping());
         let transition = Transition { journal, write };
         let sent_at = Instant::now();
-        let committed =
-            |transition| RunOutcome::Ended(AttemptOutcome::Committed { transition, sent_at });
-        let commit = || transaction.commit(&instance.claim, &transition.write).map(Ok);
+        let committed = |transition| RunOutcome::Ended(AttemptOutcome::Committed(transition));
+        let claim = instance.claim.current();
+        instance.claim.record_sent(&transition.write);
+        let commit = || transaction.commit(&claim, &transition.write).map(Ok);
         let error = match bounded_as("commit a step", commit).await {
-            Ok(Ok(true)) => return committed(transition),
-            Ok(Ok(false)) => return RunOutcome::Ended(AttemptOutcome::LeaseLost),
+            Ok(Ok(true)) => {
+                instance.claim.record_lease(sent_at);
+                return committed(transition);
+            }
+            // The check below finds out whether this process has the newer token.
+            Ok(Ok(false)) => CommitError::Unknown(Error::new(
+                ErrorKind::Store,
+                "cannot commit a step: the lease has expired",
+            )),
             Ok(Err(error)) => error,
             Err(error) => CommitError::Unknown(error),
         };

@@ -128,11 +128,11 @@ async fn unwritable_instance_does_not_stop_worker() {
         let _ = saga.start("good", &1).await.unwrap();
         let began = tokio::time::Instant::now();
         until(&saga, "good", SagaStatus::Completed).await;
-        let most = if refuses_renewals { 2 * LEASE } else { 10 * SECOND };
-        assert!(began.elapsed() <= most, "{:?}", began.elapsed());
-        assert_eq!(worker.state(), SagaWorkerState::Active);
+        assert!(began.elapsed() <= 10 * SECOND, "{:?}", began.elapsed());
+        assert_eq!(worker.state() == SagaWorkerState::Active, !refuses_renewals);
         store.refuses_nothing();
         until(&saga, "bad", SagaStatus::Completed).await;
+        worker.states().wait_for(|state| *state == SagaWorkerState::Active).await.unwrap();
     }
 }
 

@@ -1,0 +1,205 @@
+//! The claims that this process holds.
+//!
+//! When an outage outlasts the lease, a worker can claim an instance that a task of its own process
+//! still holds. The new fencing token then goes to that task, so that no step is repeated.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::store::{ClaimedSaga, SagaClaim, SagaNext, SagaWrite, StoredSaga};
+use crate::{error::Result, util::sync::Mutex};
+
+/// Bounds [`Claims::orphans`], because another process may claim those instances.
+const MAX_ORPHANS: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Claims {
+    /// By instance key.
+    held: Mutex<HashMap<String, Arc<Mutex<Holder>>>>,
+    /// One token for each claim request, cancelled when the request ends.
+    requests: Mutex<Vec<CancellationToken>>,
+    /// The unsaved writes of `run` calls that gave up during an outage, oldest first.
+    orphans: Mutex<VecDeque<(Arc<Mutex<Holder>>, SagaWrite)>>,
+}
+
+/// An instance that no other task of this process holds.
+pub(super) struct Acquired {
+    pub(super) claim: HeldClaim,
+    pub(super) stored: StoredSaga,
+    pub(super) received_at: Instant,
+    /// The write that its previous holder in this process could not save.
+    pub(super) unsaved: Option<SagaWrite>,
+}
+
+/// A task's claim. It receives this process's later tokens for the instance until it is dropped.
+pub(super) struct HeldClaim {
+    key: String,
+    holder: Arc<Mutex<Holder>>,
+    claims: Arc<Claims>,
+}
+
+/// A claim, and the row as its holder last knew it.
+struct Holder {
+    claim: SagaClaim,
+    leased_at: Instant,
+    state: String,
+    claim_count: u32,
+    /// The last write, which may not be applied yet.
+    sent: Option<(String, SagaNext)>,
+}
+
+impl Holder {
+    /// Whether a new claim directly follows this one, with no release or other claim in between.
+    fn is_continued_by(&self, stored: &StoredSaga) -> bool {
+        let is_next = stored.state == self.state && stored.claims == self.claim_count + 1;
+        match &self.sent {
+            Some((state, SagaNext::Keep(_))) => {
+                is_next || (stored.state == *state && stored.claims == 1)
+            }
+            Some((state, _)) => is_next && stored.state != *state,
+            None => is_next,
+        }
+    }
+}
+
+impl Claims {
+    /// Sends a claim request, and returns the instances that need a task.
+    pub(super) async fn acquire<I: IntoIterator<Item = ClaimedSaga>>(
+        self: &Arc<Self>,
+        request: impl Future<Output = Result<I>>,
+    ) -> Result<Vec<Acquired>> {
+        let ended = CancellationToken::new();
+        {
+            let mut requests = self.requests.lock();
+            requests.retain(|request| !request.is_cancelled());
+            requests.push(ended.clone());
+        }
+        let _ended = ended.drop_guard();
+        let sent_at = Instant::now();
+        let claimed = request.await?;
+        Ok(claimed.into_iter().filter_map(|claimed| self.receive(claimed, sent_at)).collect())
+    }
+
+    /// Registers a claim. Returns `None` if it went to the task that already holds the instance.
+    pub(super) fn receive(
+        self: &Arc<Self>,
+        claimed: ClaimedSaga,
+        sent_at: Instant,
+    ) -> Option<Acquired> {
+        let ClaimedSaga { claim, stored } = claimed;
+        let state = stored.state.clone();
+        let new =
+            Holder { claim, leased_at: sent_at, state, claim_count: stored.claims, sent: None };
+        let mut held = self.held.lock();
+        if let Some(mut holder) = held.get(&stored.key).map(|holder| holder.lock())
+            && holder.is_continued_by(&stored)
+        {
+            *holder = Holder { sent: holder.sent.take(), ..new };
+            return None;
+        }
+        let holder = Arc::new(Mutex::new(new));
+        held.insert(stored.key.clone(), Arc::clone(&holder));
+        drop(held);
+        Some(Acquired {
+            claim: HeldClaim { key: stored.key.clone(), holder, claims: Arc::clone(self) },
+            unsaved: self.take_orphan(&stored),
+            stored,
+            received_at: Instant::now(),
+        })
+    }
+
+    fn take_orphan(&self, stored: &StoredSaga) -> Option<SagaWrite> {
+        let mut orphans = self.orphans.lock();
+        let index =
+            orphans.iter().position(|(holder, _)| holder.lock().claim.key() == stored.key)?;
+        let (holder, write) = orphans.remove(index)?;
+        holder.lock().is_continued_by(stored).then_some(write)
+    }
+}
+
+impl HeldClaim {
+    pub(super) fn key(&self) -> &str {
+        &self.key
+    }
+
+    pub(super) fn current(&self) -> SagaClaim {
+        self.holder.lock().claim.clone()
+    }
+
+    /// When the last successful claim, write or renewal was sent. The store's lease started no
+    /// earlier.
+    pub(super) fn leased_at(&self) -> Instant {
+        self.holder.lock().leased_at
+    }
+
+    /// Makes a fenced call, and repeats it if this process has replaced the token meanwhile.
+    /// Returns `false` if the claim was lost or released.
+    pub(super) async fn call<F>(&self, call: impl Fn(SagaClaim) -> F) -> Result<bool>
+    where
+        F: Future<Output = Result<bool>>,
+    {
+        loop {
+            let claim = self.current();
+            let sent_at = Instant::now();
+            if call(claim.clone()).await? {
+                self.record_lease(sent_at);
+                return Ok(true);
+            }
+            // The response that carries the new token may still be on its way.
+            let requests = self.claims.requests.lock().clone();
+            for request in requests {
+                request.cancelled().await;
+            }
+            if self.current() == claim {
+                return Ok(false);
+            }
+        }
+    }
+
+    pub(super) fn record_lease(&self, sent_at: Instant) {
+        self.holder.lock().leased_at = sent_at;
+    }
+
+    /// Must precede every write, so that a claim that follows the write is recognized.
+    pub(super) fn record_sent(&self, write: &SagaWrite) {
+        let mut holder = self.holder.lock();
+        holder.sent = Some((write.state.clone(), write.next));
+        // Rewriting a state resets its count. Too high a count could hide another process's claim.
+        if holder.state == write.state {
+            holder.claim_count = 0;
+        }
+    }
+
+    /// Records that `write` is applied.
+    pub(super) fn record_saved(&self, write: &SagaWrite) {
+        let mut holder = self.holder.lock();
+        // Otherwise a later claim has already reported this state, with its count.
+        if holder.state != write.state {
+            holder.state.clone_from(&write.state);
+            holder.claim_count = 0;
+        }
+    }
+
+    /// Leaves `write` to the task of this process that claims the instance next.
+    pub(super) fn leave_unsaved(&self, write: SagaWrite) {
+        let mut orphans = self.claims.orphans.lock();
+        if orphans.len() == MAX_ORPHANS {
+            orphans.pop_front();
+        }
+        orphans.push_back((Arc::clone(&self.holder), write));
+    }
+}
+
+impl Drop for HeldClaim {
+    fn drop(&mut self) {
+        let mut held = self.claims.held.lock();
+        if held.get(&self.key).is_some_and(|holder| Arc::ptr_eq(holder, &self.holder)) {
+            held.remove(&self.key);
+        }
+    }
+}
