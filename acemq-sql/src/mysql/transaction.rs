@@ -81,14 +81,27 @@ impl TransactionDialect<MySql> for MySqlDialect {
     fn refusal(error: &dyn DatabaseError) -> Fault {
         match error.try_downcast_ref::<MySqlDatabaseError>().map(MySqlDatabaseError::number) {
             // A deadlock; a row that changed after the transaction's snapshot; a conflict in
-            // group replication.
-            Some(1213 | 1020 | 3101) => Fault::Conflict,
-            Some(1205) => Fault::LockTimeout,
+            // group replication; a table that was altered meanwhile.
+            Some(1213 | 3058 | 1020 | 3101 | 1412) => Fault::Conflict,
+            // MariaDB reports `NOWAIT` as the first, and MySQL as the second.
+            Some(1205 | 3572) => Fault::LockTimeout,
+            // A Galera node without a quorum; a temporary engine error; offline mode.
+            Some(1047 | 1297 | 3032) => Fault::Unavailable,
+            // The disk, a table or the undo log is full.
+            Some(1021 | 1114 | 3019) => Fault::Unavailable,
+            // Too many connections, threads, queries or transactions.
+            Some(1040 | 1203 | 1135 | 1226 | 1637) => Fault::Unavailable,
             // The server is shutting down, or the query or session was killed.
-            Some(1053 | 1317 | 1927 | 4031) => Fault::Lost,
+            Some(1053 | 1317 | 1927 | 3169 | 3782 | 4031) => Fault::Lost,
+            // Network errors. Class 08 also has 1153, for a packet that is too large.
+            Some(1152 | 1154..=1161 | 1184) => Fault::Lost,
+            // The engine or replication failed a statement, commit or rollback.
+            Some(1030 | 1180 | 1181 | 3100) => Fault::Lost,
+            // Out of memory; a prepared statement was evicted.
+            Some(1037 | 1041 | 3015 | 3950 | 3985 | 1615) => Fault::Lost,
             // ER_OPTION_PREVENTS_STATEMENT also stands for other options.
             Some(1290) if error.message().contains("read-only") => Fault::ReadOnly,
-            Some(1792 | 1836 | 1874) => Fault::ReadOnly,
+            Some(1036 | 1792 | 1836 | 1874 | 3989) => Fault::ReadOnly,
             _ => Fault::Other,
         }
     }

@@ -65,12 +65,17 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
+        // https://www.postgresql.org/docs/current/errcodes-appendix.html
         let code = error.code().unwrap_or_default();
         match &*code {
-            "40001" | "40P01" => Fault::Conflict,
+            "40000" | "40001" | "40P01" => Fault::Conflict,
             "55P03" => Fault::LockTimeout,
             // The server ended the session, or the statement's outcome is unknown.
-            "40003" | "57P01" | "57P02" | "57P03" | "57P05" | "25P03" | "25P04" => Fault::Lost,
+            "40003" | "57P01" | "57P02" | "57P04" | "57P05" | "25P03" | "25P04" => Fault::Lost,
+            // Out of memory; snapshot too old.
+            "53200" | "72000" => Fault::Lost,
+            // Out of resources, disk space or connections; starting up; a system or I/O error.
+            "53000" | "53100" | "53300" | "57P03" | "58000" | "58030" => Fault::Unavailable,
             "25006" => Fault::ReadOnly,
             code if code.starts_with("08") => Fault::Lost,
             _ => Fault::Other,

@@ -15,10 +15,14 @@ use crate::{
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
 };
 
-/// The primary result codes for a locked database or table. They are the low byte of an extended
-/// code.
+// Primary result codes, which are the low byte of an extended code.
 const BUSY: i32 = 5;
 const LOCKED: i32 = 6;
+const NOMEM: i32 = 7;
+const IOERR: i32 = 10;
+const FULL: i32 = 13;
+const PROTOCOL: i32 = 15;
+const SCHEMA: i32 = 17;
 
 impl TransactionDialect<Sqlite> for SqliteDialect {
     const IS_SINGLE_WRITER: bool = true;
@@ -59,7 +63,9 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
         match error.code().and_then(|code| code.parse::<i32>().ok()).map(|code| code & 0xff) {
-            Some(BUSY | LOCKED) => Fault::Conflict,
+            Some(BUSY | LOCKED | PROTOCOL | SCHEMA) => Fault::Conflict,
+            Some(IOERR | FULL) => Fault::Unavailable,
+            Some(NOMEM) => Fault::Lost,
             _ => Fault::Other,
         }
     }
@@ -103,5 +109,21 @@ pub(super) fn batch_claim_sql(table: &Table) -> BatchClaimSql {
              AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}"
         )
         .into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Connection as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn full_database_is_unavailable() {
+        let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
+        let fill = "CREATE TABLE t (b); PRAGMA max_page_count = 2; \
+                    INSERT INTO t VALUES (zeroblob(100000))";
+        let error = sqlx::raw_sql(fill).execute(&mut connection).await.unwrap_err();
+        assert_eq!(Fault::of::<Sqlite>(&error), Fault::Unavailable, "{error}");
     }
 }

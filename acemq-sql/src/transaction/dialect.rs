@@ -84,14 +84,17 @@ pub struct NewRows<'a> {
 /// The effect of an error on a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Rolled back by a deadlock, a serialization failure or a busy database.
+    /// Rolled back by a deadlock, a serialization failure, a schema change or a busy database.
     Conflict,
     /// A lock wait timed out.
     LockTimeout,
-    /// The connection was lost. The transaction is rolled back, unless it was committing.
+    /// The connection was lost, or the server gave up for a reason that the transaction may have
+    /// caused. The transaction is rolled back, unless it was committing.
     Lost,
     /// The server is read-only, like a former primary after a failover.
     ReadOnly,
+    /// The server lacks a quorum, disk space or connections. A commit's outcome is unknown.
+    Unavailable,
     Other,
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn commit_error<DB: SqlDatabase>(
     context: impl FnOnce() -> String,
 ) -> CommitError {
     let outcome = match Fault::of::<DB>(&cause) {
-        Fault::Lost => CommitError::Unknown,
+        Fault::Lost | Fault::Unavailable => CommitError::Unknown,
         Fault::Conflict | Fault::LockTimeout | Fault::ReadOnly | Fault::Other => {
             CommitError::RolledBack
         }
@@ -71,13 +71,11 @@ pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table:
 
 /// Whether the transaction failed for a transient reason, unrelated to its statements.
 pub(crate) fn is_conflict<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> bool {
-    match Fault::behind::<DB>(error) {
-        Fault::Conflict | Fault::LockTimeout | Fault::Lost | Fault::ReadOnly => true,
-        Fault::Other => false,
-    }
+    Fault::behind::<DB>(error) != Fault::Other
 }
 
-/// Whether a handler failed only because others held the rows or the connections that it needed.
+/// Whether a handler failed only because others held the rows or the connections that it needed,
+/// or because the server is unavailable.
 pub(crate) fn is_contention<DB: SqlDatabase>(
     error: &(dyn StdError + 'static),
     pool: &Pool<DB>,
@@ -87,5 +85,6 @@ pub(crate) fn is_contention<DB: SqlDatabase>(
     let timed_out =
         causes(error).any(|it| matches!(it.downcast_ref(), Some(sqlx::Error::PoolTimedOut)));
     matches!(Fault::behind::<DB>(error), Fault::Conflict | Fault::LockTimeout)
+        || Fault::behind::<DB>(error) == Fault::Unavailable
         || (timed_out && is_exhausted)
 }

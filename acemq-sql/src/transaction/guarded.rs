@@ -116,7 +116,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
         match fault {
             Fault::Conflict | Fault::LockTimeout => self.recover().await,
             Fault::ReadOnly => close_idle(self.pooled().pool()),
-            Fault::Lost | Fault::Other => {}
+            Fault::Lost | Fault::Unavailable | Fault::Other => {}
         }
         fault
     }

@@ -89,11 +89,9 @@ impl TransactionLimits<MySql> for MySqlDialect {
     async fn cancel(pool: &MySqlPool, scope: &Scope) -> bool {
         let Some(lock) = &scope.lock else { return true };
         let killed = on_extra_connection(pool, async |connection| {
-            let holder = Statement::new(&format!("SELECT IS_USED_LOCK({lock})").into());
-            let rows = Self::fetch(connection, holder).await?;
-            let id = rows.first().and_then(|row| Self::integer(row, 0));
-            match run(connection, [id.map(|id| format!("KILL {id}"))]).await {
-                // ER_NO_SUCH_THREAD: it has just ended.
+            // ProxySQL would take a literal id for one of its own sessions.
+            match run(connection, [Some(format!("KILL IS_USED_LOCK({lock})"))]).await {
+                // ER_NO_SUCH_THREAD: it has already ended.
                 Err(error) if number(&error) == Some(1094) => Ok(()),
                 result => result,
             }

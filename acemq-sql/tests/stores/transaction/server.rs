@@ -1,6 +1,9 @@
 //! Tests that need a network between the consumer and the database.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use acemq::{IdempotencyStore as _, TransactionClaim, TransactionalStore as _};
 use sqlx::pool::PoolOptions;
@@ -8,7 +11,7 @@ use testkit::{Proxy, eventually};
 
 use super::{
     database::{Db, Idempotency, Pool},
-    suite::{MOMENT, SOON, Shop, handle, settled},
+    suite::{MOMENT, SOON, Shop, Transaction, handle, settled},
 };
 
 // promise: BX-8
@@ -75,8 +78,7 @@ async fn handler_timeout_limits_transaction_not_session() {
     let pool = shop.database.pool_of_one().await;
     let before: String = sqlx::query_scalar(session).fetch_one(&pool).await.unwrap();
     let (sender, mut inside) = tokio::sync::mpsc::unbounded_channel();
-    let handler = move |message: acemq::Message<String>,
-                        mut transaction: super::suite::Transaction| {
+    let handler = move |message: acemq::Message<String>, mut transaction: Transaction| {
         let sender = sender.clone();
         async move {
             match message.payload().as_str() {
@@ -103,6 +105,74 @@ async fn handler_timeout_limits_transaction_not_session() {
     }
     let inside = inside.recv().await.unwrap();
     assert!(inside.starts_with("45"), "{inside}");
+}
+
+/// Makes the server raise an error: a SQLSTATE, and for MySQL also a number.
+async fn raise(connection: &mut <Db as sqlx::Database>::Connection, code: &str) -> sqlx::Error {
+    let sql = match code.split_once('/') {
+        Some((state, number)) => format!("SIGNAL SQLSTATE '{state}' SET MYSQL_ERRNO = {number}"),
+        None => format!("DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$"),
+    };
+    sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(connection).await.unwrap_err()
+}
+
+/// The errors that defer a message, those that only rerun it, and those that fail its attempt.
+fn error_codes() -> [&'static str; 3] {
+    match <Db as sqlx::Database>::NAME {
+        "PostgreSQL" => [
+            "53100 53000 53300 57P03 58000 58030 40000 40001 40P01 55P03",
+            "08006 25006 25P03 40003 53200 57P01 57P04 72000",
+            "22012 23505 40002 42601 53400 54000 57014 P0001",
+        ],
+        _ => [
+            "08S01/1047 HY000/1021 HY000/1114 08004/1040 42000/1226 HY000/1637 HY000/3032 \
+             40001/1213 HY000/1412 HY000/3572",
+            "HY000/1180 HY000/3100 08S01/1158 HY001/1037 HY000/1615 HY000/3169 HY000/3989",
+            "23000/1062 22001/1406 42000/1064 08S01/1153 HY000/1197 HY000/3024 45000/1644",
+        ],
+    }
+}
+
+// promise: ID-27
+#[tokio::test]
+async fn server_errors_are_classified_by_cause() {
+    let Some(shop) = Shop::open().await else { return };
+    let mut connection = shop.database.pool.acquire().await.unwrap();
+    let mut wrong = Vec::new();
+    let classes = [(true, true), (true, false), (false, false)];
+    for (codes, expected) in error_codes().into_iter().zip(classes) {
+        for code in codes.split(' ') {
+            let error = raise(&mut connection, code).await;
+            if (shop.store.is_conflict(&error), shop.store.is_contention(&error)) != expected {
+                wrong.push(code);
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+// promise: ID-27
+#[tokio::test]
+async fn lost_quorum_or_full_disk_uses_no_attempt() {
+    let Some(shop) = Shop::open().await else { return };
+    let code = error_codes()[0].split(' ').next().unwrap();
+    let runs = AtomicU32::new(0);
+    let handler = move |message: acemq::Message<String>, mut transaction: Transaction| {
+        // More runs than one delivery gets.
+        let is_failing = runs.fetch_add(1, Ordering::Relaxed) < 7;
+        async move {
+            if is_failing {
+                return Err(raise(&mut transaction, code).await.into());
+            }
+            handle(message, transaction).await
+        }
+    };
+    let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
+    shop.send("o-1").await;
+    let ends = async || (shop.effects().await, shop.ready(".dlq").await);
+    eventually("it is settled", SOON, async || ends().await != (0, 0)).await;
+    assert_eq!(ends().await, (1, 0));
+    consumer.close().await.unwrap();
 }
 
 /// A full pool whose open connections can be silenced while new ones work.
