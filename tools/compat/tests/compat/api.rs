@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{FIRST, SECOND, released};
+use crate::{FIRST, SECOND, THIRD, released};
 
 /// Drops the modules from our own paths, since rustdoc lists an item where it is documented and not
 /// everywhere it can be imported. `management` stays: its names repeat those of other modules.
@@ -71,7 +71,7 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 #[test]
 fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
-    for release in [FIRST, SECOND] {
+    for release in [FIRST, SECOND, THIRD] {
         for file in ["acemq.txt", "acemq-sql.txt"] {
             let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
             let old = old.replace(WIDENED.0, WIDENED.1);

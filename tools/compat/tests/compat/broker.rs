@@ -1,14 +1,15 @@
 //! An upgraded service with default settings finishes what the releases left in the broker.
 
-use std::fs;
+use std::{fs, future::ready, sync::mpsc};
 
-use acemq::{Client, Json};
+use acemq::{Client, HandlerError, Json, Message};
 use anyhow::Result;
-use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
+use futures_util::future::try_join_all;
+use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    FIRST, SECOND, released,
-    service::{self, receive},
+    DEADLINE, FIRST, SECOND, THIRD, released,
+    service::{self, KEYS, Order, PARTITIONS, receive},
     snapshot::Snapshot,
 };
 
@@ -26,7 +27,7 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(broker) = OwnBroker::start_with(options).await else { return Ok(()) };
-    tokio::try_join!(upgrade_from(FIRST, &broker), upgrade_from(SECOND, &broker)).map(drop)
+    try_join_all([FIRST, SECOND, THIRD].map(|it| upgrade_from(it, &broker))).await.map(drop)
 }
 
 /// Each release has a virtual host, so that their delays pass at the same time.
@@ -51,10 +52,16 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
     assert_eq!(mq.replay("orders").await?.moved, 1);
     let orders = receive(&mq, "orders", Json, &["dead", "retried"]).await?;
     assert_eq!([orders[0].attempt(), orders[1].attempt()], [1, 2]);
-    if release == SECOND {
-        // The release left two copies, with crash counts of 2 and 3.
-        receive(&mq, "rooms", Json, &["crashed"; 2]).await?;
-        import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?).await?;
+    if release != FIRST {
+        // The second release left two copies, with crash counts of 2 and 3.
+        let copies = if release == SECOND { 2 } else { 1 };
+        receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
+        import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
+    }
+    if release == THIRD {
+        import(&mq, &fs::read_to_string(released(release, "discarded.jsonl"))?, "discarded")
+            .await?;
+        partitions(&mq).await?;
     }
 
     for queue in &snapshot.queues {
@@ -64,10 +71,34 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
     Ok(mq.close().await?)
 }
 
-async fn import(mq: &Client, export: &str) -> Result<()> {
+async fn import(mq: &Client, export: &str, id: &str) -> Result<()> {
     mq.import("orders.dlq", &serde_json::from_str(export)?).await?;
     let dead = mq.peek("orders.dlq").messages().await?;
     assert!(dead[0].reason().is_some_and(|reason| reason.ends_with("no such customer")));
     assert_eq!(mq.replay("orders").await?.moved, 1);
-    receive(mq, "orders", Json, &["dead"]).await.map(drop)
+    receive(mq, "orders", Json, &[id]).await.map(drop)
+}
+
+async fn partitions(mq: &Client) -> Result<()> {
+    assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
+    let ledger = mq.partitions("ledger", PARTITIONS).await?;
+    ledger.publisher().send(KEYS[0], &service::order("shipped")).id("shipped").await?;
+    // Each key still maps to the queue that holds its earlier messages.
+    for (key, messages) in KEYS.into_iter().zip([3, 1]) {
+        let queue = mq.inspect_queue(&ledger.queue(ledger.of(key))).await?;
+        assert_eq!(queue.map(|it| it.messages), Some(messages), "{key}");
+    }
+
+    let (sender, handled) = mpsc::channel();
+    let handler = move |message: Message<Order>| {
+        ready(sender.send(message).map_err(|_| HandlerError::fatal("the test has ended")))
+    };
+    let consumer = ledger.consumer::<Order>().start(handler).await?;
+    eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 4).await;
+    let (first, second): (Vec<_>, Vec<_>) =
+        handled.try_iter().partition(|it| it.envelope().ordering_key() == Some(KEYS[0]));
+    service::assert_orders(&first[..2], &["placed", "paid"]);
+    assert_eq!(first[2].id(), "shipped");
+    service::assert_orders(&second, &["other"]);
+    Ok(consumer.close().await?)
 }

@@ -4,7 +4,8 @@ use std::{env, fs, future::pending, path::PathBuf, process::Command, time::Durat
 
 use acemq::{
     Avro, FailedRecord, HandlerError, IdempotencyStore as _, Message, OutboxRecord,
-    OutboxStore as _, SagaStatus, SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _,
+    OutboxStore as _, RecordClaim, SagaStatus, SchemaFormat, SchemaRegistry as _,
+    StreamCheckpointStore as _,
 };
 use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
@@ -15,14 +16,17 @@ use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
     DEADLINE,
-    service::{self, DECADES, OFFSET, SCHEMAS, TRIPS, headers, order},
+    service::{self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, TRIPS, headers, order},
     snapshot::Snapshot,
 };
 
+const HOUR: Duration = Duration::from_secs(3_600);
+
 /// Sends, schedules or records the order `$id` with the envelope that the tests expect.
 macro_rules! emit {
-    ($to:ident.$how:ident($($delay:expr)?), $id:expr) => {
-        $to.$how($($delay,)? &order($id))
+    ($to:ident.$how:ident($($first:expr)?) $(.$option:ident($value:expr))*, $id:expr) => {
+        $to.$how($($first,)? &order($id))
+            $(.$option($value))*
             .id($id)
             .message_type("OrderPlaced")
             .version(3)
@@ -50,21 +54,32 @@ async fn messages() -> Result<()> {
     let secret = mq.publisher("", "secret").codec(service::encrypted()?);
     emit!(secret.send(), "encrypted");
 
+    let ledger = mq.partitions("ledger", PARTITIONS).await?.publisher();
+    for (key, id) in [(KEYS[0], "placed"), (KEYS[1], "other"), (KEYS[0], "paid")] {
+        emit!(ledger.send(key), id);
+    }
+
     crash(&broker, &mq).await?;
 
     let fail = async |message: Message<service::Order>| match message.id() {
-        "dead" => Err::<(), _>(HandlerError::fatal("no such customer")),
+        "dead" | "discarded" => Err::<(), _>(HandlerError::fatal("no such customer")),
         _ => Err(std::io::Error::other("the warehouse is unavailable").into()),
     };
     let _consumer = mq.consumer("orders").retry(service::retry()).start(fail).await?;
     let orders = mq.publisher("", "orders");
-    for (id, queue) in [("dead", "orders.dlq"), ("retried", "orders.retry.quorum.30s")] {
+    let fail_into = async |queue: &str, id: &str| {
         emit!(orders.send(), id);
         eventually(queue, DEADLINE, async || {
             mq.inspect_queue(queue).await.unwrap().unwrap().messages == 1
         })
         .await;
-    }
+        anyhow::Ok(())
+    };
+    fail_into("orders.dlq", "discarded").await?;
+    let saved = fs::File::create(fixture("discarded.jsonl")?)?;
+    ensure!(mq.replay("orders").discard().save_to(saved).await?.moved == 1);
+    fail_into("orders.dlq", "dead").await?;
+    fail_into("orders.retry.quorum.30s", "retried").await?;
     let dead = mq.peek("orders.dlq").messages().await?;
     fs::write(fixture("export.jsonl")?, serde_json::to_string(&dead[0])? + "\n")?;
     let scheduler = mq.scheduler().await?;
@@ -119,6 +134,7 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     let mq = acemq::connect(format!("memory://{name}")).client_name("shop").await?;
     fill_keys_and_checkpoints(&pool).await?;
     fill_outbox_and_registry(&pool, &mq).await?;
+    fill_ordered_outbox(&pool, &mq).await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     let output = dump.output()?;
@@ -160,37 +176,65 @@ async fn fill_outbox_and_registry<DB: SqlDatabase>(
     }
     let outbox = SqlOutbox::new(pool.clone());
     outbox.create_table_if_absent().await?;
-    let add = async |record: OutboxRecord| {
-        let mut transaction = pool.begin().await?;
-        outbox.add(&mut transaction, &record).await?;
-        anyhow::Ok(transaction.commit().await?)
-    };
-    let hour = Duration::from_secs(3_600);
-    let claim = async || match &outbox.claim_batch(1, hour).await?[..] {
-        [record] => Ok(record.claim().clone()),
-        _ => bail!("no record to claim"),
-    };
+    let add = async |record| commit(pool, &outbox, record).await;
     let orders = mq.publisher("", "orders");
     add(emit!(orders.record(), "published")).await?;
-    outbox.mark_published(&[claim().await?]).await?;
+    outbox.mark_published(&[claim(&outbox).await?]).await?;
     add(emit!(orders.record(), "claimed")).await?;
-    claim().await?;
-    for (id, failures, delay) in [("stuck", 10, Duration::ZERO), ("failed", 1, hour)] {
+    claim(&outbox).await?;
+    for (id, failures, delay) in [("stuck", 10, Duration::ZERO), ("failed", 1, HOUR)] {
         add(emit!(orders.record(), id)).await?;
-        for _ in 0..failures {
-            eventually("it is due", DEADLINE, async || {
-                let Ok(claim) = claim().await else { return false };
-                let failed = FailedRecord::new(claim, "unroutable".to_owned(), delay);
-                outbox.mark_failed(&[failed]).await.is_ok()
-            })
-            .await;
-        }
+        fail_oldest(&outbox, failures, delay).await;
     }
     add(emit!(orders.record(), "waiting")).await?;
     let secret = mq.publisher("", "secret").codec(service::encrypted()?);
     add(emit!(secret.record(), "encrypted")).await?;
     let avro = mq.publisher("", "avro").codec(Avro::registered(SCHEMAS[1], registry)?);
     add(emit!(avro.record(), "avro")).await
+}
+
+async fn fill_ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Client) -> Result<()> {
+    let outbox = service::ordered_outbox(pool)?;
+    outbox.create_table_if_absent().await?;
+    let add = async |record| commit(pool, &outbox, record).await;
+    let orders = mq.publisher("", "orders");
+    add(emit!(orders.record().ordering_key(KEYS[0]), "placed")).await?;
+    fail_oldest(&outbox, 10, Duration::ZERO).await;
+    add(emit!(orders.record().ordering_key(KEYS[0]), "paid")).await?;
+    for (id, delay) in [("due", HOUR), ("cancelled", DECADES)] {
+        add(emit!(orders.record().ordering_key(KEYS[1]).after(delay), id)).await?;
+    }
+    add(emit!(orders.record().ordering_key(KEYS[1]), "other")).await?;
+    service::schedule(mq, &outbox, "hourly", HOUR).await?;
+    service::schedule(mq, &outbox, "rarely", DECADES).await
+}
+
+async fn commit<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    outbox: &SqlOutbox<DB>,
+    record: OutboxRecord,
+) -> Result<()> {
+    let mut transaction = pool.begin().await?;
+    outbox.add(&mut transaction, &record).await?;
+    Ok(transaction.commit().await?)
+}
+
+async fn claim<DB: SqlDatabase>(outbox: &SqlOutbox<DB>) -> Result<RecordClaim> {
+    match &outbox.claim_batch(1, HOUR).await?[..] {
+        [record] => Ok(record.claim().clone()),
+        _ => bail!("no record to claim"),
+    }
+}
+
+async fn fail_oldest<DB: SqlDatabase>(outbox: &SqlOutbox<DB>, failures: u32, delay: Duration) {
+    for _ in 0..failures {
+        eventually("it is due", DEADLINE, async || {
+            let Ok(claim) = claim(outbox).await else { return false };
+            let failed = FailedRecord::new(claim, "unroutable".to_owned(), delay);
+            outbox.mark_failed(&[failed]).await.is_ok()
+        })
+        .await;
+    }
 }
 
 async fn fill_sagas<DB: SqlDatabase>(

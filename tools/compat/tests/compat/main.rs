@@ -19,6 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(90);
 /// The commits of the releases.
 const FIRST: &str = "dc9b3bb";
 const SECOND: &str = "f69e564";
+const THIRD: &str = "11e4b77";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use acemq::{
     ClaimCheck, Client, Decode, DurableSaga, Encrypted, FileClaimCheckStore, HandlerError, Headers,
-    Json, Keyring, Message, Queue, RetryPolicy, Saga, SagaStatus, StepContext,
+    Json, Keyring, Message, Queue, Recurring, RetryPolicy, Saga, SagaStatus, StepContext,
 };
 use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
 use anyhow::{Context as _, Result};
@@ -22,6 +22,9 @@ pub(crate) const SCHEMAS: [&str; 2] = [
     r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}"#,
     r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"},{"name":"cents","type":"long"},{"name":"note","type":"string"}]}"#,
 ];
+/// Two ordering keys in different partitions. JSON and SQL both escape the first.
+pub(crate) const KEYS: [&str; 2] = ["Zoë's \"注文\" 100%", "order-2"];
+pub(crate) const PARTITIONS: u32 = 4;
 /// The stored saga instances.
 pub(crate) const TRIPS: [(&str, SagaStatus); 6] = [
     ("completed", SagaStatus::Completed),
@@ -64,11 +67,27 @@ pub(crate) fn claim_check(directory: PathBuf) -> ClaimCheck<Json, FileClaimCheck
 }
 
 pub(crate) async fn declare(mq: &Client) -> Result<()> {
-    for name in ["orders", "reminders", "large", "secret", "avro", "rooms"] {
+    for name in ["orders", "reminders", "large", "secret", "avro", "rooms", "jobs"] {
         let queue = Queue::new(name).dead_letters();
         mq.declare_queue(&if name == "orders" { queue.retries(retry()) } else { queue }).await?;
     }
     Ok(())
+}
+
+/// A second outbox, whose records have ordering keys and due times.
+pub(crate) fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<SqlOutbox<DB>> {
+    Ok(SqlOutbox::new(pool.clone()).table("ordered_outbox")?)
+}
+
+/// Starts a schedule, which stores its next occurrence, and stops it.
+pub(crate) async fn schedule<DB: SqlDatabase>(
+    mq: &Client,
+    outbox: &SqlOutbox<DB>,
+    name: &str,
+    interval: Duration,
+) -> Result<()> {
+    let (every, jobs) = (Recurring::every(name, interval), mq.publisher("", "jobs"));
+    Ok(every.start_with(jobs, outbox.clone(), |_| order("job")).await?.close().await?)
 }
 
 /// Consumes exactly the orders `ids` (sorted) from `queue`, and checks their payloads and envelopes.
@@ -96,7 +115,7 @@ pub(crate) async fn receive(
     Ok(messages)
 }
 
-fn assert_orders(messages: &[Message<Order>], ids: &[&str]) {
+pub(crate) fn assert_orders(messages: &[Message<Order>], ids: &[&str]) {
     assert_eq!(messages.iter().map(Message::id).collect::<Vec<_>>(), ids);
     for message in messages {
         assert_eq!(message.payload(), &order(message.id()));

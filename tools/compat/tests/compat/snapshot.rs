@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::StreamExt as _;
 use lapin::{
     BasicProperties, Connection, ConnectionProperties, ExchangeKind,
     options::{ExchangeDeclareOptions, QueueDeclareOptions},
@@ -11,6 +12,9 @@ use lapin::{
 };
 use serde::{Deserialize, Serialize};
 use testkit::OwnBroker;
+use tokio::time::timeout;
+
+use crate::DEADLINE;
 
 /// A subset of RabbitMQ's definitions format, with messages added.
 #[derive(Serialize, Deserialize)]
@@ -40,6 +44,7 @@ pub(crate) struct Queue {
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Argument {
+    Flag(bool),
     Number(i64),
     Text(String),
 }
@@ -60,10 +65,16 @@ impl Snapshot {
             Connection::connect(&broker.url(), ConnectionProperties::default()).await?;
         let channel = connection.create_channel().await?;
         for Queue { name, messages, .. } in &mut snapshot.queues {
-            while let Some(got) =
-                channel.basic_get(name.as_str().into(), Default::default()).await?
-            {
-                messages.push((got.delivery.properties, BASE64_STANDARD.encode(got.delivery.data)));
+            let name = || name.as_str().into();
+            let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+            let queue = channel.queue_declare(name(), passive, FieldTable::default()).await?;
+            // A quorum queue with a single active consumer refuses `basic.get`.
+            let mut deliveries = channel
+                .basic_consume(name(), "".into(), Default::default(), FieldTable::default())
+                .await?;
+            for _ in 0..queue.message_count() {
+                let got = timeout(DEADLINE, deliveries.next()).await?.context("cancelled")??;
+                messages.push((got.properties, BASE64_STANDARD.encode(got.data)));
             }
         }
         Ok(snapshot)
@@ -84,6 +95,7 @@ impl Snapshot {
             let mut arguments = FieldTable::default();
             for (name, value) in &queue.arguments {
                 let value = match value {
+                    Argument::Flag(flag) => AMQPValue::Boolean(*flag),
                     Argument::Number(number) => AMQPValue::LongLongInt(*number),
                     Argument::Text(text) => AMQPValue::LongString(text.as_str().into()),
                 };

@@ -1,11 +1,11 @@
-//! An upgraded service with default settings finishes what the release left in the database.
+//! An upgraded service with default settings finishes what the releases left in the database.
 
 use std::{fs, future::ready, sync::mpsc};
 
 use acemq::{
     AvroReader, Client, HandlerError, IdempotencyStore as _, Json, Message, OutboxRelay,
-    OutboxStore as _, ReplyOutcome, SagaStatus, SchemaFormat, SchemaRegistry as _,
-    StreamCheckpointStore as _,
+    OutboxStore as _, Recurring, RelayOrder, ReplyOutcome, SagaStatus, SchemaFormat,
+    SchemaRegistry as _, StreamCheckpointStore as _,
 };
 use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
 use anyhow::{Context as _, Result};
@@ -13,30 +13,42 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIRST, released,
-    service::{self, OFFSET, SCHEMAS, TRIPS, receive},
+    DEADLINE, FIRST, THIRD, released,
+    service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, receive},
 };
+
+/// The releases that have database dumps.
+const RELEASES: [&str; 2] = [FIRST, THIRD];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
-    upgrade::<Sqlite>("sqlite.sql", &url).await
+    for release in RELEASES {
+        let url = format!("sqlite:{}/{release}.db?mode=rwc", directory.path().display());
+        upgrade::<Sqlite>(release, "sqlite.sql", &url).await.context(release)?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
 async fn stored_work_finishes_on_postgres() -> Result<()> {
-    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
-    upgrade::<Postgres>("postgres.sql", database.url()).await
+    for release in RELEASES {
+        let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+        upgrade::<Postgres>(release, "postgres.sql", database.url()).await.context(release)?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
 async fn stored_work_finishes_on_mariadb() -> Result<()> {
-    let Some(database) = MariaDbDatabase::create().await else { return Ok(()) };
-    upgrade::<MySql>("mariadb.sql", database.url()).await
+    for release in RELEASES {
+        let Some(database) = MariaDbDatabase::create().await else { return Ok(()) };
+        upgrade::<MySql>(release, "mariadb.sql", database.url()).await.context(release)?;
+    }
+    Ok(())
 }
 
-async fn upgrade<DB: SqlDatabase>(dump: &str, url: &str) -> Result<()>
+async fn upgrade<DB: SqlDatabase>(release: &str, dump: &str, url: &str) -> Result<()>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
@@ -46,14 +58,18 @@ where
         // The dump has values for a generated column, which strict mode rejects.
         sqlx::raw_sql("SET sql_mode = ''").execute(&mut connection).await?;
     }
-    let sql = AssertSqlSafe(fs::read_to_string(released(FIRST, dump))?);
+    let sql = AssertSqlSafe(fs::read_to_string(released(release, dump))?);
     sqlx::raw_sql(sql).execute(&mut connection).await?;
     connection.close().await?;
 
     let pool = Pool::<DB>::connect(url).await?;
-    let mq = acemq::connect(format!("memory://upgraded-{dump}")).await?;
+    let mq = acemq::connect(format!("memory://{release}-{dump}")).await?;
     service::declare(&mq).await?;
     outbox(&pool, &mq).await?;
+    if release == THIRD {
+        ordered_outbox(&pool, &mq).await?;
+        timers(&pool, &mq).await?;
+    }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
     registry(&pool).await?;
@@ -79,6 +95,46 @@ async fn outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     receive(mq, "orders", Json, &["stuck"]).await?;
     assert_eq!(outbox.pending_count().await?, 0);
     Ok(relay.close().await?)
+}
+
+async fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let outbox = service::ordered_outbox(pool)?;
+    let relay = OutboxRelay::builder(mq, outbox.clone()).order(RelayOrder::PerOrderingKey).build();
+    let expect = async |key, mut ids: [&str; 2]| {
+        let queued = mq.peek("orders").messages().await?;
+        let queued: Vec<_> =
+            queued.iter().map(|it| (it.envelope().id(), it.envelope().ordering_key())).collect();
+        assert_eq!(queued, ids.map(|id| (id, Some(key))));
+        ids.sort_unstable();
+        receive(mq, "orders", Json, &ids).await
+    };
+    // "placed" is stuck and blocks its key. The third record is the hourly occurrence.
+    assert_eq!(relay.drain().await?, 3);
+    expect(KEYS[1], ["other", "due"]).await?;
+    assert!(mq.peek("jobs").messages().await?[0].envelope().id().starts_with("hourly@"));
+    assert!(outbox.retry("placed").await?);
+    assert_eq!(relay.drain().await?, 2);
+    expect(KEYS[0], ["placed", "paid"]).await?;
+    Ok(relay.close().await?)
+}
+
+/// A delayed record and an occurrence are not due for decades.
+async fn timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let outbox = service::ordered_outbox(pool)?;
+    assert_eq!(outbox.counts().await?.scheduled, 2);
+    let mut transaction = pool.begin().await?;
+    assert!(outbox.cancel(&mut transaction, "cancelled").await?);
+    transaction.commit().await?;
+
+    // With another id, old and new replicas would each publish the occurrence.
+    let occurrence = "rarely@2069-12-07T00:00:00Z";
+    assert!(outbox.state_of(occurrence).await?.is_some());
+    service::schedule(mq, &outbox, "rarely", DECADES).await?;
+    assert!(outbox.state_of(occurrence).await?.is_some());
+    assert_eq!(outbox.counts().await?.scheduled, 1);
+    Recurring::retire("rarely", mq, outbox.clone()).await?.close().await?;
+    assert_eq!(outbox.counts().await?.scheduled, 0);
+    Ok(())
 }
 
 async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
