@@ -81,3 +81,14 @@ fn console_manifest_parses_and_probes_its_prefix() {
         assert_eq!(pod["containers"][0][probe]["httpGet"]["path"], path);
     }
 }
+
+#[test]
+fn secret_files_are_ignored_by_git_and_docker() {
+    let readme = read("README.md");
+    let files = readme.split_whitespace().filter_map(|word| word.strip_prefix("--from-file="));
+    assert_eq!(files.clone().count(), 3);
+    for file in files {
+        assert!(read("../.gitignore").lines().any(|line| line == file), "{file}");
+        assert!(read("../.dockerignore").lines().any(|it| it == format!("**/{file}")), "{file}");
+    }
+}
