@@ -70,6 +70,9 @@ impl Http {
             .redirect(redirect::Policy::none())
             // A proxy would receive the credentials.
             .no_proxy()
+            // RabbitMQ closes a connection that is idle for 5 seconds, and a proxy at any time. A
+            // request that crosses the close would fail as if the broker were down.
+            .pool_max_idle_per_host(0)
             .build()
             .map_err(|error| {
                 let text = format!("cannot create a client for {target}: {error}");

@@ -24,9 +24,9 @@ impl Server {
         let answer = Arc::new(answer);
         let task = tokio::spawn(async move {
             let mut open = tokio::task::JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
+            while let Ok((mut stream, _)) = listener.accept().await {
                 let answer = Arc::clone(&answer);
-                open.spawn(serve(stream, answer));
+                open.spawn(async move { serve(&mut stream, answer).await });
             }
         });
         Self { port, _task: AbortOnDropHandle::new(task) }
@@ -46,7 +46,7 @@ impl Server {
     }
 }
 
-async fn serve(mut stream: TcpStream, answer: Arc<impl Fn(&str) -> Vec<u8>>) {
+async fn serve(stream: &mut TcpStream, answer: Arc<impl Fn(&str) -> Vec<u8>>) {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         let Ok(byte) = stream.read_u8().await else { return };
@@ -288,4 +288,22 @@ async fn non_numeric_placeholder_reads_as_none() {
         [it.messages_ready, it.messages_unacknowledged, it.consumers],
         [None, None, Some(2)]
     );
+}
+
+#[tokio::test]
+async fn idle_connection_closed_by_the_server_fails_no_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://ada:s3cret@{}", listener.local_addr().unwrap());
+    let _server = AbortOnDropHandle::new(tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let answer = |_: &str| b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n[]".to_vec();
+            serve(&mut stream, Arc::new(answer)).await;
+            // The idle timeout ends just as the next request arrives.
+            let _ = stream.read_u8().await;
+        }
+    }));
+    let management = Management::at(url).build().unwrap();
+    for _ in 0..3 {
+        assert_eq!(management.nodes().await.unwrap(), []);
+    }
 }
