@@ -3,6 +3,36 @@
 # Each rule groups by namespace and job, so the replicas of a service raise one alert. Every replica
 # reports the whole outbox or saga table, so those gauges take max instead of sum.
 groups:
+  - name: acemq-health
+    rules:
+      # The scrape jobs add this label. It also covers a process that has never started.
+      - alert: AcemqServiceDown
+        expr: max by (namespace, job) (up{library="acemq"}) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No replica of {{ $labels.job }} can be scraped. Check that it runs, and read its log."
+
+      # max_over_time keeps a moment of recovery from restarting the wait. A broker outage takes
+      # every consumer down, and has an alert of its own.
+      - alert: AcemqComponentDown
+        expr: |
+          sum by (namespace, job, kind, name) (
+            max_over_time(acemq_components{status="down"}[1m])
+            unless on (namespace, job, instance) (acemq_connections{state="recovering"} > 0)
+          ) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} of {{ $labels.job }} is down. /acemq-health has the reason."
+
+      - alert: AcemqComponentDegraded
+        expr: sum by (namespace, job, kind, name) (max_over_time(acemq_components{status="degraded"}[1m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.name }} of {{ $labels.job }} is degraded. /acemq-health has the reason."
+
   - name: acemq-broker
     rules:
       - alert: AcemqBrokerUnreachable
@@ -113,7 +143,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A key or partition of {{ $labels.queue }} has halted and waits to be resumed."
+          summary: "A key or partition of {{ $labels.queue }} is blocked by a failing message. /acemq-health names it."
 
   - name: acemq-scheduler
     rules:

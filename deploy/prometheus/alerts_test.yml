@@ -7,6 +7,11 @@ tests:
   - name: healthy replicas with scheduled records, a short reconnect and a rolling deploy
     interval: 1m
     input_series:
+      - { series: 'up{job="j",instance="a",library="acemq"}', values: 1x30 }
+      - { series: 'up{job="j",instance="b",library="acemq"}', values: 1x8 0x21 }
+      - { series: 'up{job="unrelated",instance="z"}', values: 0x30 }
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="q",status="down"}', values: 0x5 1 1 0x22 }
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="q",status="degraded"}', values: 0x9 1x2 0x17 }
       - { series: 'acemq_connections{job="j",instance="a",state="connected"}', values: 2x5 0 2x23 }
       - { series: 'acemq_connections{job="j",instance="a",state="recovering"}', values: 0x5 2 0x23 }
       - { series: 'acemq_connections{job="j",instance="b",state="idle"}', values: 1x9 stale }
@@ -29,15 +34,31 @@ tests:
     promql_expr_test:
       - { expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: [] }
 
+  - name: a relay that never started, a consumer that is down, and one that keeps relapsing
+    interval: 30s
+    input_series:
+      - { series: 'up{job="relay",instance="r",library="acemq"}', values: 0x12 }
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="q",status="down"}', values: 1x12 }
+      - { series: 'acemq_components{job="j",instance="b",kind="consumer",name="q",status="down"}', values: 1x12 }
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="r",status="degraded"}', values: 1x3 0 1x2 0 1x3 }
+    promql_expr_test:
+      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="AcemqComponentDegraded"}', value: 1 }
+          - { labels: '{alertname="AcemqComponentDown"}', value: 1 }
+          - { labels: '{alertname="AcemqServiceDown"}', value: 1 }
+
   - name: broker outage
     interval: 1m
     input_series:
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="q",status="down"}', values: 1x9 0x5 }
       - { series: 'acemq_connections{job="j",instance="a",state="recovering"}', values: 2x9 0x5 }
       - { series: 'acemq_connections{job="j",instance="b",state="recovering"}', values: 2x9 0x5 }
       - { series: 'acemq_outbox_oldest_age{job="j",instance="a",outbox="o"}', values: 3600+60x9 0x5 }
       - { series: 'acemq_outbox_oldest_age{job="j",instance="b",outbox="o"}', values: 3600+60x9 0x5 }
     promql_expr_test:
-      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
+      - expr: *firing
         eval_time: 2m
         exp_samples:
           - { labels: '{alertname="AcemqBrokerUnreachable"}', value: 1 }

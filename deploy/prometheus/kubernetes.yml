@@ -17,3 +17,9 @@ scrape_configs:
         target_label: job
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: instance
+      # Selects the target for AcemqServiceDown, which must not fire for a finished Job.
+      - target_label: library
+        replacement: acemq
+      - source_labels: [__meta_kubernetes_pod_phase]
+        regex: Succeeded
+        action: drop

@@ -11,3 +11,5 @@ scrape_configs:
     metrics_path: /acemq-metrics
     static_configs:
       - targets: ["127.0.0.1:9464"]
+        # Selects the target for AcemqServiceDown.
+        labels: { library: acemq }

@@ -62,6 +62,12 @@ impl ActuatorBuilder {
     /// Serves the Prometheus text returned by `render`, for applications that manage their own
     /// recorder and its upkeep. Calls are serialized and may block. A panic returns 500.
     pub fn metrics_with(mut self, render: impl Fn() -> String + Send + Sync + 'static) -> Self {
+        if !self.client.meters().had_recorder {
+            tracing::warn!(
+                "the client was created before a metrics recorder was installed, so its gauges can \
+                 be missing or wrong; install the recorder before `connect`"
+            );
+        }
         self.render = Some(Arc::new(render));
         self
     }

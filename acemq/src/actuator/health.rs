@@ -38,9 +38,11 @@ impl Checker {
 
     /// Separate from the health check, which would wait for a broker that does not respond.
     pub(super) async fn is_ready_without_broker(&self) -> bool {
+        let has_checks = self.clients.iter().any(|client| !client.checks().is_empty());
+        self.clients.iter().for_each(|client| client.warn_about_readiness(has_checks));
         let clients = Arc::clone(&self.clients);
         let check = async move {
-            !join_all(clients.iter().map(Client::is_ready_without_broker)).await.contains(&false)
+            !join_all(clients.iter().map(Client::passes_checks)).await.contains(&false)
         };
         self.readiness.run(check).await
     }

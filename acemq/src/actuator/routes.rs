@@ -72,6 +72,8 @@ async fn metrics(State(endpoints): State<Arc<Endpoints>>) -> Response {
         let text = "this actuator has no recorder; add one with .metrics(Prometheus::install()?)\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     };
+    // The recorder may have been installed after the last component started.
+    endpoints.checker.clients().iter().for_each(Client::sample_health);
     let permit = Arc::clone(&endpoints.rendering).acquire_owned().await;
     // Rendering thousands of series would stall message handlers on this worker thread.
     let rendered = spawn_blocking(move || {

@@ -105,8 +105,11 @@ impl Client {
     /// }
     /// ```
     pub async fn closing(&self) {
-        let closing = self.0.registry.lock().closing.clone();
-        closing.cancelled().await;
+        self.closing_token().cancelled().await;
+    }
+
+    pub(super) fn closing_token(&self) -> CancellationToken {
+        self.0.registry.lock().closing.clone()
     }
 
     /// The components of these phases whose handles still exist.
@@ -148,6 +151,7 @@ impl Client {
 
     /// Registers a component for [`close`](Self::close). Returns `false` if that has started.
     pub(crate) fn register(&self, phase: Phase, component: &Arc<impl Component + 'static>) -> bool {
+        self.sample_health();
         let mut registry = self.0.registry.lock();
         registry.components.retain(|(_, known)| known.strong_count() > 0);
         registry.components.push((phase, Arc::downgrade(component) as Weak<dyn Component>));

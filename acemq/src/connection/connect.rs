@@ -1,6 +1,10 @@
 //! The client builder.
 
-use std::{future::IntoFuture, sync::Arc, time::Duration};
+use std::{
+    future::IntoFuture,
+    sync::{Arc, Once, OnceLock},
+    time::Duration,
+};
 
 use tokio::{
     sync::{Semaphore, watch},
@@ -41,6 +45,8 @@ pub(crate) struct Options {
     pub(crate) max_outstanding_publishes: usize,
     pub(crate) largest_body: Option<usize>,
     pub(crate) confirms: bool,
+    /// Whether `connect` would have failed without a broker.
+    pub(crate) needs_broker_at_start: bool,
 }
 
 impl Default for Options {
@@ -55,6 +61,7 @@ impl Default for Options {
             max_outstanding_publishes: 1_000,
             largest_body: None,
             confirms: true,
+            needs_broker_at_start: false,
         }
     }
 }
@@ -303,7 +310,7 @@ impl Connect {
         consume_interceptors.sort_by_key(|interceptor| interceptor.order());
         let host = gethostname::gethostname().to_string_lossy().into_owned();
         let host = if host.is_empty() { "unknown-host".to_owned() } else { host };
-        Ok(Client(Arc::new(Inner {
+        let client = Client(Arc::new(Inner {
             publishing: supervisor(ConnectionRole::Publishing),
             consuming: supervisor(ConnectionRole::Consuming),
             permits: Arc::new(Semaphore::new(self.options.max_outstanding_publishes)),
@@ -311,6 +318,8 @@ impl Connect {
             clock,
             event_sender,
             meters: Meters::new(transport.name()),
+            health_sampler: OnceLock::new(),
+            readiness_warnings: Once::new(),
             registry: Mutex::default(),
             paused: watch::Sender::new(false),
             suspect_lock: TryLock::default(),
@@ -322,7 +331,9 @@ impl Connect {
             publish_interceptors,
             consume_interceptors,
             options: self.options,
-        })))
+        }));
+        client.sample_health();
+        Ok(client)
     }
 
     fn transport(&self) -> Result<Arc<dyn Transport>> {
@@ -381,7 +392,8 @@ impl IntoFuture for Connect {
     type Output = Result<Client>;
     type IntoFuture = BoxFuture<'static, Result<Client>>;
 
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
+        self.options.needs_broker_at_start = self.options.wait_for_broker.is_none();
         Box::pin(async move {
             let client = self.lazy()?;
             let Inner { publishing, consuming, startup_deadline, .. } = &*client.0;

@@ -25,19 +25,23 @@ mod probe;
 mod publish;
 mod reconnect;
 mod recovery;
+mod reports;
 mod resubscribe;
 mod signal;
 mod state;
 mod supervisor;
 mod tasks;
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, Once, OnceLock},
+};
 
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, timeout},
 };
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use tokio_util::task::{AbortOnDropHandle, TaskTracker, task_tracker::TaskTrackerToken};
 
 use self::{
     close::ComponentRegistry, events::EventSender, recovery::RecordedTopology,
@@ -47,7 +51,7 @@ pub(crate) use self::{
     close::HealthCheck,
     confirms::ConfirmQueue,
     connect::Options,
-    probe::ProbeResult,
+    probe::{PROBE_TIMEOUT, ProbeResult},
     publish::{PendingConfirm, WaitBudget},
     resubscribe::ResubscribeBackoff,
 };
@@ -89,6 +93,8 @@ pub(crate) struct Inner {
     publish_interceptors: Vec<Arc<dyn PublishInterceptor>>,
     consume_interceptors: Vec<Arc<dyn ConsumeInterceptor>>,
     meters: Meters,
+    health_sampler: OnceLock<AbortOnDropHandle<()>>,
+    readiness_warnings: Once,
     registry: Mutex<ComponentRegistry>,
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
@@ -200,6 +206,10 @@ impl Client {
     /// When a consumer of this client last received a suspect.
     pub(crate) fn last_suspect(&self) -> &Mutex<Option<Instant>> {
         &self.0.last_suspect
+    }
+
+    pub(crate) fn readiness_warnings(&self) -> &Once {
+        &self.0.readiness_warnings
     }
 
     pub(crate) fn meters(&self) -> &Meters {

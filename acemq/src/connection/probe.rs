@@ -5,7 +5,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Client, ConnectionState, supervisor::ConnectionSupervisor};
-use crate::{error::ErrorKind, transport::stall::timeout};
+use crate::{
+    error::ErrorKind,
+    runtime::{ComponentKind, Condition, Report},
+    transport::stall::timeout,
+};
+
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of probing one connection.
 #[derive(Debug)]
@@ -30,6 +36,12 @@ impl Client {
         [(named(publishing), published), (named(consuming), consumed)]
     }
 
+    /// Probes the connections that are in use. A lazy client does not start connecting.
+    pub(super) async fn connection_reports(&self) -> Vec<Report> {
+        let reports = tokio::join!(report(&self.0.publishing), report(&self.0.consuming));
+        reports.0.into_iter().chain(reports.1).collect()
+    }
+
     /// Whether both connections are up. A lazy client starts connecting, if there is a runtime.
     pub(crate) fn is_connected(&self) -> bool {
         let connected = |supervisor: &ConnectionSupervisor| match supervisor.watch().current() {
@@ -50,6 +62,17 @@ impl Client {
     pub(crate) fn supervisor_exited(&self) -> bool {
         self.0.publishing.has_exited() || self.0.consuming.has_exited()
     }
+}
+
+async fn report(supervisor: &ConnectionSupervisor) -> Option<Report> {
+    if supervisor.watch().current() == ConnectionState::Idle {
+        return None;
+    }
+    let condition = match probe_within(supervisor, PROBE_TIMEOUT).await {
+        ProbeResult::Failed(reason) => Condition::Down(reason),
+        _ => Condition::Up(None),
+    };
+    Some(Report::new(ComponentKind::Connection, supervisor.name(), condition))
 }
 
 async fn probe_within(supervisor: &ConnectionSupervisor, bound: Duration) -> ProbeResult {

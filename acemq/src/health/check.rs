@@ -1,22 +1,13 @@
 //! The health, readiness and liveness checks.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
-
-use futures_util::{FutureExt as _, future::join_all};
-use tokio::time::timeout;
+use std::sync::Arc;
 
 use super::{Health, HealthComponent, HealthStatus, component};
 use crate::{
-    connection::{Client, HealthCheck},
+    connection::{Client, HealthCheck, PROBE_TIMEOUT},
     error::BoxError,
     runtime::{ComponentKind, Condition, Report},
 };
-
-/// The timeout of a connection probe.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout of each application check. Checks run concurrently, so it also bounds the whole
-/// call.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Reports the health of each component and the worst status among them.
@@ -55,7 +46,7 @@ impl Client {
         let (connections, checked) = tokio::join!(self.probe(PROBE_TIMEOUT), self.run_checks());
         let mut components: Vec<_> = connections.into_iter().map(component::connection).collect();
         components.extend(component::parts(self.reports()));
-        components.extend(checked);
+        components.extend(component::parts(checked));
         let worst = components.iter().map(|component| component.status).max();
         Health {
             status: worst.unwrap_or(HealthStatus::Up),
@@ -99,8 +90,35 @@ impl Client {
     /// # Cancellation
     /// Dropping the future cancels only the checks.
     pub async fn is_ready_without_broker(&self) -> bool {
+        self.warn_about_readiness(!self.checks().is_empty());
+        self.passes_checks().await
+    }
+
+    /// Warns once about a setup that defeats a readiness probe without the broker.
+    pub(crate) fn warn_about_readiness(&self, has_checks: bool) {
+        // Closing removes the checks.
+        if self.is_closed() {
+            return;
+        }
+        self.readiness_warnings().call_once(|| {
+            if !has_checks {
+                tracing::warn!(
+                    "readiness ignores the broker and has no other check, so it always passes; add \
+                     a `health_check` for the database"
+                );
+            }
+            if self.options().needs_broker_at_start {
+                tracing::warn!(
+                    "readiness ignores the broker, but this service cannot start without it; \
+                     connect with `wait_for_broker`"
+                );
+            }
+        });
+    }
+
+    pub(crate) async fn passes_checks(&self) -> bool {
         let checked = self.run_checks().await;
-        !self.is_closed() && checked.iter().all(|check| check.status == HealthStatus::Up)
+        !self.is_closed() && checked.iter().all(|check| matches!(check.condition, Condition::Up(_)))
     }
 
     /// The liveness probe: `false` only if a background task has exited unexpectedly. Returns
@@ -117,7 +135,8 @@ impl Client {
     /// Adds an application check, such as a database ping, to [`health`](Self::health) and
     /// [`is_ready_without_broker`](Self::is_ready_without_broker). The check is down if it fails,
     /// panics or takes over 5 seconds; the error becomes the detail. It must not block its thread.
-    /// Reusing a name replaces that check, and closing the client removes all checks.
+    /// Reusing a name replaces that check, and closing the client removes all checks. With a
+    /// metrics recorder, checks also run every 15 seconds for the gauge `acemq.components`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -146,28 +165,5 @@ impl Client {
             Box::pin(async { running.await.map_err(Into::into) })
         });
         self.add_check(name, check);
-    }
-
-    async fn run_checks(&self) -> Vec<HealthComponent> {
-        let checks = self.checks();
-        join_all(checks.iter().map(|(name, check)| run_check(name, check))).await
-    }
-
-    fn reports(&self) -> Vec<Report> {
-        self.components().iter().filter_map(|component| component.report()).collect()
-    }
-}
-
-/// Runs an application check with a timeout, and catches its panics.
-async fn run_check(name: &str, check: &HealthCheck) -> HealthComponent {
-    let running = AssertUnwindSafe(async { check().await }).catch_unwind();
-    let down = |why: String| {
-        HealthComponent::new(ComponentKind::Check, name, HealthStatus::Down).detail(why)
-    };
-    match timeout(CHECK_TIMEOUT, running).await {
-        Ok(Ok(Ok(()))) => HealthComponent::new(ComponentKind::Check, name, HealthStatus::Up),
-        Ok(Ok(Err(error))) => down(error.to_string()),
-        Ok(Err(_)) => down("it panicked".to_owned()),
-        Err(_) => down(format!("no answer within {CHECK_TIMEOUT:?}")),
     }
 }

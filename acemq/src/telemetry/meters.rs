@@ -12,7 +12,7 @@ use super::{
 };
 
 /// The most destinations of each kind that get separate series.
-const MAX_DESTINATIONS: usize = 1_000;
+pub(super) const MAX_DESTINATIONS: usize = 1_000;
 
 /// Reports the publishes of one message type to one exchange and routing key.
 pub(crate) type PublishMeter = OutcomeMeter<PublishOutcome>;
@@ -25,6 +25,9 @@ pub(crate) type PipelineMeter = OutcomeMeter<RunOutcome>;
 
 #[derive(Debug)]
 pub(crate) struct Meters {
+    /// Whether a recorder was installed before the client was created.
+    #[cfg(feature = "actuator")]
+    pub(crate) had_recorder: bool,
     transport: &'static str,
     publishes: Bounded<3, PublishMeter>,
     requests: Bounded<2, RequestMeter>,
@@ -35,6 +38,8 @@ pub(crate) struct Meters {
 impl Meters {
     pub(crate) fn new(transport: &'static str) -> Self {
         Self {
+            #[cfg(feature = "actuator")]
+            had_recorder: super::is_recording(),
             transport,
             publishes: Bounded::new(MAX_DESTINATIONS),
             requests: Bounded::new(MAX_DESTINATIONS),

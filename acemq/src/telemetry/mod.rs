@@ -12,6 +12,7 @@
 //! ```
 
 mod bounded;
+mod components;
 mod connection;
 mod consume;
 mod event;
@@ -31,13 +32,15 @@ mod trace_context;
 
 pub use self::names::describe_metrics;
 pub(crate) use self::{
+    components::ComponentGauges,
     connection::{ConnectionLabel, ConnectionMeter},
     consume::ConsumeMeter,
     event::SpanEvent,
     gauged::Gauged,
     meters::{Meters, OutboxMeter, PipelineMeter, PublishMeter, RequestMeter},
     outcome::{ConsumeOutcome, OutboxOutcome, Outcome, PublishOutcome, RequestOutcome, RunOutcome},
-    sampled::{SAMPLE_LIMIT, SampledGauges},
+    recorder::is_recording,
+    sampled::{SAMPLE_INTERVAL, SAMPLE_LIMIT, SampledGauges},
     schedule::{ScheduleMeter, ScheduleOutcome},
     span::{Cause, MessageSpan, Operation},
 };

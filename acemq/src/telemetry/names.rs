@@ -2,6 +2,7 @@
 
 use metrics::{Unit, with_recorder};
 
+pub(super) const COMPONENTS: &str = "acemq.components";
 pub(super) const CONNECTIONS: &str = "acemq.connections";
 pub(super) const PUBLISH_DURATION: &str = "acemq.publish.duration";
 pub(super) const PUBLISH_TOTAL: &str = "acemq.publish.total";
@@ -61,7 +62,7 @@ pub fn describe_metrics() {
         (CONSUME_DURATION, "time from delivery to settlement"),
         (REQUEST_DURATION, "time from a request to its reply or failure"),
         (PIPELINE_RUN_DURATION, "time from the start to the end of a pipeline run"),
-        (OUTBOX_LAG, "time from the creation of an outbox record to its confirm"),
+        (OUTBOX_LAG, "time from when an outbox record was due to its confirm"),
         (SCHEDULE_LAG, "time from when a scheduled message was due to its delivery"),
     ];
     let gauges = [
@@ -72,6 +73,7 @@ pub fn describe_metrics() {
         ),
         (CONSUME_HALTED, "halted keys and partitions"),
         (CONSUME_STALLED, "handlers without a timeout that have run for over a minute"),
+        (COMPONENTS, "connections, consumers, relays, workers and checks, by health status"),
         (CONNECTIONS, "broker connections, by state"),
         (OUTBOX_BACKLOG, "outbox records that are due and have attempts left"),
         (OUTBOX_STUCK, "outbox records with no attempts left"),

@@ -81,7 +81,7 @@ pub(super) fn gauge(key: &Key) -> Gauge {
 
 /// Whether a recorder is installed. `metrics` has no such query, but the recorder that it falls
 /// back to has no fields in which to keep a value.
-pub(super) fn is_recording() -> bool {
+pub(crate) fn is_recording() -> bool {
     with_recorder(|recorder| size_of_val(recorder) > 0)
 }
 

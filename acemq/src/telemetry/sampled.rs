@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Prometheus's usual scrape interval.
-const INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The most rows that a store reads for one gauge.
 pub(crate) const SAMPLE_LIMIT: u64 = 100_000;
@@ -75,7 +75,7 @@ impl<const N: usize> SampledGauges<N> {
                     }
                 }
             }
-            sleep(INTERVAL).await;
+            sleep(SAMPLE_INTERVAL).await;
         }
         std::future::pending().await
     }

@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Prometheus adds these when it scrapes.
 const TARGET_LABELS: [&str; 2] = ["job", "namespace"];
 
-fn deploy() -> PathBuf {
+pub(super) fn deploy() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy")
 }
 
@@ -64,7 +64,8 @@ fn unknown_names(Query { expression, caption }: &Query, scrape: &[Series]) -> Ve
             unknown.push(format!("{label} in the result of {expression}"));
         }
     }
-    if !expression.contains("acemq_") {
+    // Prometheus itself reports `up`.
+    if !expression.contains("acemq_") && !expression.contains("(up{") {
         unknown.push(format!("the metric of {expression}"));
     }
     for (start, _) in expression.match_indices("acemq_") {
@@ -82,7 +83,10 @@ fn unknown_names(Query { expression, caption }: &Query, scrape: &[Series]) -> Ve
                 unknown.push(format!("{name} with {label} {value:?}"));
             }
         };
-        grouped.iter().for_each(|label| require(label, None));
+        // The right side of `unless on` gives the result no labels.
+        if !expression[..start].contains("unless on") {
+            grouped.iter().for_each(|label| require(label, None));
+        }
         let matchers = rest.strip_prefix('{').map(|rest| rest.split_once('}').unwrap().0);
         for matcher in matchers.into_iter().flat_map(|it| it.split(", ")) {
             let (label, values) = matcher.split_once('=').unwrap();
@@ -152,7 +156,7 @@ async fn rules_and_dashboard_use_only_scraped_names() {
     }
 }
 
-fn promtool(arguments: &[&str]) {
+pub(super) fn promtool(arguments: &[&str]) {
     let Some(program) = testkit::promtool() else { return };
     let mut command = Command::new(program);
     let output = command.args(arguments).current_dir(deploy().join("prometheus")).output().unwrap();

@@ -1,5 +1,6 @@
 //! The gauges that show trouble, and the alert rules and dashboard in `deploy/` that use them.
 
+mod components;
 mod deploy;
 mod gauges;
 mod scrape;

@@ -1,0 +1,135 @@
+//! Whatever degrades health shows in `acemq.components` and fires an alert.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use acemq::{
+    ConnectionState, HandlerError, HealthStatus, Message, OnFailure, Queue, RetryPolicy,
+    testing::MemoryBroker,
+};
+use serde_json::json;
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    deploy::{deploy, promtool},
+    scrape::Scraper,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// One scrape per minute, as promtool's input series.
+#[derive(Default)]
+struct Recording {
+    minutes: usize,
+    series: BTreeMap<String, String>,
+}
+
+impl Recording {
+    async fn record(&mut self, metrics: &Scraper, minutes: usize) {
+        for _ in 0..minutes {
+            sleep(MINUTE).await;
+            for it in metrics.scrape() {
+                let labels = it.labels.iter().map(|(name, value)| format!(",{name}={value:?}"));
+                let name = format!("{}{{job=\"shop\"{}}}", it.name, String::from_iter(labels));
+                let values = self.series.entry(name).or_insert_with(|| " _".repeat(self.minutes));
+                *values += &format!(" {:.3}", it.value);
+            }
+            self.minutes += 1;
+        }
+    }
+
+    /// Checks which component alerts fire at the last scrape, by status and component name.
+    fn assert_firing(&self, expected: &[(&str, &str)]) {
+        let series = self.series.iter().map(|(name, it)| json!({ "series": name, "values": it }));
+        let samples = expected.iter().map(|(status, name)| {
+            let labels = format!("{{alertname=\"AcemqComponent{status}\",name={name:?}}}");
+            json!({ "labels": labels, "value": 1 })
+        });
+        let test = json!({
+            "rule_files": [deploy().join("prometheus/alerts.yml")],
+            "tests": [{
+                "interval": "1m",
+                "input_series": Vec::from_iter(series),
+                "promql_expr_test": [{
+                    "expr": r#"count by (alertname, name) (ALERTS{alertstate="firing", kind!=""})"#,
+                    "eval_time": format!("{}m", self.minutes - 1),
+                    "exp_samples": Vec::from_iter(samples),
+                }],
+            }],
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, test.to_string()).unwrap();
+        promtool(&["test", "rules", file.path().to_str().unwrap()]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unhealthy_components_fire_alerts_until_they_recover() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    for queue in ["breaker", "deleted", "halted", "healthy"] {
+        mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
+    }
+    let (outage, is_down) = watch::channel(true);
+    let call = move || {
+        let is_down = *is_down.borrow();
+        async move { if is_down { Err("unavailable") } else { Ok(()) } }
+    };
+    mq.health_check("database", call.clone());
+    let handler = move |_: Message<u32>| {
+        let called = call();
+        async { called.await.map_err(HandlerError::transient) }
+    };
+    let breaker = mq.consumer("breaker").retry(RetryPolicy::fixed(100, SECOND));
+    let ordered = |queue, policy| mq.consumer(queue).ordered_by_routing_key().on_failure(policy);
+    let halted = ordered("halted", OnFailure::retry_in_place(1, SECOND));
+    let halted = halted.start(handler.clone()).await.unwrap();
+    let _consumers = [
+        breaker.circuit_breaker(2, 30 * SECOND).start(handler.clone()).await.unwrap(),
+        mq.consumer("deleted").start(handler.clone()).await.unwrap(),
+        mq.consumer("healthy").start(handler).await.unwrap(),
+    ];
+    mq.delete_queue("deleted").await.unwrap();
+    for queue in ["breaker", "halted"] {
+        mq.publisher::<u32>("", queue).send_all(&[1, 2, 3]).await.unwrap();
+    }
+
+    let mut recording = Recording::default();
+    recording.record(&metrics, 7).await;
+    recording.assert_firing(&[
+        ("Degraded", "breaker"),
+        ("Degraded", "halted"),
+        ("Down", "database"),
+        ("Down", "deleted"),
+    ]);
+    for it in mq.health().await.components {
+        let labels = [it.kind.as_str(), &it.name, it.status.as_str()];
+        assert_eq!(metrics.value("components", &labels), 1.0, "{it}");
+    }
+
+    outage.send_replace(false);
+    halted.close().await.unwrap();
+    mq.declare_queue(&Queue::new("deleted").dead_letters()).await.unwrap();
+    recording.record(&metrics, 4).await;
+    assert_eq!(mq.health().await.status, HealthStatus::Up);
+    recording.assert_firing(&[]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn component_gauge_neither_connects_nor_outlives_a_client() {
+    let metrics = Scraper::of_this_thread();
+    let broker = MemoryBroker::new();
+    let lazy = acemq::connect_lazy(broker.url()).unwrap();
+    let closed = acemq::connect(broker.url()).await.unwrap();
+    let dropped = acemq::connect(broker.url()).await.unwrap();
+    let counts =
+        || ["up", "down"].map(|it| metrics.value("components", &["acemq (consuming)", it]));
+    sleep(MINUTE + SECOND).await;
+    assert_eq!(counts(), [2.0, 0.0]);
+    assert_eq!(lazy.consuming().current(), ConnectionState::Idle);
+
+    closed.close().await.unwrap();
+    drop(dropped);
+    sleep(SECOND).await;
+    assert_eq!(counts(), [0.0, 0.0]);
+}
