@@ -180,3 +180,34 @@ async fn zero_delay_and_then_skip_are_config_errors() {
         assert!(error.to_string().contains("`retry_forever`"), "{error}");
     }
 }
+
+mod soak {
+    use super::*;
+    use crate::consumer::ack_timeout::impatient;
+
+    #[tokio::test]
+    async fn consumer_timeouts_beyond_default_delivery_limit_skip_nothing() {
+        let Some(node) = impatient(testkit::BrokerVersion::V4).await else { return };
+        let mq = acemq::connect(node.url()).await.unwrap();
+        let orders = mq.partitions(testkit::unique("orders"), 1);
+        let orders = orders.without_delivery_limit().await.unwrap();
+        fill(&mq, &orders.queue(0)).await;
+        let (service, mut replicas) = (Service::default(), Vec::new());
+        for _ in 0..3 {
+            let (builder, state) = (orders.consumer().on_failure(FOREVER), service.clone());
+            replicas.push(builder.start(move |it| state.clone().handle(it)).await.unwrap());
+        }
+        let losses = || replicas.iter().map(|it| it.counters().losses).sum::<u64>();
+        eventually("25 timeouts have passed", 6 * SOON, async || losses() >= 25).await;
+        service.fixed.store(true, Ordering::SeqCst);
+        let is_done = async || service.log.numbers("2").contains(&4);
+        eventually("the last is handled", SOON, is_done).await;
+        // A further timeout may repeat messages, but must not let one overtake another.
+        for key in ["0", "1", "2"] {
+            let (mut numbers, mut seen) =
+                (service.log.numbers(key), std::collections::HashSet::new());
+            numbers.retain(|number| seen.insert(*number));
+            assert_eq!(numbers, [0, 1, 2, 3, 4], "key {key}");
+        }
+    }
+}
