@@ -48,6 +48,11 @@ impl Probation {
     }
 }
 
+/// Whether any consumer of the client has recently received a suspect.
+pub(super) fn has_suspects(shared: &Shared) -> bool {
+    shared.cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < MAX_ISOLATION)
+}
+
 /// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. While the
 /// client has suspects, redelivered messages become suspects and move too. Returns whether it has
 /// moved any. `started` is when the consumer started.
@@ -61,10 +66,10 @@ pub(super) async fn isolate(
     let (bound, moving) = (cx.client.options().connect_timeout, cx.client.moving_suspects());
     let token = moving.token();
     let arrived = collect(shared, subscribed, first, bound).await?;
+    subscribed.is_screened = true;
 
     let settler = subscribed.channel.settler();
-    let has_suspects =
-        cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < MAX_ISOLATION);
+    let has_suspects = has_suspects(shared);
     let mut permit = cx.client.suspect_lock().try_lock();
     let (mut ready, mut moved) = (Vec::new(), Vec::new());
     for (mut screening, mut delivery) in arrived {

@@ -18,6 +18,8 @@ pub(super) struct Subscribed {
     pub(super) prefetch: u16,
     /// The subscription is cancelled, but the channel stays open for settlements.
     pub(super) paused: bool,
+    /// Whether a prefetch has been searched for suspects.
+    pub(super) is_screened: bool,
     /// A delivery whose ordering key has not been read yet.
     pub(super) unkeyed: Option<Box<Delivery>>,
 }
@@ -59,7 +61,7 @@ impl Subscribed {
         let prefetch = desired.prefetch;
         let subscription = Subscription { queue, prefetch, exclusive: *exclusive, arguments };
         let channel = link.subscribe(subscription).await?;
-        Ok(Self { channel, prefetch, paused: false, unkeyed: None })
+        Ok(Self { channel, prefetch, paused: false, is_screened: false, unkeyed: None })
     }
 
     /// Cancels the subscription and passes the deliveries that had already arrived to `arrived`.

@@ -15,7 +15,7 @@ use super::{
     control::{DesiredState, Watcher},
     crashes::Screening,
     dispatch::Task,
-    isolation::{Probation, isolate, wait_for_suspect},
+    isolation::{Probation, has_suspects, isolate, wait_for_suspect},
     order::OrderKey,
     shared::Shared,
     subscription::Subscribed,
@@ -25,8 +25,12 @@ use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, Verdict, count},
     runtime::GRACE,
-    transport::{ConsumeEnd, ConsumeEvent, Delivery, Settler},
+    transport::{ConsumeEnd, ConsumeEvent, Delivery, QueueType, Settler},
 };
+
+/// The shortest `consumer_timeout` that RabbitMQ supports. A cancel sooner after a delivery has
+/// another cause, such as a queue that was deleted and declared again.
+const MIN_ACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the pump has stopped.
 enum Stop {
@@ -249,9 +253,9 @@ impl Supervisor {
             backoff.pause().await;
             // The broker also cancels the consumers of a queue that is deleted or down.
             if let Some(timeout) = ack_timeout
-                && self.is_queue_available().await
+                && self.may_have_timed_out().await
             {
-                cx.cancel_handlers_after(timeout);
+                cx.cancel_handlers_after(timeout.max(MIN_ACK_TIMEOUT));
             }
         }
         self.shared.retry_waits.delay_queues.forget().await;
@@ -274,19 +278,17 @@ impl Supervisor {
         }
     }
 
-    async fn is_queue_available(&self) -> bool {
+    /// Only an available quorum queue cancels a consumer for a timeout.
+    async fn may_have_timed_out(&self) -> bool {
         let cx = &self.shared.cx;
-        match cx.client.inspect_queue(&cx.queue).await {
-            Ok(queue) => queue.is_some(),
-            // RabbitMQ 4.3.0 refuses the check without the configure permission.
-            Err(error) => error.kind() == ErrorKind::Refused,
-        }
+        let Ok(link) = cx.client.consuming_link().await else { return false };
+        matches!(link.queue_type(&cx.queue).await, Ok(Some(QueueType::Quorum) | None))
     }
 
     /// Dispatches deliveries.
     async fn pump(&mut self, subscribed: &mut Subscribed, changes: &mut Watcher<'_>) -> Stop {
         let Shared { cx, settings, crashes, dispatcher, .. } = &*self.shared;
-        let Subscribed { channel, unkeyed, .. } = subscribed;
+        let Subscribed { channel, unkeyed, is_screened, .. } = subscribed;
         let settler = channel.settler();
         let deadline = self.probation.as_ref().map(|probation| probation.deadline);
         let mut changed = pin!(cx.lifecycle.unless_closing(async {
@@ -313,6 +315,10 @@ impl Supervisor {
             let key = match settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
                     Screening::Clear => OrderKey::Unordered,
+                    // A crash redelivers one prefetch, and the first one had no suspect.
+                    Screening::Redelivered if *is_screened && !has_suspects(&self.shared) => {
+                        OrderKey::Unordered
+                    }
                     flagged => return Stop::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,

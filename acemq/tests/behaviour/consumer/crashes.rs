@@ -460,3 +460,26 @@ async fn restarts_and_reconnects_never_dead_letter_a_slow_message() {
         assert_eq!(service.handled.lock().unwrap().len(), 3);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn redelivered_backlog_waits_for_suspects_only_once() {
+    for prefetch in [1, 20] {
+        let service = Service::default();
+        service.fill(Queue::new("orders"), "orders", (0..100).map(|it| it.to_string())).await;
+        let mq = acemq::connect(service.broker.url()).await.unwrap();
+        let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
+        drop(mq.consumer("orders").prefetch(100).start(hang).await.unwrap());
+        let is_requeued = async || service.broker.queue("orders").unwrap().len() == 100;
+        eventually("all are requeued", SOON, is_requeued).await;
+
+        let (record, mut seen) = recorder::<String>();
+        let _consumer = mq.consumer("orders").prefetch(prefetch).start(record).await.unwrap();
+        next(&mut seen).await;
+        // The paused clock advances only while the consumer sleeps.
+        let first = Instant::now();
+        for _ in 1..100 {
+            assert!(next(&mut seen).await.redelivered());
+        }
+        assert_eq!(first.elapsed(), Duration::ZERO, "prefetch {prefetch}");
+    }
+}

@@ -7,12 +7,10 @@ use tokio::{
 };
 
 use super::{
-    peer::{ACK, CANCEL, CLOSE_OK, CONSUME, Peer, QOS, close, deliver, method},
+    peer::{ACK, CANCEL, CLOSE_OK, CONSUME, Frame, Peer, QOS, close, deliver, method},
     *,
 };
 use crate::{Consumer, ConsumerBuilder, HandlerError, Message, StartConsumer, util::BoxFuture};
-
-const INSPECT: (u16, u16) = (50, 10);
 
 /// A started handler. Sending finishes it, and the sender is closed if the handler is cancelled.
 type Job = oneshot::Sender<()>;
@@ -27,6 +25,8 @@ fn run(started: &UnboundedSender<Job>) -> BoxFuture<'static, Result<(), HandlerE
 struct Fixture {
     peer: Peer,
     channel: u16,
+    /// The payload of the first `basic.consume`.
+    consume: Vec<u8>,
     jobs: UnboundedReceiver<Job>,
     _consumer: Consumer,
 }
@@ -46,13 +46,17 @@ impl Fixture {
         let start = start(mq.consumer("jobs").declare(false), started).into_future();
         let script = async {
             let mut peer = Peer::accept(&listener, version).await;
-            let channel = subscribed(&mut peer).await;
+            let Frame { channel, payload, .. } = subscribed(&mut peer).await;
             peer.say(&[deliver(channel, 1, false, 0), deliver(channel, 2, false, 0)].concat())
                 .await;
-            (peer, channel)
+            (peer, channel, payload)
         };
-        let (consumer, (peer, channel)) = tokio::join!(start, script);
-        Self { peer, channel, jobs, _consumer: consumer.unwrap() }
+        let (consumer, (peer, channel, consume)) = tokio::join!(start, script);
+        Self { peer, channel, consume, jobs, _consumer: consumer.unwrap() }
+    }
+
+    fn has_argument(&self, encoded: &[u8]) -> bool {
+        self.consume.windows(encoded.len()).any(|window| window == encoded)
     }
 
     async fn next_job(&mut self) -> Job {
@@ -64,13 +68,27 @@ impl Fixture {
     }
 
     async fn confirm_queue_exists(&mut self) {
-        self.peer.answer(INSPECT, &[0; 9]).await;
+        self.refuse_type_probe(406, &type_refusal("quorum")).await;
+    }
+
+    async fn refuse_type_probe(&mut self, code: u16, text: &str) {
+        self.peer.answer(QOS, &[]).await;
+        let channel = self.peer.hear(CONSUME).await.channel;
+        self.peer.say(&close(channel, code, text)).await;
+        self.peer.hear(CLOSE_OK).await;
     }
 }
 
-async fn subscribed(peer: &mut Peer) -> u16 {
+fn type_refusal(queue_type: &str) -> String {
+    format!(
+        "PRECONDITION_FAILED - invalid arg 'x-stream-offset' for queue 'jobs' in vhost '/' of queue \
+         type rabbit_{queue_type}_queue"
+    )
+}
+
+async fn subscribed(peer: &mut Peer) -> Frame {
     peer.answer(QOS, &[]).await;
-    peer.answer(CONSUME, &[0]).await.channel
+    peer.answer(CONSUME, &[0]).await
 }
 
 /// Moves tokio's clock. It stays unpaused otherwise, because the socket is real.
@@ -112,20 +130,21 @@ async fn channel_close_without_a_timeout_value_cancels_the_hung_handler() {
 
 #[tokio::test]
 async fn cancel_for_an_unavailable_queue_spares_the_handler() {
-    for (version, inspects) in [("4.2.5", false), ("4.3.5", true)] {
+    let down = "NOT_FOUND - home node 'rabbit@a' of durable queue 'jobs' is down";
+    let recovered = type_refusal("classic");
+    for (version, refusal) in
+        [("4.2.5", None), ("4.3.5", Some((404, down))), ("4.3.5", Some((406, &*recovered)))]
+    {
         let mut fixture = Fixture::new(version).await;
         let job = fixture.next_job().await;
         pass_minutes(20).await;
         fixture.cancel().await;
-        if inspects {
-            let channel = fixture.peer.hear(INSPECT).await.channel;
-            let text = "NOT_FOUND - home node 'rabbit@a' of durable queue 'jobs' is down";
-            fixture.peer.say(&close(channel, 404, text)).await;
-            fixture.peer.hear(CLOSE_OK).await;
+        if let Some((code, text)) = refusal {
+            fixture.refuse_type_probe(code, text).await;
         }
         subscribed(&mut fixture.peer).await;
         pass_minutes(60).await;
-        assert!(!job.is_closed(), "{version}");
+        assert!(!job.is_closed(), "{version}: {refusal:?}");
     }
 }
 
@@ -139,7 +158,7 @@ async fn consumer_timeout_redeliveries_run_unbatched() {
     pass_minutes(10).await;
     fixture.cancel().await;
     fixture.confirm_queue_exists().await;
-    let channel = subscribed(&mut fixture.peer).await;
+    let channel = subscribed(&mut fixture.peer).await.channel;
     timeout(BOUND, batch.closed()).await.unwrap();
 
     fixture.peer.say(&[deliver(channel, 1, true, 0), deliver(channel, 2, true, 0)].concat()).await;
@@ -147,4 +166,43 @@ async fn consumer_timeout_redeliveries_run_unbatched() {
         fixture.next_job().await.send(()).unwrap();
         fixture.peer.hear(ACK).await;
     }
+}
+
+#[tokio::test]
+async fn cancel_soon_after_delivery_spares_the_handler_for_a_minute() {
+    let mut fixture = Fixture::new("4.3.5").await;
+    let mut job = fixture.next_job().await;
+    fixture.cancel().await;
+    fixture.confirm_queue_exists().await;
+    subscribed(&mut fixture.peer).await;
+    pass_minutes(0).await;
+    assert!(!job.is_closed());
+    pass_minutes(1).await;
+    timeout(BOUND, job.closed()).await.unwrap();
+}
+
+#[tokio::test]
+async fn ordered_consumer_arguments_follow_the_broker_version() {
+    const PRIORITY: &[u8] = b"x-priorityI\0\0\0\x07";
+    const NO_TIMEOUT: &[u8] = b"x-consumer-timeoutl\0\0\0\0\xff\xff\xff\xff";
+    for (version, expected) in [
+        ("3.13.7", [false, false]),
+        ("4.1.1", [false, false]),
+        ("4.1.2", [true, false]),
+        ("4.3.0", [true, true]),
+    ] {
+        let fixture = Fixture::with(version, |builder, started| {
+            let mut start = builder.ordered_by_key().start(move |_| run(&started));
+            start.settings.priority = Some(7);
+            start
+        })
+        .await;
+        assert_eq!(
+            [PRIORITY, NO_TIMEOUT].map(|it| fixture.has_argument(it)),
+            expected,
+            "{version}"
+        );
+        assert!(fixture.has_argument(b"x-acemq-ordered"));
+    }
+    assert!(!Fixture::new("4.3.0").await.has_argument(b"x-consumer-timeout"));
 }
