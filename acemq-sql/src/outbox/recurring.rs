@@ -38,6 +38,11 @@ impl<DB: SqlDatabase> RecurringStore for SqlOutbox<DB> {
         Ok(rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect())
     }
 
+    async fn occurrence(&self, id: &str) -> Result<Option<OutboxRecord>> {
+        // An unreadable row must not prevent its own replacement.
+        Ok(self.entries(&[id]).await?.pop().and_then(|entry| entry.record.ok()))
+    }
+
     async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
         let context = || self.table.context(OPERATION);
         let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(context))?;

@@ -44,6 +44,8 @@ mod task;
 
 use std::{
     fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    ptr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -90,8 +92,8 @@ impl Recurring {
     /// Intervals count from the Unix epoch, so that all replicas agree: an hourly message is due on
     /// the hour, and a daily one at midnight UTC.
     ///
-    /// `name` identifies the schedule among all that use the outbox table. It consists of 1 to 43
-    /// ASCII letters, digits, dots, dashes and underscores.
+    /// `name` identifies the schedule among all that share a client, an outbox table or a
+    /// receiving queue. It consists of 1 to 43 ASCII letters, digits, dots, dashes and underscores.
     pub fn every(name: impl Into<String>, interval: Duration) -> RecurringBuilder {
         RecurringBuilder { name: name.into(), schedule: Schedule::every(interval) }
     }
@@ -149,6 +151,13 @@ impl Recurring {
         if !client.register(Phase::Producers, &task) {
             return Err(not_started(ErrorKind::Closed, &task.name, "the client is closed"));
         }
+        // Of two concurrent starts, the one that registered first wins.
+        let first = client.components().into_iter().find(|it| it.runs_schedule(&task.name));
+        if first.is_some_and(|first| !ptr::addr_eq(Arc::as_ptr(&first), Arc::as_ptr(&task))) {
+            let why = "this client already runs that name, and both would use the same message \
+                       ids; give each schedule its own name, or close the other one first";
+            return Err(not_started(ErrorKind::Config, &task.name, why));
+        }
         task.start().await?;
         Ok(Self { task })
     }
@@ -165,7 +174,9 @@ impl RecurringBuilder {
     /// its health is degraded. This call takes at most 30 seconds.
     ///
     /// # Errors
-    /// - [`ErrorKind::Config`] for an invalid name or schedule, or an incompatible table.
+    /// - [`ErrorKind::Config`] for an invalid name or schedule, a name that this client already
+    ///   runs, or an incompatible table.
+    /// - [`ErrorKind::Encode`] if `event` panics. A later panic degrades health, and is retried.
     /// - [`ErrorKind::NotFound`] if the table is missing.
     /// - [`ErrorKind::Refused`] if the database user lacks a privilege. It needs `SELECT`,
     ///   `INSERT` and `DELETE`.
@@ -204,8 +215,12 @@ impl RecurringBuilder {
         let schedule = schedule.map_err(|why| not_started(ErrorKind::Config, &name, &why))?;
         let client = publisher.client().clone();
         let make: MakeOccurrence = Box::new(move |id, due| {
-            let (publisher, payload) = (publisher.clone(), payload(due));
-            Box::pin(async move { publisher.record(&payload).id(id).at(due).await })
+            let publisher = publisher.clone();
+            let payload = catch_unwind(AssertUnwindSafe(|| payload(due))).map_err(|_panic| {
+                let text = format!("cannot create occurrence {id}: its payload function panicked");
+                Error::new(ErrorKind::Encode, text)
+            });
+            Box::pin(async move { publisher.record(&payload?).id(id).at(due).await })
         });
         Recurring::start(name, &client, store, Some((schedule, make))).await
     }

@@ -9,11 +9,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::{id, schedule::Schedule};
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::{ErrorKind, Result},
     outbox::{OutboxRecord, recurring::RecurringStore},
     runtime::{Backoff, Component, ComponentKind, Condition, Lifecycle, Report, store_call},
     util::{BoxFuture, erased_trait, sync::Mutex},
@@ -33,6 +33,7 @@ erased_trait! {
     trait ErasedRecurringStore for RecurringStore {
         async fn current_time(&self) -> Result<SystemTime>;
         async fn ids_between(&self, first: &'a str, last: &'a str) -> Result<Vec<String>>;
+        async fn occurrence(&self, id: &'a str) -> Result<Option<OutboxRecord>>;
         async fn replace(&self, ids: &'a [String], record: Option<&'a OutboxRecord>) -> Result<()>;
     }
 }
@@ -89,14 +90,8 @@ impl Task {
     }
 
     async fn refresh(&self) -> Result<Option<Next>> {
-        timeout(store_call::TIMEOUT, self.store_next()).await.unwrap_or_else(|_| {
-            let text = format!(
-                "cannot store the next occurrence of {:?}: no response within {:?}",
-                self.name,
-                store_call::TIMEOUT
-            );
-            Err(Error::new(ErrorKind::Timeout, text))
-        })
+        let action = format!("store the next occurrence of {:?}", self.name);
+        store_call::bounded_as(&action, || self.store_next()).await
     }
 
     /// Replaces the stored occurrences with this replica's next one. That includes one with the
@@ -116,15 +111,34 @@ impl Task {
             && let Some(due) = schedule.after(now)
         {
             let id = id::of(name, due);
-            if !kept.contains(&id) {
-                record = Some(make(id.clone(), due).await?);
+            let own = make(id.clone(), due).await?;
+            // At start, the stored occurrence may be the previous release's.
+            if self.lifecycle.is_running() {
+                self.warn_if_name_is_shared(&own).await?;
             }
+            record = (!kept.contains(&id)).then_some(own);
             next = Some(Next { id, due: read_at + due.duration_since(now).unwrap_or_default() });
         }
         if record.is_some() || !replaced.is_empty() {
             self.store.replace(&replaced, record.as_ref()).await?;
         }
         Ok(next)
+    }
+
+    /// Another service with this name cannot be refused, because it looks like a rolling deploy.
+    async fn warn_if_name_is_shared(&self, own: &OutboxRecord) -> Result<()> {
+        let Some(other) = self.store.occurrence(own.id()).await? else { return Ok(()) };
+        if own.check_repeat(other.exchange(), other.routing_key(), &other.headers_json()).is_err() {
+            tracing::warn!(
+                name = self.name,
+                exchange = other.exchange(),
+                routing_key = other.routing_key(),
+                "another process stores a different recurring message under this name, and only \
+                 one of the two is published; unless a deploy is changing the message, give each \
+                 schedule its own name"
+            );
+        }
+        Ok(())
     }
 
     /// Updates the health, and returns the time of the next refresh.
@@ -161,6 +175,10 @@ impl Component for Task {
             self.lifecycle.shutdown(deadline).await;
             Ok(())
         })
+    }
+
+    fn runs_schedule(&self, name: &str) -> bool {
+        self.name == name && !self.lifecycle.is_closing()
     }
 
     fn report(&self) -> Option<Report> {

@@ -26,6 +26,11 @@ pub(crate) trait Component: Send + Sync {
     fn is_handling(&self) -> bool {
         false
     }
+
+    /// Whether it is starting or running the recurring message with this name.
+    fn runs_schedule(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 /// The order in which a client shuts its components down.

@@ -18,6 +18,10 @@ impl RecurringStore for MemoryOutboxStore {
         Ok(rows.by_id.keys().filter(|id| (first..=last).contains(&id.as_str())).cloned().collect())
     }
 
+    async fn occurrence(&self, id: &str) -> Result<Option<OutboxRecord>> {
+        Ok(self.rows.lock().by_id.get(id).map(|row| row.record.clone()))
+    }
+
     async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
         let mut rows = self.rows.lock();
         for id in ids {

@@ -85,3 +85,25 @@ async fn records_with_similar_ids_are_not_cancelled() {
     let _replica = service.replica(1, HOUR).await;
     assert_eq!(service.scheduled().await, 4);
 }
+
+// promise: RC-5
+#[tokio::test(start_paused = true)]
+async fn other_process_with_same_name_warns_only_for_another_message() {
+    for (interval, key) in [(MINUTE, "tock"), (HOUR, "tock"), (MINUTE, "tick"), (HOUR, "tick")] {
+        let (log, _guard) = testkit::logs::of_this_thread();
+        let service = Service::new().await;
+        let first = service.replica(1, interval).await;
+        let every = Recurring::every("ticks", interval);
+        let tick = |at| Tick { at, release: 2 };
+        let second = service
+            .replica_with(async |mq| {
+                every.start_with(mq.publisher("jobs", key), service.outbox.clone(), tick).await
+            })
+            .await;
+        sleep(5 * MINUTE).await;
+        let warnings = log.lines_with(&["WARN", "its own name"]);
+        assert_eq!(warnings.is_empty(), key == "tick", "{interval:?}: {warnings:?}");
+        first.stop().await;
+        second.stop().await;
+    }
+}

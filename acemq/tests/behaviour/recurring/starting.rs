@@ -31,15 +31,17 @@ async fn health(mq: &Client) -> Option<(HealthStatus, String)> {
     Some((found.status, found.detail.unwrap_or_default()))
 }
 
-/// An outbox whose database can stop responding.
+/// An outbox whose database can stop responding, and whose code can panic.
 #[derive(Clone, Default)]
 struct Unreliable {
     outbox: MemoryOutboxStore,
     is_silent: Arc<AtomicBool>,
+    panics: Arc<AtomicBool>,
 }
 
 impl RecurringStore for Unreliable {
     async fn current_time(&self) -> Result<SystemTime> {
+        assert!(!self.panics.load(SeqCst), "a bug");
         if self.is_silent.load(SeqCst) { pending().await } else { self.outbox.current_time().await }
     }
 
@@ -123,11 +125,58 @@ async fn store_outage_degrades_health_and_does_not_delay_close() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn panicking_payload_fails_liveness() {
-    let (mq, has_started) = (connect().await, AtomicBool::new(false));
-    let once = move |at| if has_started.swap(true, SeqCst) { panic!("a bug") } else { tick(at) };
-    let every = Recurring::every("ticks", MINUTE);
-    let _recurring = every.start(&mq, MemoryOutboxStore::new(), once).await.unwrap();
+async fn panicking_payload_degrades_health_and_schedule_resumes() {
+    let (mq, outbox) = (connect().await, MemoryOutboxStore::new());
+    let is_broken = Arc::new(AtomicBool::new(false));
+    let panics = Arc::clone(&is_broken);
+    let payload = move |at| if panics.load(SeqCst) { panic!("a bug") } else { tick(at) };
+    let start = |name| Recurring::every(name, MINUTE).start(&mq, outbox.clone(), payload.clone());
+    let _recurring = start("ticks").await.unwrap();
+
+    is_broken.store(true, SeqCst);
     sleep(2 * MINUTE).await;
-    assert!(!mq.is_live());
+    let (status, detail) = health(&mq).await.unwrap();
+    assert_eq!(status, HealthStatus::Degraded);
+    assert!(detail.contains("payload function panicked"), "{detail}");
+    assert_eq!(start("another").await.unwrap_err().kind(), ErrorKind::Encode);
+
+    let stored = outbox.records().len();
+    is_broken.store(false, SeqCst);
+    sleep(MINUTE).await;
+    assert_eq!(health(&mq).await.unwrap().0, HealthStatus::Up);
+    assert!(outbox.records().len() > stored);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panicking_store_degrades_health_and_schedule_resumes() {
+    let (mq, store) = (connect().await, Unreliable::default());
+    let _recurring = Recurring::every("ticks", HOUR).start(&mq, store.clone(), tick).await.unwrap();
+    for (panics, status) in [(true, HealthStatus::Degraded), (false, HealthStatus::Up)] {
+        store.panics.store(panics, SeqCst);
+        sleep(2 * MINUTE).await;
+        assert_eq!(health(&mq).await.unwrap().0, status);
+    }
+}
+
+// promise: RC-5
+#[tokio::test]
+async fn second_schedule_with_same_name_fails_until_first_stops() {
+    let (mq, outbox) = (connect().await, MemoryOutboxStore::new());
+    let start = |outbox| Recurring::every("ticks", HOUR).start(&mq, outbox, tick);
+    let first = start(outbox.clone()).await.unwrap();
+    let stored = outbox.records();
+    let refused = [
+        start(outbox.clone()).await,
+        start(MemoryOutboxStore::new()).await,
+        Recurring::retire("ticks", &mq, outbox.clone()).await,
+    ];
+    for error in refused.map(Result::unwrap_err) {
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(error.to_string().contains("its own name"), "{error}");
+    }
+    assert_eq!(outbox.records(), stored);
+
+    first.close().await.unwrap();
+    drop(start(outbox.clone()).await.unwrap());
+    let _after_drop = start(outbox).await.unwrap();
 }

@@ -71,10 +71,14 @@ async fn concurrent_replicas_replace_and_retire_stored_occurrence() {
     // Another message, another schedule, and a restart without a change.
     let releases = [("old", DECADE), ("new", DECADE), ("new", 4 * DECADE), ("new", 4 * DECADE)];
     for (key, interval) in releases {
-        let replica = async || start(&mq, &outbox, key, interval).await.unwrap();
+        let replica = async || {
+            let mq = connect(&MemoryBroker::new()).await;
+            let recurring = start(&mq, &outbox, key, interval).await.unwrap();
+            let is_up = async || mq.health().await.status == HealthStatus::Up;
+            eventually("the replica has stored it", 60 * SECOND, is_up).await;
+            recurring
+        };
         let replicas = tokio::join!(replica(), replica(), replica());
-        let is_up = async || mq.health().await.status == HealthStatus::Up;
-        eventually("all have stored it", 60 * SECOND, is_up).await;
         let due = seconds(SystemTime::now()).next_multiple_of(interval.as_secs());
         assert_eq!(stored(&database, &outbox).await, [(key.to_owned(), due)]);
         for replica in <[_; 3]>::from(replicas) {
@@ -133,7 +137,7 @@ async fn rails_table_holds_occurrence_that_can_be_fast_forwarded() {
         database.execute(statement).await;
     }
     let (outbox, mq) = (Outbox::new(database.pool.clone()), connect(&MemoryBroker::new()).await);
-    let _recurring = start(&mq, &outbox, "ticks", DECADE).await.unwrap();
+    start(&mq, &outbox, "ticks", DECADE).await.unwrap().close().await.unwrap();
     let due = seconds(SystemTime::now()).next_multiple_of(DECADE.as_secs());
     assert_eq!(stored(&database, &outbox).await, [("ticks".to_owned(), due)]);
 
