@@ -80,6 +80,11 @@ pub struct Insert {
     due_precision: Option<u64>,
     /// `$1` id. Deletes a delayed record that no relay has claimed.
     pub(crate) cancel: Arc<str>,
+    /// `$1` first id, `$2` last id, `$3` limit. Returns the highest ids in that range, each with a
+    /// flag for whether `cancel` applies to it. It takes no locks.
+    pub(crate) settings: Arc<str>,
+    /// `$1` ids. Like `known`, for the rows that `cancel` no longer applies to.
+    pub(crate) fired: Arc<str>,
     /// If a known id fails the statement: the clause that ignores it instead, for other clients.
     ignore_duplicates: Option<&'static str>,
     has_uuids: bool,
@@ -142,11 +147,21 @@ impl Insert {
             });
         let (delete, id_is) = (syntax.delete_by_id(), syntax.id_is());
         let unpublished = syntax.unindexed("published_at IS NULL");
+        let waiting = format!("{unpublished} AND {IS_DELAYED}");
+        // A locking read of part of a key would also lock gaps.
+        let latest = if layout.is_keyed_by_time() { "" } else { S::LATEST };
         Self {
             immediate,
             delayed,
             due_precision: layout.column("locked_until").and_then(|column| column.precision),
             cancel: format!("{delete} WHERE {id_is} AND {unpublished} AND {IS_DELAYED}").into(),
+            settings: format!(
+                "SELECT {}, {} FROM {table} WHERE id BETWEEN $1 AND $2 ORDER BY id DESC LIMIT $3",
+                syntax.text("id"),
+                syntax.flag(&waiting)
+            )
+            .into(),
+            fired: format!("{find} AND NOT ({waiting}){latest}").into(),
             ignore_duplicates: None,
             has_uuids: layout.is("id", Kind::Uuid),
             limited: limited.collect(),

@@ -58,7 +58,10 @@ pub use crate::{
     checkpoints::SqlStreamCheckpoints,
     database::SqlDatabase,
     idempotency::{IdempotencyCounts, SqlIdempotency},
-    outbox::{OutboxEntry, OutboxInspection, RecordState, RecordStatement, SqlOutbox},
+    outbox::{
+        OutboxEntry, OutboxInspection, RecordState, RecordStatement, SqlOutbox,
+        republish::{Republish, RepublishPreview},
+    },
     saga::SqlSagaStore,
     schemas::SqlSchemaRegistry,
     transaction::{HandlerTransaction, OpenTransaction, TransactionHold},

@@ -8,6 +8,7 @@ mod inspection;
 mod local_leases;
 mod operations;
 mod recurring;
+pub(crate) mod republish;
 mod row;
 mod sample;
 pub(crate) mod sql;
@@ -15,6 +16,7 @@ mod store;
 pub(crate) mod terms;
 mod testing;
 mod timer_sql;
+mod timers;
 pub(crate) mod variant;
 
 use std::{

@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, slice, sync::Arc};
 
-use acemq::{Error, ErrorKind, OutboxRecord, Result};
+use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::timer::warn_already_fired};
 
 use super::SqlOutbox;
 use crate::{
@@ -51,6 +51,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 // An id that the column cannot hold must not reach the lookup.
                 insert.batches::<DB>(records)?;
                 new = without_repeats(records, self.known(connection, existing, records).await?)?;
+                if new.len() < records.len() {
+                    self.warn_if_fired(insert, connection, records).await?;
+                }
                 &new
             }
             _ => records,
@@ -68,13 +71,42 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     }
                 }
             }
-            let Some(known) = self.known_if_readable(insert, connection, batch).await? else {
-                continue;
+            let known = match self.known_if_readable(connection, &insert.known, batch).await? {
+                // Earlier releases advised a user who may read only the ids. Failing would turn that
+                // user's harmless repeats into dead letters.
+                Err(error) if !insert.has_loose_ids => {
+                    tracing::warn!(%error, "ignored a known id without checking that it is a repeat");
+                    continue;
+                }
+                known => known?,
             };
             for record in batch {
                 let stored = known.get(record.id()).ok_or_else(|| self.not_added(insert, record));
                 stored?.check_repeat(record)?;
             }
+            self.warn_if_fired(insert, connection, batch).await?;
+        }
+        Ok(())
+    }
+
+    /// A delayed record that repeats a fired one was probably meant to restart a timer.
+    async fn warn_if_fired(
+        &self,
+        insert: &Insert,
+        connection: &mut DB::Connection,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        let delayed: Vec<_> = records.iter().filter(|it| it.due().is_some()).cloned().collect();
+        if delayed.is_empty() {
+            return Ok(());
+        }
+        match self.known_if_readable(connection, &insert.fired, &delayed).await? {
+            Ok(fired) => fired.keys().for_each(|id| warn_already_fired(id)),
+            Err(_refused) => tracing::warn!(
+                table = %self.table.table(),
+                "ignored a known id without checking whether its delayed record has already \
+                 fired; grant SELECT on the whole table"
+            ),
         }
         Ok(())
     }
@@ -94,27 +126,25 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }
     }
 
-    /// Returns `None` for a user who may read only the ids, as earlier releases advised. Failing
-    /// would turn that user's harmless repeats into dead letters.
+    /// The inner error is a missing privilege, after which the transaction is still usable.
     async fn known_if_readable(
         &self,
-        insert: &Insert,
         connection: &mut DB::Connection,
+        sql: &Arc<str>,
         records: &[OutboxRecord],
-    ) -> Result<Option<HashMap<String, Known>>> {
+    ) -> Result<Result<HashMap<String, Known>>> {
         let savepoint = async |connection: &mut DB::Connection, command: &str| {
             let sql = Statement::new(&format!("{command} acemq_known").into()).inlined();
             DialectOf::<DB>::run(connection, sql).await.map_err(failed(|| self.adding(records)))
         };
         // On PostgreSQL, a refused read aborts the transaction.
         savepoint(connection, "SAVEPOINT").await?;
-        let known = match self.known(connection, &insert.known, records).await {
-            Err(error) if error.kind() == ErrorKind::Refused && !insert.has_loose_ids => {
+        let known = match self.known(connection, sql, records).await {
+            Err(error) if error.kind() == ErrorKind::Refused => {
                 savepoint(connection, "ROLLBACK TO SAVEPOINT").await?;
-                tracing::warn!(%error, "ignored a known id without checking that it is a repeat");
-                None
+                Err(error)
             }
-            known => Some(known?),
+            known => Ok(known?),
         };
         savepoint(connection, "RELEASE SAVEPOINT").await?;
         Ok(known)

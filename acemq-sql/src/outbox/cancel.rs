@@ -18,6 +18,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// `false` means that a relay has claimed it, or that no delayed record has this id. Its handler
     /// should therefore check that the timeout still applies.
     ///
+    /// Prefer [`set_timer`](Self::set_timer) and [`cancel_timer`](Self::cancel_timer). `add` ignores
+    /// an id that has fired, so cancelling and adding again does not move a timer. On MySQL and
+    /// MariaDB, cancelling an unknown id also locks a gap, which can deadlock with other inserts.
+    ///
     /// ```
     /// # use acemq_sql::{SqlDatabase, SqlOutbox};
     /// # async fn example<DB: SqlDatabase>(outbox: SqlOutbox<DB>, pool: sqlx::Pool<DB>) -> anyhow::Result<()> {

@@ -1,8 +1,8 @@
-//! The statements of recurring messages and of the helpers for tests.
+//! The statements of recurring messages, of the list of timers and of the helpers for tests.
 
 use std::sync::Arc;
 
-use crate::syntax::Syntax;
+use crate::{insert::IS_DELAYED, syntax::Syntax};
 
 #[derive(Debug)]
 pub(crate) struct TimerSql {
@@ -10,6 +10,8 @@ pub(crate) struct TimerSql {
     pub(super) now: Arc<str>,
     /// `$1` first id, `$2` last id. A range uses the primary key under any collation, unlike `LIKE`.
     pub(super) ids_between: Arc<str>,
+    /// `$1` limit. Returns the ids of delayed rows that no relay has claimed, earliest first.
+    pub(super) waiting: Arc<str>,
     /// Returns the id and due time of scheduled rows, earliest first, and the database's time.
     pub(super) scheduled: Arc<str>,
     /// `$1` id, `$2` delay in microseconds, which may be negative.
@@ -23,9 +25,15 @@ impl TimerSql {
     pub(super) fn build<S: Syntax>(syntax: &S, record: &str, scheduled: &str) -> Self {
         let (t, prelude, id) = (syntax.table(), syntax.prelude(), syntax.text("id"));
         let (now, due) = (syntax.time(syntax.now()), syntax.after("$2"));
+        let leading = if S::ORDERS_BY_WHOLE_INDEX { "published_at, " } else { "" };
         Self {
             now: format!("{prelude}SELECT {now}").into(),
             ids_between: format!("{prelude}SELECT {id} FROM {t} WHERE id BETWEEN $1 AND $2").into(),
+            waiting: format!(
+                "{prelude}SELECT {id} FROM {t} WHERE published_at IS NULL AND {IS_DELAYED} \
+                 ORDER BY {leading}created_at, id LIMIT $1"
+            )
+            .into(),
             scheduled: format!(
                 "{prelude}SELECT {id}, {}, {now} FROM {t} WHERE published_at IS NULL \
                  AND {scheduled} ORDER BY created_at, id",

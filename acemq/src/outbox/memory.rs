@@ -2,6 +2,7 @@
 
 mod recurring;
 mod rows;
+mod timers;
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 

@@ -43,6 +43,8 @@ mod relay;
 mod sample;
 mod signal;
 pub mod store;
+#[doc(hidden)]
+pub mod timer;
 mod traits;
 
 #[doc(hidden)]

@@ -24,6 +24,8 @@ const MAX_SHORT: usize = 255;
 /// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
 /// that does not know it publishes it, and consumers ignore it as a reserved header.
 const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
+/// Stores the name of a timer in the same way.
+const TIMER: &str = "x-acemq-timer";
 
 /// An encoded message with its destination and headers, ready to add to an outbox.
 ///
@@ -33,7 +35,18 @@ const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
 ///
 /// Equality ignores [`created_at`](Self::created_at) and [`due`](Self::due), so a record equals its
 /// stored copy.
+///
+/// Creating a record publishes nothing, so the compiler warns about an unused one:
+///
+/// ```compile_fail
+/// #[deny(unused_must_use)]
+/// async fn forget(orders: acemq::Publisher<u32>) -> acemq::Result<()> {
+///     orders.record(&17).await?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
+#[must_use = "a record is published only if you add it to an outbox"]
 pub struct OutboxRecord {
     id: String,
     exchange: String,
@@ -194,13 +207,11 @@ impl OutboxRecord {
     }
 
     /// Delays the record, like [`MakeRecord::after`](crate::MakeRecord::after).
-    #[must_use]
     pub fn after(self, delay: Duration) -> Self {
         self.delayed(Due::After(delay), SystemTime::now())
     }
 
     /// Delays the record, like [`MakeRecord::at`](crate::MakeRecord::at).
-    #[must_use]
     pub fn at(self, time: impl Into<SystemTime>) -> Self {
         self.delayed(Due::At(time.into()), SystemTime::now())
     }
@@ -217,6 +228,12 @@ impl OutboxRecord {
     #[must_use]
     pub fn ordering_key(&self) -> Option<&str> {
         self.headers.get(envelope::ORDERING_KEY).and_then(HeaderValue::as_str)
+    }
+
+    /// The timer's name, for a record that an outbox's `set_timer` has stored.
+    #[must_use]
+    pub fn timer_name(&self) -> Option<&str> {
+        self.headers.get(TIMER).and_then(HeaderValue::as_str)
     }
 
     /// The row's id, which is the message id and `x-acemq-id`.
@@ -317,6 +334,12 @@ impl OutboxRecord {
         Self { due: Some(due), ..self }
     }
 
+    /// Makes the record a setting of a timer, with its own message id.
+    pub(super) fn into_timer(self, name: &str, id: String) -> Self {
+        let record = self.with_header(TIMER, name).with_header(envelope::ID, &id);
+        Self { id, ..record }
+    }
+
     /// Makes the relay publish the record without the `mandatory` flag.
     pub(crate) fn allow_unroutable(mut self) -> Self {
         self.headers.insert(ALLOW_UNROUTABLE.to_owned(), true.into());
@@ -331,6 +354,7 @@ impl OutboxRecord {
 
     /// Builds the same message as a direct publish would.
     pub(crate) fn into_outgoing(mut self) -> Outgoing {
+        self.headers.remove(TIMER);
         let mandatory = self.headers.remove(ALLOW_UNROUTABLE) != Some(HeaderValue::Bool(true));
         Outgoing {
             exchange: self.exchange.into(),

@@ -42,8 +42,8 @@ impl<'a> MakeRecord<'a> {
     /// delay is capped at a century.
     ///
     /// The record commits with your transaction, and blocks no other while it waits. A relay
-    /// publishes it within a poll interval of its time. Give it an [`id`](Self::id) if you may
-    /// cancel it.
+    /// publishes it within a poll interval of its time. If you may move or cancel it, store it with
+    /// the outbox's `set_timer` instead of `add`.
     pub fn after(self, delay: Duration) -> Self {
         Self { due: Some(Due::After(delay)), ..self }
     }

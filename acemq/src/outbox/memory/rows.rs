@@ -10,6 +10,7 @@ use crate::{
     outbox::{
         record::OutboxRecord,
         store::{ClaimRequest, RecordClaim},
+        timer::warn_already_fired,
     },
 };
 
@@ -46,6 +47,10 @@ impl Rows {
                     known.routing_key(),
                     &known.headers_json(),
                 )?;
+                let has_fired = self.by_id.get(record.id()).is_some_and(|row| !row.is_delayed());
+                if has_fired && record.due().is_some() {
+                    warn_already_fired(record.id());
+                }
             } else {
                 first_with_id.insert(record.id(), record);
                 new.push(record);

@@ -232,3 +232,24 @@ async fn unlimited_lease_or_delay_keeps_record_unclaimable() {
     advance(Duration::from_secs(365 * 86_400)).await;
     assert!(claim(&store, 3).await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn named_timer_moves_restarts_and_cancels() {
+    let store = MemoryOutboxStore::new();
+    let set = |name, delay| store.set_timer(name, &record("a").after(delay)).unwrap();
+    set("idle", LEASE);
+    let moved = set("idle", 2 * LEASE);
+    set("idle-2", LEASE);
+    assert!(store.cancel_timer("idle-2").unwrap());
+    assert!(store.set_timer("idle", &record("a")).is_err());
+    advance(2 * LEASE).await;
+    assert_eq!(ids(&claim(&store, 9).await), [&moved]);
+
+    assert!(!store.cancel_timer("idle").unwrap());
+    let restarted = set("idle", Duration::ZERO);
+    assert_eq!(ids(&claim(&store, 9).await), [&restarted]);
+
+    let (log, _guard) = testkit::logs::of_this_thread();
+    store.add(&record(&restarted).after(LEASE));
+    assert_eq!(log.lines_with(&["WARN", "set_timer"]).len(), 1);
+}

@@ -96,6 +96,9 @@ async fn with_documented_grants<DB: SqlDatabase>(
 
     let mut transaction = writer.begin().await.unwrap();
     adding.add_all(&mut transaction, &[record("a"), record("a")]).await.unwrap();
+    // This user cannot read whether a repeated delayed record has fired.
+    let delayed = record("later").after(Duration::from_secs(60));
+    adding.add_all(&mut transaction, &[delayed.clone(), delayed]).await.unwrap();
     let error = adding.add(&mut transaction, &record_to("a", "audit")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     transaction.rollback().await.unwrap();

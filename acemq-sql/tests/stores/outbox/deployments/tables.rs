@@ -1,6 +1,6 @@
 //! Outbox tables that follow an application's own conventions.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use acemq::{Discard, ErrorKind, FailedRecord, OutboxRelay, OutboxStore, RelayOrder};
 use acemq_sql::{SqlDatabase, SqlOutbox};
@@ -98,6 +98,8 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
         Ok(()) => assert!(!has_whole_seconds),
         Err(error) => assert!(has_whole_seconds && error.to_string().contains("locked_until")),
     }
+    let error = outbox.cancel_timer(&mut transaction, "order-1").await.unwrap_err();
+    assert!(error.to_string().contains("holds UUIDs"), "{error}");
     assert!(!outbox.cancel(&mut transaction, "order-1").await.unwrap());
     assert_eq!(outbox.cancel(&mut transaction, id).await.unwrap(), !has_whole_seconds);
     transaction.commit().await.unwrap();
@@ -109,5 +111,6 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
         assert_eq!(relay.drain().await.unwrap(), 20);
     }
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
+    assert_eq!(outbox.republish(UNIX_EPOCH).run(drop).await.unwrap(), 60);
     mq.close().await.unwrap();
 }

@@ -159,3 +159,23 @@ async fn row_from_fast_clock_is_claimed_at_once() {
         assert_eq!(ids(&claimed), ["ahead"], "{order:?}");
     }
 }
+
+#[tokio::test]
+async fn repeated_delayed_record_warns_only_after_it_fired() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let records = [placed("idle").await.after(HOUR), placed("plain").await];
+    let warnings_after_add = async || {
+        add(&database, &outbox, &records).await;
+        log.lines_with(&["WARN", "set_timer"]).len()
+    };
+    assert_eq!(warnings_after_add().await, 0);
+    assert_eq!(warnings_after_add().await, 0, "still waiting");
+
+    outbox.fast_forward(HOUR).await.unwrap();
+    let claims: Vec<_> = claim(&outbox, 2).await.iter().map(|it| it.claim().clone()).collect();
+    assert_eq!(warnings_after_add().await, 1, "claimed");
+    outbox.mark_published(&claims).await.unwrap();
+    assert_eq!(warnings_after_add().await, 2, "published");
+}

@@ -17,10 +17,13 @@ mod recurring;
 mod relaying;
 mod repeats;
 mod replicas;
+mod republishing;
 mod rows;
 mod sampling;
 mod tables;
 mod testing;
+mod timer_histories;
+mod timers;
 mod traces;
 mod write_order;
 

@@ -76,6 +76,9 @@ async fn foreign_row_maps_to_message_of_its_library() {
         let Some(database) = Database::create().await else { return };
         let outbox = table(&database, language, &["a"]).await;
         assert_eq!(outbox.inspect(None).await.unwrap().language, Some(language));
+        assert!(outbox.waiting_timers(None, 9).await.unwrap().is_empty());
+        let refused = outbox.republish(SystemTime::UNIX_EPOCH).run(drop).await.unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
         let created = SystemTime::UNIX_EPOCH + Duration::from_secs(CREATED);
         let age = outbox.counts().await.unwrap().oldest.unwrap();
         assert!(age.abs_diff(created.elapsed().unwrap()) < LEASE, "{language}: {age:?}");
