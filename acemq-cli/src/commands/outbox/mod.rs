@@ -4,10 +4,12 @@ mod add;
 mod discard;
 mod purge;
 pub(super) mod records;
+mod republish;
 mod retry;
 mod show;
 mod status;
 mod stuck;
+mod timers;
 
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::{Args, Subcommand};
@@ -45,8 +47,10 @@ Examples:
 enum Action {
     Status(status::Status),
     Stuck(stuck::Stuck),
+    Timers(timers::Timers),
     Show(show::Show),
     Retry(retry::Retry),
+    Republish(republish::Republish),
     Discard(discard::Discard),
     Purge(purge::Purge),
     Add(Box<add::Add>),
@@ -90,8 +94,10 @@ impl Action {
         match self {
             Self::Status(status) => status.run(&outbox, store).await,
             Self::Stuck(stuck) => stuck.run(&outbox, store).await,
+            Self::Timers(timers) => timers.run(&outbox, store).await,
             Self::Show(show) => show.run(&outbox, store).await,
             Self::Retry(retry) => retry.run(&outbox, store).await,
+            Self::Republish(republish) => republish.run(&outbox, store).await,
             Self::Discard(discard) => discard.run(&outbox, store).await,
             Self::Purge(purge) => purge.run(&outbox, store).await,
             Self::Add(add) => add.run(&outbox, pool, store).await,

@@ -1,12 +1,17 @@
 //! Selecting and describing outbox records.
 
+use std::time::{Duration, SystemTime};
+
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
-    store::Store,
+    store::{Store, age},
 };
+
+/// Entries include their bodies, so few are read at a time.
+pub(super) const ENTRIES_PER_READ: usize = 50;
 
 /// The same outbox, in which every record that has failed once counts as stuck.
 pub(super) fn failed_once<DB: SqlDatabase>(outbox: &SqlOutbox<DB>) -> SqlOutbox<DB> {
@@ -57,5 +62,18 @@ pub(crate) const fn state_name(state: RecordState) -> &'static str {
         RecordState::Exhausted => "stuck",
         RecordState::Published => "published",
         _ => "waiting",
+    }
+}
+
+/// Warns before records are sent again whose ids their receivers may no longer know.
+pub(super) fn warn_if_forgotten(oldest: Option<SystemTime>, store: &Store<'_>) {
+    let is_old =
+        |time: &SystemTime| time.elapsed().is_ok_and(|it| it > Duration::from_secs(86_400));
+    if let Some(oldest) = oldest.filter(is_old) {
+        store.output().warn(format!(
+            "the oldest record is {} old, and receivers remember ids for 24 hours by default; one \
+             that has already handled it may handle it again",
+            age(oldest)
+        ));
     }
 }

@@ -1,10 +1,12 @@
 //! `acemq outbox retry`: new attempts for stuck records.
 
+use std::time::SystemTime;
+
 use acemq::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::records::checked;
+use super::records::{ENTRIES_PER_READ, checked, warn_if_forgotten};
 use crate::{
     failure::Result,
     store::{Change, Store},
@@ -38,13 +40,17 @@ impl Retry {
         outbox: &SqlOutbox<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result {
+        // A stuck record may have reached some queues, for example if only one was full.
         let retried = if self.all {
             let stuck = store.bounded_call(outbox.counts()).await?.exhausted;
+            let oldest = store.bounded_call(outbox.stuck(1)).await?.pop();
+            warn_if_forgotten(oldest.and_then(|record| record.created_at), store);
             store
                 .in_batches(RETRIED, stuck, async |report| outbox.retry_all_with(report).await)
                 .await?
         } else {
             let ids = checked(self.ids, &[RecordState::Exhausted], outbox, store).await?;
+            warn_if_forgotten(oldest(&ids, outbox, store).await?, store);
             let retrying = store.in_batches(RETRIED, ids.len() as u64, async |report| {
                 let mut retried = 0;
                 for id in &ids {
@@ -61,4 +67,19 @@ impl Retry {
         }
         Ok(())
     }
+}
+
+/// When the oldest of these records was added.
+async fn oldest(
+    ids: &[String],
+    outbox: &SqlOutbox<impl SqlDatabase>,
+    store: &Store<'_>,
+) -> Result<Option<SystemTime>> {
+    let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+    let mut times = Vec::new();
+    for ids in ids.chunks(ENTRIES_PER_READ) {
+        let entries = store.bounded_call(outbox.entries(ids)).await?;
+        times.extend(entries.into_iter().flat_map(|it| it.record).map(|it| it.created_at()));
+    }
+    Ok(times.into_iter().min())
 }

@@ -1,5 +1,7 @@
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use acemq::{Envelope, OutboxRecord};
+use acemq_sql::SqliteOutbox;
 use serde_json::json;
 
 use super::{FUTURE, hours_ago};
@@ -190,4 +192,50 @@ async fn outbox_add_with_reused_id_exits_2() {
     assert_eq!(refused.code, Some(2), "{refused:?}");
     assert!(["orders", "audit"].iter().all(|it| refused.stderr.contains(it)), "{refused:?}");
     assert!(!refused.stderr.contains("retry"), "{refused:?}");
+}
+
+#[tokio::test]
+async fn republish_previews_filters_and_warns_about_age() {
+    let database = Database::sqlite();
+    outbox_with_every_state(&database).await;
+    let purged = database.command("outbox republish --since 30d").ended();
+    assert!(purged.stderr.contains("purged records cannot be recovered"), "{purged:?}");
+    let transcript = database.transcript(&[
+        "outbox republish --since 5d",
+        "outbox republish --since 5d --until 6d --yes",
+        "outbox republish --since 5d --until 4d --yes",
+        "outbox republish --since 5d --exchange '' --yes",
+        "outbox republish --since 5d --routing-key 'order.*' --yes",
+        "outbox republish --since 5d --exchange events --routing-key order.placed --yes",
+        "outbox republish --since 5d --json",
+    ]);
+    insta::assert_snapshot!("republishing", transcript);
+}
+
+#[tokio::test]
+async fn timers_are_listed_earliest_first_and_by_name() {
+    let database = Database::sqlite();
+    outbox_with_every_state(&database).await;
+    assert!(database.transcript(&["outbox timers"]).contains("no timer is waiting"));
+
+    let pool = sqlx::SqlitePool::connect(&database.url).await.unwrap();
+    let outbox = SqliteOutbox::new(pool.clone());
+    let after = |hours: u64| {
+        let envelope = Envelope::new("idle").with_id("unnamed");
+        let record = OutboxRecord::new("", "carts", "text/plain", "", &envelope).unwrap();
+        record.after(Duration::from_secs(hours * 3_600))
+    };
+    let mut transaction = pool.begin().await.unwrap();
+    let id = outbox.set_timer(&mut transaction, "cart 17", &after(80)).await.unwrap();
+    outbox.add(&mut transaction, &after(1)).await.unwrap();
+    transaction.commit().await.unwrap();
+
+    let listed = database.json("outbox timers");
+    let listed = Vec::from_iter(listed.iter().map(|it| json!([it["id"], it["name"]])));
+    assert_eq!(listed, [json!(["unnamed", null]), json!([id, "cart 17"])]);
+    let named = database.transcript(&["outbox timers 'cart 17'"]);
+    assert!(named.contains(&id) && named.contains("in 3 days"), "{named}");
+    assert!(!named.contains("unnamed"), "{named}");
+    let first = database.transcript(&["outbox timers --limit 1"]);
+    assert!(first.contains("increase --limit") && !first.contains(&id), "{first}");
 }
