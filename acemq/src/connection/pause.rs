@@ -31,7 +31,7 @@ impl Client {
         self.within_drain_timeout("pause", self.set_paused(true)).await
     }
 
-    /// [ReconnectBackoff](Self::pause) the client and waits until no handler is running, up to the drain
+    /// [Pauses](Self::pause) the client and waits until no handler is running, up to the drain
     /// timeout. Unlike [`close`](Self::close), this cancels nothing and can be undone by
     /// [`resume`](Self::resume). Do not await it in a handler.
     ///
