@@ -58,8 +58,8 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 /// See the [module documentation](self) for an example.
 ///
 /// Several processes can safely purge the same table; jitter spreads their runs. Dropping the
-/// handle or closing the client stops the task immediately. The next purge deletes any rows that an
-/// interrupted one left.
+/// handle, which logs a warning, or closing the client stops the task immediately. The next purge
+/// deletes any rows that an interrupted one left.
 #[must_use = "dropping it stops the purges"]
 pub struct Maintenance {
     purger: Arc<Purger>,
@@ -247,6 +247,7 @@ impl Component for Purger {
 
 impl Drop for Maintenance {
     fn drop(&mut self) {
+        self.purger.lifecycle.warn_if_running("task", "maintenance");
         self.purger.lifecycle.stop();
     }
 }
