@@ -4,10 +4,10 @@
 ///
 /// [`Client::send`](crate::Client::send) and [`Client::record`](crate::Client::record) publish an
 /// event as JSON. [`Router::on_event`](crate::consume::Router::on_event) handles it, and
-/// [`Router::topology`](crate::consume::Router::topology) binds a queue to it.
+/// [`Client::subscribe`](crate::Client::subscribe) binds a queue to it.
 ///
 /// ```
-/// use acemq::{Event, Message, Queue, consume::Router};
+/// use acemq::{Event, Message, consume::Router};
 ///
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct OrderPlaced {
@@ -27,9 +27,7 @@
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
 /// let mq = acemq::connect("memory://event-example").await?;
-/// let router = Router::new().on_event(bill);
-/// mq.declare(&router.topology(Queue::new("billing").dead_letters())).await?;
-/// let consumer = mq.consumer("billing").route(router).await?;
+/// let consumer = mq.subscribe("billing", Router::new().on_event(bill)).await?;
 ///
 /// mq.send(&OrderPlaced { order: "o-1".to_owned() }).await?;
 /// # consumer.close().await?;
@@ -64,8 +62,8 @@ pub trait Event: Send + Sync + 'static {
     /// exist.
     ///
     /// By default a send fails with [`Unroutable`](crate::ErrorKind::Unroutable), and an outbox
-    /// record is retried and then kept as stuck, so a subscriber that is deployed late loses
-    /// nothing.
+    /// record is retried and then kept as stuck, so the first subscriber loses nothing if it is
+    /// deployed late. Further subscribers miss what was published before they were bound.
     const ALLOW_UNROUTABLE: bool = false;
 
     /// The [ordering key](crate::SendMessage::ordering_key) of this event, such as its order's id.

@@ -8,23 +8,25 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use std::time::Duration;
-//! use acemq::{HandlerError, Message, Queue, RetryPolicy};
+//! use acemq::{Event, HandlerError, Message, consume::Router};
 //!
-//! async fn greet(message: Message<String>) -> Result<(), HandlerError> {
-//!     println!("hello {}", message.payload());
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct SignedUp(String);
+//!
+//! impl Event for SignedUp {
+//!     const EXCHANGE: &str = "users";
+//!     const TYPE: &str = "user.signed-up";
+//! }
+//!
+//! async fn greet(user: Message<SignedUp>) -> Result<(), HandlerError> {
+//!     println!("hello {}", user.payload().0);
 //!     Ok(())
 //! }
 //!
 //! let mq = acemq::connect("memory://crate-example").await?; // or amqp://user:password@host
-//! mq.declare_queue(&Queue::new("names").dead_letters()).await?;
-//!
-//! let consumer = mq
-//!     .consumer::<String>("names")
-//!     .retry(RetryPolicy::exponential(5, Duration::from_secs(1), Duration::from_secs(60)))
-//!     .start(greet)
-//!     .await?;
-//! mq.send_to_queue("names", "Ada").await?;
+//! // Declares and binds the queue, with retries, a handler timeout and dead letters.
+//! let consumer = mq.subscribe("greetings", Router::new().on_event(greet)).await?;
+//! mq.send(&SignedUp("Ada".to_owned())).await?;
 //!
 //! // At shutdown, wait for in-flight messages.
 //! mq.close().await?;
@@ -32,6 +34,8 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! acemq logs failures and configuration mistakes through `tracing`, so install a subscriber.
 //!
 //! # Topics
 //!
@@ -43,12 +47,13 @@
 //! | declare exchanges, queues and bindings | [`topology`] |
 //! | publish | [`publish`]; [`envelope`] for ids and headers |
 //! | name an event once for publishers, consumers and bindings | [`Event`] |
+//! | start a consumer with production settings | [`Client::subscribe`] |
 //! | consume, retry, scale and pause | [`consume`], [`RetryPolicy`] |
 //! | inspect and replay dead letters | [`replay`] |
 //! | publish atomically with a database transaction | [`outbox`] |
 //! | deduplicate, process exactly once | [`idempotency`], [`ConsumerBuilder::start_in_transaction`] |
 //! | handle many messages per call or transaction | [`ConsumerBuilder::batch`] |
-//! | keep messages in order | [`SendMessage::ordering_key`], [`ConsumerBuilder::ordered_by_key`], [`partition`] |
+//! | keep messages in order | [`SendMessage::ordering_key`], [`Subscribe::ordered`], [`partition`] |
 //! | request/reply (RPC) | [`request`] |
 //! | delay messages | [`scheduler`] |
 //! | publish on a schedule | [`recurring`] |
@@ -89,7 +94,7 @@
 // A module imports only from lower layers. `tests.rs` reads this list and checks every import.
 //
 // layer 11: fuzzing
-// layer 10: maintenance partition pipeline recurring replay request scheduler
+// layer 10: maintenance partition pipeline recurring replay request scheduler subscribe
 // layer  9: consume saga streams testing
 // layer  8: handler
 // layer  7: actuator publish
@@ -139,6 +144,7 @@ pub mod schema;
 #[cfg(any(feature = "amqp", feature = "dev-certificates"))]
 pub mod security;
 pub mod streams;
+mod subscribe;
 #[cfg(test)]
 #[path = "../tests/support/broker.rs"]
 mod support;
@@ -170,6 +176,7 @@ pub use self::{
     recurring::Recurring,
     retry::RetryPolicy,
     saga::Saga,
+    subscribe::Subscribe,
     telemetry::describe_metrics,
     topology::{Exchange, Queue, Topology},
     transport::{ExchangeKind, Properties, QueueInfo},

@@ -26,6 +26,7 @@ mod maintenance;
 mod management;
 #[cfg(all(feature = "actuator", feature = "yaml"))]
 mod monitoring;
+mod omissions;
 mod ordered;
 mod pipeline;
 mod publish;
@@ -44,6 +45,7 @@ mod replay;
 mod request;
 mod scheduler;
 mod stream;
+mod subscribe;
 #[path = "../support/mod.rs"]
 mod support;
 mod testing;

@@ -1,0 +1,94 @@
+//! A forgotten setting logs one warning, and the complete setup logs none.
+
+use std::time::Duration;
+
+use acemq::{
+    HandlerError, RetryPolicy, Saga,
+    maintenance::Maintenance,
+    saga::{MemorySagaStore, StepContext},
+    testing::MemoryBroker,
+};
+
+/// Asserts that `scenario` logs exactly one warning for each text.
+async fn warns(expected: &[&str], scenario: impl Future<Output = ()>) {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    scenario.await;
+    let warnings = log.lines_with(&["WARN"]);
+    assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
+    for (warning, text) in warnings.iter().zip(expected) {
+        assert!(warning.contains(text), "{warning}");
+    }
+}
+
+#[tokio::test]
+async fn dropped_maintenance_warns_unless_closed() {
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    let start = || Maintenance::builder(&mq).start();
+    warns(&["its handle was dropped"], async { drop(start()) }).await;
+    warns(&[], async { start().close().await.unwrap() }).await;
+    warns(&[], async {
+        let _maintenance = start();
+        mq.close().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn saga_step_without_retry_policy_warns() {
+    async fn call((): (), _: StepContext) -> Result<(), HandlerError> {
+        Ok(())
+    }
+    let pay = || Saga::durable("checkout", MemorySagaStore::new()).step("pay", call);
+    let once = || pay().retry(RetryPolicy::none());
+    let cases: [(_, &[&str]); 5] = [
+        (pay(), &["`retry`"]),
+        (once(), &[]),
+        (once().compensate_with(call), &["`compensation_retry`"]),
+        (once().when_in_doubt(call), &["`compensation_retry`"]),
+        (once().compensate_with(call).compensation_retry(RetryPolicy::none()), &[]),
+    ];
+    for (saga, expected) in cases {
+        warns(expected, async { drop(saga.build().unwrap()) }).await;
+    }
+}
+
+#[tokio::test]
+async fn readiness_without_broker_warns_once_about_what_it_needs() {
+    let broker = MemoryBroker::new();
+    let connect = || acemq::connect(broker.url());
+    let waiting = || connect().wait_for_broker(Duration::from_secs(60));
+    let cases: [(_, _, &[&str]); 4] = [
+        (waiting().await, false, &["`health_check`"]),
+        (connect().await, true, &["`wait_for_broker`"]),
+        (waiting().await, true, &[]),
+        (connect().lazy(), true, &[]),
+    ];
+    for (mq, has_check, expected) in cases {
+        let mq = mq.unwrap();
+        if has_check {
+            mq.health_check("database", async || Ok::<_, std::io::Error>(()));
+        }
+        warns(expected, async {
+            assert!(mq.is_ready_without_broker().await);
+            assert!(mq.is_ready_without_broker().await);
+        })
+        .await;
+    }
+}
+
+#[cfg(feature = "actuator")]
+#[tokio::test]
+async fn recorder_installed_after_the_client_warns() {
+    use acemq::actuator::{Actuator, Prometheus};
+
+    let broker = MemoryBroker::new();
+    let prometheus = Prometheus::new().unwrap();
+    let cases: [(&dyn metrics::Recorder, &[&str]); 2] =
+        [(&metrics::NoopRecorder, &["before `connect`"]), (&prometheus, &[])];
+    for (installed, expected) in cases {
+        let mq = metrics::with_local_recorder(installed, || acemq::connect_lazy(broker.url()));
+        let actuator = Actuator::builder(&mq.unwrap());
+        warns(expected, async { drop(actuator.metrics(prometheus.clone()).router::<()>()) }).await;
+    }
+}
