@@ -1,6 +1,10 @@
 //! Follows the tutorial on RabbitMQ and PostgreSQL, with the page's own programs and SQL.
 
-use std::{process::Stdio, time::Duration};
+use std::{
+    fs::{self, File},
+    process::Stdio,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use sqlx::PgPool;
@@ -27,12 +31,20 @@ async fn tutorial_charges_each_order_once() -> Result<()> {
     let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
     let Some(mut broker) = OwnBroker::start().await else { return Ok(()) };
     let url = broker.url();
+    let log = tempfile::NamedTempFile::new()?;
+    let warnings = || -> Vec<String> {
+        let log = fs::read_to_string(&log).unwrap_or_default();
+        // On a busy machine, sqlx warns about slow statements.
+        let is_ours = |line: &&str| line.contains("WARN") && !line.contains("sqlx");
+        log.lines().filter(is_ours).map(str::to_owned).collect()
+    };
     let spawn = |program: &str, arguments: &[&str]| {
         Command::new(program)
             .args(arguments)
             .env("ACEMQ_URL", &url)
             .env("DATABASE_URL", database.url())
             .stdout(Stdio::piped())
+            .stderr(File::options().append(true).open(&log)?)
             .kill_on_drop(true)
             .spawn()
     };
@@ -56,6 +68,7 @@ async fn tutorial_charges_each_order_once() -> Result<()> {
     let relay = spawn(env!("CARGO_BIN_EXE_tutorial-relay"), &[])?;
     billing_prints("charging o-1").await?;
     eventually("the record is marked", DEADLINE, &all_marked).await;
+    ensure!(warnings().is_empty(), "{:#?}", warnings());
 
     sqlx::raw_sql(PUBLISH_AGAIN).execute(&pool).await?;
     succeeds(order("o-2", "-5")?).await?;
@@ -63,6 +76,8 @@ async fn tutorial_charges_each_order_once() -> Result<()> {
     let mq = acemq::connect(&url).await?;
     let rejected = async || matches!(mq.peek("billing.dlq").find("o-2:placed").await, Ok(Some(_)));
     eventually("the poison message is dead-lettered", DEADLINE, rejected).await;
+    let is_logged = async || warnings().iter().any(|line| line.contains("negative amount"));
+    eventually("the dead letter is logged", DEADLINE, is_logged).await;
     mq.close().await?;
 
     broker.stop().await;
