@@ -10,6 +10,8 @@ use crate::{
     store::{Store, age},
 };
 
+/// How long an idempotency store keeps a key by default.
+const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// Entries include their bodies, so few are read at a time.
 pub(super) const ENTRIES_PER_READ: usize = 50;
 
@@ -67,8 +69,7 @@ pub(crate) const fn state_name(state: RecordState) -> &'static str {
 
 /// Warns before records are sent again whose ids their receivers may no longer know.
 pub(super) fn warn_if_forgotten(oldest: Option<SystemTime>, store: &Store<'_>) {
-    let is_old =
-        |time: &SystemTime| time.elapsed().is_ok_and(|it| it > Duration::from_secs(86_400));
+    let is_old = |time: &SystemTime| time.elapsed().is_ok_and(|it| it > RETENTION);
     if let Some(oldest) = oldest.filter(is_old) {
         store.output().warn(format!(
             "the oldest record is {} old, and receivers remember ids for 24 hours by default; one \

@@ -3,6 +3,7 @@
 mod faults;
 mod idempotency;
 mod outbox;
+mod recovery;
 mod saga;
 mod schemas;
 
