@@ -1,9 +1,12 @@
-//! Refusing reads that could lose or miss messages.
+//! Refusing reads that could lose, miss or reorder messages.
 
-use std::collections::HashMap;
+use std::{
+    cell::RefCell,
+    collections::{HashMap, HashSet},
+};
 
 use acemq::{
-    Client, Peek, PeekHazard, QueueInfo, ReplayBuilder,
+    Client, HeaderValue, Peek, PeekHazard, QueueInfo, ReplayBuilder,
     management::{Management, QueueDetails},
 };
 use tokio::sync::OnceCell;
@@ -20,6 +23,8 @@ use crate::{
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
 const LOWEST_SAFE_LIMIT: u32 = 10;
 
+pub(crate) const QUORUM_ORDER: &str = "each read can change the order of its messages";
+
 /// Decides whether a queue's messages may be consumed and requeued.
 pub(crate) struct Guard<'a> {
     mq: &'a Client,
@@ -27,10 +32,15 @@ pub(crate) struct Guard<'a> {
     management_arguments: &'a ManagementArguments,
     /// Whether the user accepts the loss.
     force: bool,
+    /// Whether the user accepts that an ordered queue is reordered.
+    allow_reorder: bool,
     context: &'a Context,
     /// Connected on first use.
     management: OnceCell<Result<Management>>,
     totals: OnceCell<HashMap<String, QueueDetails>>,
+    /// Cached, because the broker logs each probe as an error.
+    probed: RefCell<HashMap<String, Option<PeekHazard>>>,
+    warned: RefCell<HashSet<String>>,
 }
 
 impl<'a> Guard<'a> {
@@ -41,8 +51,64 @@ impl<'a> Guard<'a> {
         force: bool,
         context: &'a Context,
     ) -> Self {
-        let (management, totals) = (OnceCell::new(), OnceCell::new());
-        Self { mq, broker, management_arguments, force, context, management, totals }
+        Self {
+            mq,
+            broker,
+            management_arguments,
+            force,
+            allow_reorder: false,
+            context,
+            management: OnceCell::new(),
+            totals: OnceCell::new(),
+            probed: RefCell::default(),
+            warned: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn allow_reorder(self, allow_reorder: bool) -> Self {
+        Self { allow_reorder, ..self }
+    }
+
+    /// Whether the queue's order must not change. A quorum work queue with unknown arguments counts.
+    pub(crate) async fn must_keep_order(&self, queue: &str) -> Result<bool> {
+        if self.allow_reorder || holds_failures(queue) {
+            return Ok(false);
+        }
+        let hazard = self.probe(queue).await?;
+        if hazard == Some(PeekHazard::Stream) {
+            return Ok(false);
+        }
+        if let Some(known) = self.mq.peek(queue).has_single_active_consumer().await? {
+            return Ok(known);
+        }
+        Ok(match self.details(queue).await {
+            Some(details) => has_single_active_consumer(&details),
+            None => matches!(hazard, Some(PeekHazard::Quorum | PeekHazard::UnknownType)),
+        })
+    }
+
+    pub(crate) async fn check_order(&self, queue: &str) -> Result {
+        if self.must_keep_order(queue).await? { Err(order_refusal(queue)) } else { Ok(()) }
+    }
+
+    /// Warns once about a quorum queue that is about to be read.
+    pub(crate) async fn warn_about_order(&self, queue: &str) -> Result {
+        if self.probe(queue).await? == Some(PeekHazard::Quorum)
+            && self.warned.borrow_mut().insert(queue.to_owned())
+        {
+            self.context.output.warn(format!("\"{queue}\" is a quorum queue: {QUORUM_ORDER}"));
+        }
+        Ok(())
+    }
+
+    /// The risk of reading a queue, as far as AMQP reveals it.
+    pub(crate) async fn probe(&self, queue: &str) -> Result<Option<PeekHazard>> {
+        if let Some(hazard) = self.probed.borrow().get(queue) {
+            return Ok(*hazard);
+        }
+        let hazard = self.mq.peek(queue).hazard().await?;
+        self.probed.borrow_mut().insert(queue.to_owned(), hazard);
+        Ok(hazard)
     }
 
     /// Fails if another reader may hold messages of the queue. The library checks for consumers
@@ -86,17 +152,30 @@ impl<'a> Guard<'a> {
 
     /// Fails unless requeueing is harmless, accepted or unnecessary. Returns `false` for the last.
     async fn may_requeue(&self, queue: &str) -> Result<bool> {
-        match self.hazard(queue).await? {
-            None => Ok(true),
-            Some(hazard) if self.accepts(hazard) => Ok(true),
-            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => Ok(false),
-            Some(hazard) => Err(refusal(queue, hazard)),
-        }
+        self.check_order(queue).await?;
+        let may_requeue = match self.hazard(queue).await? {
+            None => true,
+            Some(hazard) if self.accepts(hazard) => true,
+            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => false,
+            Some(hazard) => return Err(refusal(queue, hazard)),
+        };
+        self.warn_about_order(queue).await?;
+        Ok(may_requeue)
+    }
+
+    /// Whether the queue can be read without --force.
+    pub(crate) async fn is_safe_to_read(&self, queue: &str) -> Result<bool> {
+        Ok(!self.must_keep_order(queue).await?
+            && match self.hazard(queue).await? {
+                None => true,
+                Some(PeekHazard::Quorum) => self.can_republish(queue).await?,
+                Some(_) => false,
+            })
     }
 
     /// Whether a quorum queue is safe to read because the library republishes its messages.
     pub(crate) async fn can_republish(&self, queue: &str) -> Result<bool> {
-        if !queue.ends_with(".dlq") && !queue.ends_with(".parked") {
+        if !holds_failures(queue) {
             return Ok(false);
         }
         let declared = self.mq.peek(queue).delivery_limit().await?;
@@ -113,7 +192,7 @@ impl<'a> Guard<'a> {
     /// The risk of reading a queue. The management API never overrules AMQP, because it may belong
     /// to another broker.
     pub(crate) async fn hazard(&self, queue: &str) -> Result<Option<PeekHazard>> {
-        let hazard = self.mq.peek(queue).hazard().await?;
+        let hazard = self.probe(queue).await?;
         let is_in_doubt = match hazard {
             // AMQP reveals auto-delete only to a user who may configure the queue.
             None => self.management_arguments.is_named(),
@@ -143,6 +222,14 @@ impl<'a> Guard<'a> {
     }
 }
 
+fn holds_failures(queue: &str) -> bool {
+    queue.ends_with(".dlq") || queue.ends_with(".parked")
+}
+
+pub(crate) fn has_single_active_consumer(queue: &QueueDetails) -> bool {
+    queue.arguments.get("x-single-active-consumer") == Some(&HeaderValue::Bool(true))
+}
+
 /// Whether a queue keeps its messages however often they are requeued.
 fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
     let limits =
@@ -152,7 +239,9 @@ fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
         "classic" => !queue.auto_delete,
         // The policy is reported only with the first statistics.
         "quorum" if queue.messages_ready.is_none() => false,
-        "quorum" if version.starts_with("3.") => limits.is_empty(),
+        "quorum" if version.starts_with("3.") => {
+            limits.iter().all(|limit| *limit >= Some(i32::MAX.into()))
+        }
         "quorum" => {
             !limits.is_empty()
                 && limits
@@ -171,8 +260,17 @@ pub(crate) fn refusal(queue: &str, hazard: PeekHazard) -> Failure {
             "--force reads the queue once; its remaining messages are then lost"
         }
         _ => {
-            "--force reads it, which counts as one delivery of each message; not needed if \
-             the management API shows no delivery limit"
+            "--force reads it, which counts as one delivery of each message and can change their \
+             order; not needed if the management API shows no delivery limit"
         }
     })
+}
+
+/// The failure for a queue whose order must not change.
+fn order_refusal(queue: &str) -> Failure {
+    Failure::usage(format!(
+        "\"{queue}\" was not read: it is ordered (it has a single active consumer, or its arguments \
+         cannot be read), and returning messages to it can change their order"
+    ))
+    .help("the consumer's health report names a failing message; --allow-reorder reads it anyway")
 }

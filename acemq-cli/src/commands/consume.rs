@@ -13,7 +13,7 @@ use clap::Args;
 use tokio::{
     sync::{mpsc, oneshot},
     task::block_in_place,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use crate::{
@@ -28,6 +28,8 @@ use crate::{
 
 /// The idle time after which the queue is checked for being empty.
 const QUIET: Duration = Duration::from_millis(200);
+/// How long a stop waits for the next message of an ordered queue.
+const IN_TRANSIT: Duration = Duration::from_secs(1);
 /// The default of --count with --peek.
 const PEEK_LIMIT: u64 = 100;
 
@@ -36,7 +38,7 @@ const PEEK_LIMIT: u64 = 100;
 /// Exits when the queue is empty, unless --follow is set. A message is acknowledged once printed,
 /// and requeued if printing fails. --peek leaves all messages in the queue. On a quorum queue other
 /// than a .dlq or .parked that counts as a delivery, so it needs --force unless the management API
-/// shows no delivery limit.
+/// shows no delivery limit. Peeking at an ordered queue needs --allow-reorder.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
@@ -54,13 +56,16 @@ pub(crate) struct Consume {
     /// Peek even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
     #[arg(long, requires = "peek", conflicts_with_all = ["follow", "prefetch", "timeout"])]
     force: bool,
+    /// Read an ordered queue (single active consumer), although that can reorder its messages
+    #[arg(long)]
+    allow_reorder: bool,
     /// Stop after this time; with --follow and --count, exit with 6 if fewer arrived
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     timeout: Option<Duration>,
     /// Print only the bodies: text with a trailing newline, binary data unchanged
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
-    /// Maximum unacknowledged messages; ignored with --count
+    /// Maximum unacknowledged messages; 1 with --count and on an ordered queue
     #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     prefetch: u16,
     #[command(flatten)]
@@ -116,6 +121,33 @@ impl Consume {
         Ok(closed?)
     }
 
+    fn guard<'a>(&'a self, mq: &'a Client, context: &'a Context) -> Guard<'a> {
+        Guard::new(mq, &self.broker, &self.management, self.force, context)
+            .allow_reorder(self.allow_reorder)
+    }
+
+    /// Whether the queue is ordered, so that no message may be prefetched and then returned.
+    async fn must_keep_order(&self, mq: &Client, context: &Context) -> Result<bool> {
+        // Subscribing reports a missing or forbidden queue.
+        let queue = match mq.inspect_queue(&self.queue).await {
+            Ok(Some(queue)) => queue,
+            Err(error) if error.is_transient() => return Err(error.into()),
+            _ => return Ok(false),
+        };
+        if !self.guard(mq, context).must_keep_order(&self.queue).await? {
+            return Ok(false);
+        }
+        if self.prefetch > 1 && self.count.is_none() {
+            context
+                .output
+                .note("using --prefetch 1 to keep the queue's order; see --allow-reorder");
+        }
+        if queue.consumers > 0 {
+            context.output.warn("the queue has another consumer, so this one may only stand by");
+        }
+        Ok(true)
+    }
+
     async fn peek(&self, mq: &Client, context: &Context) -> Result {
         let limit = self.count.unwrap_or(PEEK_LIMIT);
         let mut messages = Vec::new();
@@ -124,7 +156,7 @@ impl Consume {
         let ready = match queue {
             Some(queue) if queue.messages == 0 => 0,
             _ => {
-                let guard = Guard::new(mq, &self.broker, &self.management, self.force, context);
+                let guard = self.guard(mq, context);
                 let keep = |message| {
                     messages.push(message);
                     true
@@ -150,13 +182,14 @@ impl Consume {
     }
 
     async fn consume(&self, mq: &Client, context: &Context) -> Result {
+        let is_ordered = self.must_keep_order(mq, context).await?;
         let (sender, mut arrivals) = mpsc::channel(1);
         let consumer = mq
             .consumer::<Bytes>(&*self.queue)
             .codec(AnyBody)
             // With a count, prefetch no extra message: a quorum queue counts its requeue as a
             // delivery.
-            .prefetch(if self.count.is_some() { 1 } else { self.prefetch })
+            .prefetch(if self.count.is_some() || is_ordered { 1 } else { self.prefetch })
             // Reading a queue must not create it.
             .declare(false)
             // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
@@ -165,7 +198,23 @@ impl Consume {
             .await?;
         let mut printed = 0;
         // A failure drops the consumer, which requeues the unprinted message.
-        let end = self.print_all(mq, &consumer, &mut arrivals, &mut printed, context).await?;
+        let end = self.print_all(mq, &consumer, &mut arrivals, &mut printed, context).await;
+        if is_ordered && end.is_err() {
+            context
+                .output
+                .warn("a message that was not printed returns to the queue, perhaps out of order");
+        }
+        let end = end?;
+        // The last ack has let the broker send another message, which closing would return.
+        if is_ordered
+            && matches!(end, End::Interrupted | End::TimedOut)
+            && let Ok(Some((message, done))) = timeout(IN_TRANSIT, arrivals.recv()).await
+        {
+            self.print(&message, context)?;
+            printed += 1;
+            consumer.pause().await?;
+            done.send(()).ok();
+        }
         // Closing waits for the message in flight, so it must still be printed.
         let mut closing = pin!(consumer.close());
         loop {

@@ -66,7 +66,7 @@ async fn body_is_escaped_on_terminal_and_raw_in_pipe() {
         let body = "red \x1b[31m\x07 noise";
         let publish = ["publish", "--queue", queue, "--content-type", "text/plain", body];
         broker.acemq(publish).ended().done();
-        let peek = broker.acemq(["consume", queue, "--peek", "--force", "--body-only"]);
+        let peek = broker.acemq(["consume", queue, "--peek", "--force", "--body-only", "--quiet"]);
         assert_eq!(on_terminal(&python, 80, &peek), "red \\x1b[31m\\x07 noise\n");
         let peek = broker.acemq(["consume", queue, "--peek", "--force"]);
         let text = on_terminal(&python, 80, &peek);

@@ -62,6 +62,17 @@ pub(super) async fn has_max_priority(link: &dyn Link, queue: &str) -> Result<boo
     Ok(existing_value(link, Queue::new(queue).classic(), "x-max-priority").await?.is_some())
 }
 
+/// Whether an existing queue has a single active consumer, if the broker reveals it.
+pub(super) async fn single_active_consumer(link: &dyn Link, queue: &str) -> Result<Option<bool>> {
+    // Only a conflict is evidence, because a declaration can also be refused.
+    for probe in [Queue::new(queue).single_active_consumer(), Queue::new(queue)] {
+        if let Some(value) = existing_value(link, probe, "x-single-active-consumer").await? {
+            return Ok(Some(value == "true"));
+        }
+    }
+    Ok(None)
+}
+
 /// The existing queue's value of `property`, if it differs from that of `queue`.
 async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result<Option<String>> {
     // The broker compares `durable`, then `auto_delete`, then the arguments.

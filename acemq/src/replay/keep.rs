@@ -31,7 +31,7 @@ pub(super) enum Keep {
     Requeue,
     /// Requeue the message, but republish it once it has been requeued this many times.
     RequeueUpTo(u32),
-    /// Republish the whole queue, which keeps its order unless priorities differ.
+    /// Republish the whole queue, behind any message that arrives meanwhile.
     Rotate,
 }
 

@@ -51,13 +51,13 @@ const READ_AHEAD: usize = 32;
 /// dropped. Other consumers do not receive them meanwhile. How they return depends on the queue:
 ///
 /// * **Classic queue:** they are requeued in place and marked as redelivered.
-/// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
-///   used up. A message whose copy is refused, or overtakes unread messages by its priority, is
-///   requeued once, which can change the order. This needs write permission on the default exchange. It restarts message TTLs and
-///   drops `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
+/// * **Quorum `.dlq` or `.parked`:** the whole queue is republished, so no delivery limit is used
+///   up. This can change the order, for example if messages arrive meanwhile. It needs write
+///   permission on the default exchange, restarts message TTLs, and drops `user-id` and `CC`. A
+///   crash during the peek can duplicate up to 256 messages.
 /// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
-///   This needs the same permission.
+///   This needs the same permission. Both can change the order, so do not peek at an ordered queue.
 ///
 /// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
 ///
@@ -242,6 +242,18 @@ impl Peek {
         let link = self.client.consuming_link().await?;
         inspect(&*link, &self.queue, "inspect").await?;
         hazard::delivery_limit(&*link, &self.queue).await
+    }
+
+    /// Whether the queue has a single active consumer, for the CLI. `None` without configure
+    /// permission, and for some long or non-ASCII names.
+    ///
+    /// # Errors
+    /// As [`messages`](Self::messages).
+    #[doc(hidden)]
+    pub async fn has_single_active_consumer(&self) -> Result<Option<bool>> {
+        let link = self.client.consuming_link().await?;
+        inspect(&*link, &self.queue, "inspect").await?;
+        hazard::single_active_consumer(&*link, &self.queue).await
     }
 
     /// Calls `see` for each message in queue order until it returns `false`. Returns the number of

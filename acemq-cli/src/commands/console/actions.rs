@@ -19,10 +19,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     shared::{Shared, random_id},
-    snapshot::{Letter, Selection},
+    snapshot::Selection,
     stores::Resolution,
 };
-use crate::failure::{Failure, Result};
+use crate::{
+    commands::dlq::breakdown::Row,
+    failure::{Failure, Result},
+};
 
 const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// How many previews, and how many finished actions, stay in memory.
@@ -128,8 +131,9 @@ pub(super) struct Preview {
     /// Also written to the audit log, so they never hold a message body.
     pub(super) details: Vec<(&'static str, String)>,
     pub(super) count: u64,
-    /// Some of the selected dead letters.
-    pub(super) samples: Vec<Letter>,
+    /// The reasons of the selected dead letters.
+    pub(super) reasons: Vec<Row>,
+    pub(super) warnings: Vec<String>,
     /// The page to return to.
     pub(super) back: String,
 }

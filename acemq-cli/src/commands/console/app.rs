@@ -9,6 +9,7 @@ use super::{
     access::Access,
     actions::Actions,
     audit::Audit,
+    history::PastAction,
     proxy::Proxy,
     readings::Readings,
     shared::{Shared, copy},
@@ -31,6 +32,8 @@ pub(super) struct App {
     pub(super) is_demo: bool,
     pub(super) mq: Client,
     pub(super) actions: Actions,
+    /// The actions before this start, newest first.
+    pub(super) history: Vec<PastAction>,
     pub(super) readings: Shared<Readings>,
     pub(super) snapshots: Shared<BTreeMap<String, Indexed>>,
     /// Wakes the monitor after an action.
@@ -42,6 +45,8 @@ pub(super) struct App {
 pub(super) struct Indexed {
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) failure: Option<Arc<Failure>>,
+    /// Whether an operator is waiting for the monitor to read the queue again.
+    pub(super) is_requested: bool,
 }
 
 impl App {

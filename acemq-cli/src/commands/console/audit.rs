@@ -3,7 +3,7 @@
 use std::{
     env,
     fs::{self, File},
-    io::{self, Write as _},
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -38,7 +38,14 @@ impl Audit {
         let opened = path
             .parent()
             .map_or(Ok(()), fs::create_dir_all)
-            .and_then(|()| options.create(true).append(true).open(&path));
+            .and_then(|()| options.create(true).append(true).open(&path))
+            .and_then(|mut file| {
+                if file.metadata()?.is_file() && last_byte(&path).is_ok_and(|it| it != b'\n') {
+                    // A crash has cut the last line.
+                    file.write_all(b"\n")?;
+                }
+                Ok(file)
+            });
         let path = path.display().to_string();
         let file = opened.map_err(|error| {
             Failure::usage(format!("open the audit log {path}: {error}")).help(HELP)
@@ -75,6 +82,13 @@ impl Audit {
                 .help("free disk space, or restart the console with another --audit-log")
         })
     }
+}
+
+fn last_byte(path: &Path) -> io::Result<u8> {
+    let mut file = File::open(path)?;
+    let mut byte = [0];
+    file.seek(SeekFrom::End(-1))?;
+    file.read_exact(&mut byte).map(|()| byte[0])
 }
 
 fn default_path() -> Option<PathBuf> {

@@ -10,6 +10,7 @@ mod arguments;
 mod audit;
 mod decode;
 mod demo;
+mod history;
 mod monitor;
 mod pages;
 mod proxy;
@@ -29,8 +30,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::arguments::Console;
 use self::{
-    access::Access, actions::Actions, app::App, audit::Audit, demo::Demo, monitor::Monitor,
-    stores::Stores, worker::Worker,
+    access::Access, actions::Actions, app::App, audit::Audit, demo::Demo, history::PastAction,
+    monitor::Monitor, stores::Stores, worker::Worker,
 };
 use crate::{
     context::Context,
@@ -83,6 +84,19 @@ impl Console {
         }
     }
 
+    fn history(&self, audit: &Audit, mq: &Client, context: &Context) -> Vec<PastAction> {
+        // A user's consoles share the default log, and must not offer another broker's messages.
+        let broker = mq.consuming().address();
+        let is_ours =
+            |it: &PastAction| self.audit_log.is_some() || broker.is_some() && it.broker == broker;
+        history::read(audit.path().as_ref(), is_ours).unwrap_or_else(|error| {
+            context
+                .output
+                .warn(format!("earlier actions are not shown: read {}: {error}", audit.path()));
+            Vec::new()
+        })
+    }
+
     async fn serve(
         &self,
         listener: TcpListener,
@@ -98,6 +112,7 @@ impl Console {
             access,
             proxy: self.proxy.clone(),
             discard_dir: self.discard_dir.clone().or_else(|| audit.as_ref()?.folder()),
+            history: audit.as_ref().map(|it| self.history(it, mq, context)).unwrap_or_default(),
             audit,
             stores: database.map(|it| Stores::new(it, &self.stores, context)).transpose()?,
             is_demo: self.demo,

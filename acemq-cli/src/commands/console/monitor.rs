@@ -161,15 +161,14 @@ impl Monitor<'_> {
         }
     }
 
-    /// Reads each dead-letter queue once, when it first holds messages.
+    /// Reads a dead-letter queue when it first holds messages, and again on request.
     fn read_new_queues(&self, depths: &[(String, u64)]) -> Result {
         let actions = &self.app.actions;
         let reading = actions.started().iter().filter(|action| action.is_read()).count();
         let new = depths.iter().filter(|(name, depth)| {
-            *depth > 0
-                && home_of(name).is_some()
+            home_of(name).is_some()
                 && actions.running_on(name).is_none()
-                && !self.app.snapshots.lock().contains_key(name)
+                && self.app.snapshots.lock().get(name).map_or(*depth > 0, |it| it.is_requested)
         });
         new.take(AUTOMATIC_READS.saturating_sub(reading))
             .try_for_each(|(it, _)| actions.read(it, true))

@@ -95,8 +95,11 @@ impl Worker<'_> {
                 let read = self.read(action, queue, *is_automatic).await;
                 let mut snapshots = self.app.snapshots.lock();
                 let indexed = snapshots.entry(queue.clone()).or_default();
+                indexed.is_requested = false;
                 match read {
-                    Ok(it) => *indexed = Indexed { snapshot: Some(Arc::new(it)), failure: None },
+                    Ok(it) => {
+                        *indexed = Indexed { snapshot: Some(Arc::new(it)), ..Indexed::default() }
+                    }
                     Err(failure) => indexed.failure = Some(Arc::new(failure)),
                 }
                 Ok(State::Done)
@@ -123,6 +126,7 @@ impl Worker<'_> {
                 "event": event,
                 "id": action.id,
                 "action": action.task.name(),
+                "title": action.preview.title,
                 "user": user,
                 "peer": peer,
                 "broker": self.app.mq.consuming().address(),
@@ -163,7 +167,8 @@ impl Worker<'_> {
         {
             let why = match hazard {
                 PeekHazard::Quorum => {
-                    "it is a quorum queue, so reading republishes its messages".to_owned()
+                    "it is a quorum queue, so reading republishes its messages and can reorder them"
+                        .to_owned()
                 }
                 hazard => hazard.to_string(),
             };
@@ -176,7 +181,8 @@ impl Worker<'_> {
         let limit = self.arguments.index_limit;
         let peek = guard.peek(queue).await?.limit(limit);
         action.set_total(self.available(&guard, queue).await?.min(limit));
-        index(peek, action).await
+        let is_quorum = guard.probe(queue).await? == Some(PeekHazard::Quorum);
+        index(peek, action, Snapshot::create(is_quorum).await?).await
     }
 
     /// The number of ready messages. Fails if the queue has another reader.
@@ -188,7 +194,7 @@ impl Worker<'_> {
     /// Why reading would republish messages or put them at risk. Stricter than the guard, which
     /// allows what the user has asked for.
     async fn side_effect(&self, guard: &Guard<'_>, queue: &str) -> Result<Option<PeekHazard>> {
-        if let Some(hazard) = self.app.mq.peek(queue).hazard().await? {
+        if let Some(hazard) = guard.probe(queue).await? {
             return Ok(Some(hazard));
         }
         // AMQP reveals auto-delete only to a user who may configure the queue.
@@ -255,7 +261,7 @@ impl Worker<'_> {
         let rate_limit = per_second.map(|rate| RateLimit::per_second(rate.get()));
         // A quorum queue's skipped messages are republished instead of held.
         let per_pass = match per_second {
-            Some(rate) if mq.peek(&*task.queue).hazard().await?.is_none() => {
+            Some(rate) if guard.probe(&task.queue).await?.is_none() => {
                 u64::from(rate.get()) * PASS_SECONDS
             }
             _ => u64::MAX,
@@ -325,8 +331,7 @@ impl Worker<'_> {
     }
 }
 
-async fn index(peek: Peek, action: &Action) -> Result<Snapshot> {
-    let snapshot = Snapshot::create().await?;
+async fn index(peek: Peek, action: &Action, snapshot: Snapshot) -> Result<Snapshot> {
     let (mut batch, mut bytes, mut read, mut stored) = (Vec::new(), 0, 0, Ok(()));
     let scan = peek.scan(|message| {
         (bytes, read) = (bytes + message.body().len(), read + 1);

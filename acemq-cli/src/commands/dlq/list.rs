@@ -24,8 +24,9 @@ const SUMMARISED: u64 = 10_000;
 
 /// List dead letters, or summarize them by reason and age
 ///
-/// Messages stay in the queue, in order. They are hidden from other readers during the listing, and
-/// may be marked as redelivered afterwards. Exits with 1 if a queue cannot be read completely.
+/// Messages stay in the queue, and a classic queue keeps their order. They are hidden from other
+/// readers during the listing, and may be marked as redelivered afterwards.
+/// Exits with 1 if a queue cannot be read completely.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {

@@ -1,12 +1,14 @@
 //! `acemq dlq`: dead letters and parked messages.
 
 pub(super) mod archive;
+pub(super) mod breakdown;
 pub(super) mod edit;
 mod filter;
 mod list;
 mod pass;
 mod queues;
 mod reason;
+pub(super) mod retention;
 mod show;
 mod summary;
 mod tally;

@@ -19,6 +19,7 @@ use super::{
     edit::{Edit, EditArguments},
     filter::{Filter, Named, report_undated},
     queues::{QueueArguments, Queues, home_of},
+    retention,
     tally::Tally,
 };
 use crate::{
@@ -37,9 +38,9 @@ const MIN_CONSUMER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replay dead letters to the queue in which they failed
 ///
-/// Order is kept and attempt counts are reset. A dead letter is removed only after the broker
-/// confirms its copy. Ctrl-C stops cleanly. Killing the process loses nothing, but may leave
-/// messages in both queues.
+/// Attempt counts are reset. Only a classic queue keeps its dead letters in order. A dead letter is
+/// removed only after the broker confirms its copy. Ctrl-C stops cleanly. Killing the process loses
+/// nothing, but may leave messages in both queues.
 #[derive(Args, Debug)]
 #[command(after_help = REPLAY_EXAMPLES)]
 pub(super) struct Replay {
@@ -101,7 +102,7 @@ struct Pass {
     /// Stop after this time and exit with 6
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     timeout: Option<Duration>,
-    /// Only count the matching messages
+    /// Only count the matching messages, by reason
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -198,17 +199,31 @@ impl Pass {
                 let (fingerprint, body) = edit.prepare(&queue, &self.filter, queues).await?;
                 let replay = queues.guard.replay(plan.from, replay).await?.only([fingerprint]);
                 replay.replace_body(body, edit.content_type.as_deref())
+            } else if plan.dry_run
+                && self.filter.is_empty()
+                && !queues.guard.is_safe_to_read(plan.from).await?
+            {
+                context
+                    .output
+                    .warn("the messages are only counted, because reading this queue is not safe");
+                replay.limit(self.limit.unwrap_or(u64::MAX))
             } else {
                 // An empty queue is checked too, because messages may arrive before the pass starts.
                 let may_requeue = self.check_hazard(plan, queues, &context.output).await?;
                 self.check_positions(&queue, queues).await?;
+                if ready > 0 {
+                    queues.guard.warn_about_order(plan.from).await?;
+                }
                 self.warn_about_consumer_timeout(plan, ready, &context.output);
-                let replay = self.select(replay, missing.clone(), tally.clone());
+                let replay = self.select(replay, plan, missing.clone(), tally.clone());
                 if may_requeue { replay.allow_requeue() } else { replay }
             };
             let outcome = self.execute(replay, plan, ready, context).await?;
             ignore_broken_pipe(plan.print(&outcome, ready, &tally.borrow(), &context.output))?;
             report_undated(tally.borrow().undated, plan.from, &context.output);
+            if let Some(warning) = retention::warning(tally.borrow().forgotten) {
+                context.output.warn(warning);
+            }
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
         self.queues.with(context, work).await
@@ -218,7 +233,7 @@ impl Pass {
     /// would select another message.
     async fn check_positions(&self, queue: &QueueInfo, queues: &Queues<'_>) -> Result {
         if !self.filter.has_positions()
-            || queues.mq.peek(&*queue.name).hazard().await? != Some(PeekHazard::Quorum)
+            || queues.guard.probe(&queue.name).await? != Some(PeekHazard::Quorum)
         {
             return Ok(());
         }
@@ -254,17 +269,15 @@ impl Pass {
         }
     }
 
-    /// Returns whether requeueing is harmless or accepted. Without a filter, a dry run reads
-    /// nothing and a real run requeues only if it is interrupted.
+    /// Returns whether requeueing is harmless or accepted. Without a filter, a real run
+    /// requeues only if it is interrupted.
     async fn check_hazard(
         &self,
         plan: &Plan<'_>,
         queues: &Queues<'_>,
         output: &Output,
     ) -> Result<bool> {
-        if plan.dry_run && self.filter.is_empty() {
-            return Ok(false);
-        }
+        queues.guard.check_order(plan.from).await?;
         match queues.guard.hazard(plan.from).await? {
             None => return Ok(true),
             Some(hazard @ PeekHazard::AutoDelete) if plan.dry_run => {
@@ -292,13 +305,15 @@ impl Pass {
     fn select(
         &self,
         mut replay: ReplayBuilder,
+        plan: &Plan<'_>,
         missing: watch::Sender<Named>,
         tally: watch::Sender<Tally>,
     ) -> ReplayBuilder {
         if let Some(limit) = self.limit {
             replay = replay.limit(limit);
         }
-        if !self.filter.is_empty() {
+        // Without a filter, the library would count a dry run instead of reading its reasons.
+        if plan.dry_run || !self.filter.is_empty() {
             let (filter, now) = (self.filter.clone(), SystemTime::now());
             replay = replay.filter(move |message| {
                 let matches = filter.matches(message, now);
@@ -381,11 +396,13 @@ impl Plan<'_> {
             Target::Discard { .. } => (queues.mq.replay(self.from).discard(), None),
         };
         let dry_run = self.dry_run;
+        let sends = !matches!(self.target, Target::Discard { .. });
         replay = replay.out_of(self.from).require_complete().on_moved(move |message| {
             tally.send_modify(|tally| {
                 if let Some(home) = &home {
                     tally.add_target(message.replay_target(home));
                 }
+                tally.forgotten += u64::from(sends && retention::may_be_forgotten(message));
                 if dry_run {
                     tally.add_sample(message);
                 }
@@ -431,6 +448,9 @@ impl Plan<'_> {
             if has_other_targets {
                 object["targets"] = json!(tally.targets);
             }
+            if dry_run {
+                object["reasons"] = json!(tally.reasons.rows());
+            }
             if let Some(file) = saved {
                 object["saved"] = file.to_string().into();
             }
@@ -443,7 +463,7 @@ impl Plan<'_> {
                     tally.targets.iter().map(|(queue, count)| format!("{queue} ({count})"));
                 format!(" to {}", Vec::from_iter(targets).join(", "))
             }
-            // A dry run without a filter reads no message.
+            // The messages were only counted.
             Target::Origin(_) if tally.targets.is_empty() && outcome.moved > 0 => {
                 " to the queues in which they failed".to_owned()
             }

@@ -34,6 +34,9 @@ pub(super) struct QueueArguments {
     /// Read even if messages may be lost (quorum queue with a delivery limit, auto-delete queue)
     #[arg(long)]
     force: bool,
+    /// Read an ordered queue (single active consumer), although that can reorder its messages
+    #[arg(long)]
+    allow_reorder: bool,
     #[command(flatten)]
     broker: BrokerArguments,
     #[command(flatten)]
@@ -54,7 +57,8 @@ impl QueueArguments {
         work: impl AsyncFnOnce(&Queues<'_>) -> Result<T>,
     ) -> Result<T> {
         let mq = self.broker.connect(context).await?;
-        let guard = Guard::new(&mq, &self.broker, &self.management, self.force, context);
+        let guard = Guard::new(&mq, &self.broker, &self.management, self.force, context)
+            .allow_reorder(self.allow_reorder);
         let queues = Queues { mq: &mq, arguments: self, context, guard };
         let result = work(&queues).await;
         let closed = queues.mq.close().await;

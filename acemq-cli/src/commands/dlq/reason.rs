@@ -36,6 +36,7 @@ const CJK_BEFORE_IDS: &[&str] = &[
 
 /// A SQLSTATE has five digits, and most other codes have fewer.
 const MIN_ID_DIGITS: usize = 6;
+const MIN_TOKEN_LENGTH: usize = 14;
 
 /// A message's reason, with `*` in place of ids, addresses, times and durations.
 pub(crate) fn masked_reason(message: &QueuedMessage) -> Option<String> {
@@ -69,15 +70,26 @@ fn is_id(word: &str, before: &str, message_id: &str) -> bool {
     }
     let prefix = word.split(['-', '_']).next().unwrap_or_default();
     let unit = word.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-    let is_labelled = is_id_label(previous)
-        || is_id_label(prefix)
-        || CJK_BEFORE_IDS.iter().any(|noun| label.ends_with(noun));
+    // In `create invoice: 422`, the colon ends a context, and the cause follows. `id` is no context.
+    let ends_context = before[label.len()..].contains([':', '：'])
+        && !(previous.eq_ignore_ascii_case("id") || previous.ends_with("Id"));
+    let follows_label =
+        is_id_label(previous) || CJK_BEFORE_IDS.iter().any(|noun| label.ends_with(noun));
+    let is_labelled = follows_label && !ends_context || is_id_label(prefix);
+    // As in pi_3NsEBhTX6veKYwjm.
+    let is_token = word.split_once('_').is_some_and(|(kind, random)| {
+        kind.chars().all(|c| c.is_ascii_lowercase())
+            && random.len() >= MIN_TOKEN_LENGTH
+            && random.chars().all(|c| c.is_ascii_alphanumeric())
+            && random.chars().filter(char::is_ascii_uppercase).count() >= 4
+    });
     // As in AADSTS700016 and 0x80070005.
     let is_code = word.starts_with(|c: char| c.is_ascii_uppercase()) || word.starts_with("0x");
     let is_uuid = word.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     let is_minutes_or_seconds = before.ends_with("*:")
         && word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()) == 2;
     is_labelled
+        || is_token
         || is_uuid
         || is_minutes_or_seconds
         || digits >= MIN_ID_DIGITS && !is_code
@@ -108,6 +120,8 @@ mod tests {
             ("注文 ４２ – größe", "注文 * – größe"),
             ("注文4711の決済がタイムアウトしました", "注文*の決済がタイムアウトしました"),
             ("订单4712的银行卡被拒绝", "订单*的银行卡被拒绝"),
+            ("Missing { order_id: 17, userId: 4 }", "Missing { order_id: *, userId: * }"),
+            ("capture pi_3NsEBhTXaveKYwjm: timed out", "capture *: timed out"),
             ("", ""),
         ] {
             assert_eq!(mask_ids(reason, "m-1"), masked);
@@ -119,6 +133,11 @@ mod tests {
         for reason in [
             "exhausted 5 attempts: HTTP 503",
             "status: 404, code 12345678",
+            "create invoice: 422",
+            "POST /api/orders: 400",
+            "insert order:23505",
+            "创建订单：503",
+            "card_3dsAuthenticationFailed",
             "smtp 451 4.7.1",
             "(1062, 'Duplicate entry') [23505] ORA-00942 E11000",
             "AADSTS700016, 0x80070005",

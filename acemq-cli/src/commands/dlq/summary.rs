@@ -106,11 +106,14 @@ impl Summary {
                 });
                 true
             };
-        let coverage = queues.matches(&queue, filter, Some(limit), count).await?;
-        queues.report_unread(&self.queue, &coverage);
-        self.read = coverage.read;
+        let coverage = queues.matches(&queue, filter, Some(limit), count).await;
+        // An incomplete read still shows what it has seen.
         self.reasons = groups.into_values().collect();
         self.reasons.sort_by_key(|group| Reverse(group.count));
+        self.read = self.reasons.iter().map(|group| group.count).sum();
+        let coverage = coverage?;
+        queues.report_unread(&self.queue, &coverage);
+        self.read = coverage.read;
         Ok(())
     }
 
@@ -145,7 +148,11 @@ impl Summary {
         }
         let count = self.messages.unwrap_or(0).saturating_sub(self.read);
         if count > 0 {
-            let why = if self.not_read.is_some() { "(not read)" } else { "(beyond --limit)" };
+            let why = match self.not_read {
+                None => "(beyond --limit)",
+                Some(_) if self.read == 0 => "(not read)",
+                Some(_) => "(not counted)",
+            };
             row(&Group { count, ..Group::default() }, why);
         }
     }

@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     filter::Filter,
     queues::{QueueArguments, Queues},
+    retention,
 };
 use crate::{
     context::Context,
@@ -135,6 +136,9 @@ impl Import {
             } else {
                 output.line(summary)
             })?;
+            if let Some(warning) = retention::warning(tally.forgotten) {
+                output.warn(warning);
+            }
             result.map_err(|failure| match imported {
                 0 => failure,
                 _ => failure.also("to resume, repeat the command with --skip-existing"),
@@ -176,7 +180,10 @@ impl Import {
                 confirmed.map_err(|error| Failure::from(error).during(place))
             });
             let confirms = join_all(confirms).await;
-            tally.imported += confirms.iter().flatten().count() as u64;
+            for ((message, ..), _) in batch.iter().zip(&confirms).filter(|(_, it)| it.is_ok()) {
+                tally.imported += 1;
+                tally.forgotten += u64::from(retention::may_be_forgotten(message));
+            }
             progress.set(tally.imported);
             confirms.into_iter().collect::<Result>()?;
         }
@@ -189,6 +196,7 @@ struct Tally {
     existing: HashMap<String, u64>,
     imported: u64,
     skipped: u64,
+    forgotten: u64,
 }
 
 impl Tally {

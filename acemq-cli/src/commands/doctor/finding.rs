@@ -90,7 +90,7 @@ impl Finding {
     /// Adds `--config` to the suggested commands, since the file may name other servers.
     pub(crate) fn use_config(&mut self, file: &str) {
         let start = format!("acemq --config {}", quoted(file));
-        for command in &mut self.commands {
+        for command in self.commands.iter_mut().filter(|it| it.starts_with("acemq ")) {
             *command = command.replacen("acemq", &start, 1);
         }
     }

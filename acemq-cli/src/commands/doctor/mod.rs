@@ -3,6 +3,7 @@
 mod broker;
 mod clock;
 mod finding;
+mod ordering;
 mod policies;
 mod queues;
 mod retries;
@@ -34,9 +35,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Diagnose the broker and the database, and suggest fixes
 ///
-/// Checks the broker version, alarms, permissions, consumers, dead letters, queue policies, the
-/// outbox, sagas and clocks. Reads no messages and changes no queues or rows. Checks that need a
-/// missing management API or database are reported as unknown.
+/// Checks the broker version, alarms, permissions, consumers, dead letters, queue policies,
+/// ordered queues, the outbox, sagas and clocks. Reads no messages and changes no queues or rows.
+/// Checks that need a missing management API or database are reported as unknown.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
     finding::{Finding, Status, some_of},
-    policies, retries,
+    ordering, policies, retries,
     settings::{delay_target, value},
 };
 use crate::{
@@ -81,7 +81,11 @@ pub(super) async fn check(
         if is_cluster(management).await {
             findings.extend(unreplicated(&selected));
         }
-        findings.extend(policies::check(&selected, &mq.broker_version().unwrap_or_default()));
+        let version = mq.broker_version().unwrap_or_default();
+        findings.extend(policies::check(&selected, &version));
+        if let Some(management) = management {
+            findings.extend(ordering::check(&selected, management, &version).await);
+        }
     }
     Ok(findings)
 }

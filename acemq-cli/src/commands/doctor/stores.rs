@@ -27,6 +27,8 @@ use crate::{
 
 /// A record that waits for longer than this is late.
 const LATE: Duration = Duration::from_secs(60);
+/// Far beyond a usual retention, so that only a table that nothing purges has such records.
+const UNPURGED: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// An instance that should be at work and has not changed for this long has stalled.
 const STALLED: Duration = Duration::from_secs(60 * 60);
 /// Workers poll every second, so an instance that is due for this long has none, or too few.
@@ -209,6 +211,12 @@ async fn outbox(
                 .advise("the relay is behind; increase its batch size if it does not catch up");
             findings.push(behind.command("acemq outbox status", &flags));
         }
+    }
+    if let old @ 1.. = outbox.published_count(UNPURGED).await? {
+        let rest = format!(" published over {} ago", elapsed(UNPURGED));
+        findings.push(found(Status::Warning, old, "record", &rest).advise(
+            "nothing seems to purge it; start `Maintenance` for the outbox, inbox and saga tables",
+        ));
     }
     for warning in inspection.warnings {
         let text = format!("{}: {warning}", table.name);

@@ -184,3 +184,54 @@ async fn queue_with_another_reader_gets_no_snapshot() {
     drop(reader);
     scene.close().await;
 }
+
+#[tokio::test]
+async fn preview_lists_unmasked_reasons_and_warns_about_age() {
+    let Some(scene) = Scene::new("unmasked").await else { return };
+    let failure = |number| {
+        let reason = if number < 10 { "send invoice 422" } else { "send invoice 503" };
+        let properties = headers(&[("x-acemq-error", reason)]).with_timestamp(1_700_000_000);
+        (properties.with_message_id(format!("o-{number}").into()), b"{}".into())
+    };
+    scene.fail((0..40).map(failure)).await;
+    let console = scene.console(&[]).await;
+    let list = console.get(&scene.page).await;
+    for verb in ["/discard", "/replay"] {
+        let preview = console.get(&console.preview(&list.form(verb)).await).await.body;
+        for row in [">30</td><td>send invoice 503<", ">10</td><td>send invoice 422<"] {
+            assert!(preview.contains(row), "{preview}");
+        }
+        assert_eq!(preview.contains("40 messages may be older"), verb == "/replay");
+    }
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn activity_and_saved_discard_survive_a_kill() {
+    let Some(scene) = Scene::new("restarted").await else { return };
+    scene.fail((0..200).map(letter)).await;
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("audit.jsonl");
+    let arguments = ["--audit-log", log.to_str().unwrap()];
+    let console = scene.console(&arguments).await;
+    let discard = console.preview(&form_of(&console, &scene, 0, "/discard").await).await;
+    console.confirm(&discard, "", "done").await;
+    let download = format!("{discard}/discarded.jsonl");
+    let saved = console.get(&download).await.body;
+    let replay = console.preview(&console.get(&scene.page).await.form("/replay")).await;
+    console.confirm(&replay, "rate=1", "running").await;
+    eventually("one is replayed", PATIENCE, async || scene.ready(&scene.queue).await > 0).await;
+    drop(console);
+    let torn = std::fs::read_to_string(&log).unwrap() + "{\"time\":";
+    std::fs::write(&log, torn).unwrap();
+
+    let console = Console::start(&mut scene.command(&arguments)).await;
+    let activity = console.get("/actions").await;
+    assert_eq!(activity.attributes("href", "/actions/"), [&*replay, &*discard]);
+    assert!(activity.body.contains("Replay 199 messages") && activity.body.contains(&scene.dlq));
+    console.confirm(&replay, "", "interrupted").await;
+    assert_eq!(console.get(&download).await.body, saved);
+    let log = std::fs::read_to_string(&log).unwrap();
+    assert!(log.ends_with("{\"time\":\n"), "the next entry needs a line of its own");
+    scene.close().await;
+}

@@ -239,3 +239,32 @@ async fn ticked_rows_are_replayed_and_no_ticks_select_nothing() {
     );
     scene.close().await;
 }
+
+#[tokio::test]
+async fn stale_snapshot_shows_no_count_and_filtering_reads_it_again() {
+    let Some(scene) = Scene::new("recount").await else { return };
+    scene.fail([failed("old", "declined", DAY)]).await;
+    let console = scene.console(&[]).await;
+    for (new, page) in (1..).zip(["/dead-letters", &format!("/dead-letters/{}", scene.dlq)]) {
+        scene.fail([failed("new", "no column vat_id", Duration::ZERO)]).await;
+        let filtered = format!("{page}?since=1h");
+        let stale = console.until(&filtered, &format!("now holds {}.", new + 1)).await.body;
+        assert!(!stale.contains("failed in this period") && !stale.contains("<span>1<"), "{stale}");
+        assert!(stale.contains(r#"name="read" value="true""#), "{stale}");
+
+        let submitted = console.get(&format!("{filtered}&until=&read=true")).await;
+        assert_eq!(submitted.header("location"), Some(&*filtered), "live updates must not read");
+        let fresh = console.until(&filtered, "failed in this period").await.body;
+        assert!(fresh.contains(&format!(">{new} message")) && fresh.contains("vat_id"), "{fresh}");
+    }
+    scene.fail([letter(7)]).await;
+    console.until("/search?search=o-7", "out of date").await;
+    console.get("/search?search=o-7&read=true").await;
+    console.until("/search?search=o-7", "<mark>o-7</mark>").await;
+    drop(console);
+
+    let partial = scene.console(&["--index-limit", "1"]).await;
+    let page = partial.until("/dead-letters?since=1h", "lacks the last 3 messages").await.body;
+    assert!(!page.contains("failed in this period"), "{page}");
+    scene.close().await;
+}

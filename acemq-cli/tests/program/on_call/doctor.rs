@@ -184,3 +184,24 @@ fn doctor_reports_unreachable_without_passwords() {
         assert!(!(ended.text() + &ended.stderr).contains("s3cret"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_warns_about_outbox_that_nothing_purges() {
+    let Some(url) = testkit::amqp4_url() else { return };
+    for database in Database::all().await {
+        database.with_table().await;
+        database.add("orders", 3).await;
+        database.run("UPDATE acemq_outbox SET published_at = created_at").await;
+        let unpurged = || {
+            let mut doctor = acemq(["doctor", "--no-management", "--json"]);
+            doctor.env("ACEMQ_URL", &url).env("ACEMQ_DATABASE_URL", &database.url);
+            let mut findings = doctor.ended().done().objects().into_iter();
+            findings.find(|it| it["advice"].to_string().contains("Maintenance"))
+        };
+        assert_eq!(unpurged(), None);
+        let age = "UPDATE acemq_outbox SET published_at = '2020-01-01 00:00:00' WHERE body <> '1'";
+        database.run(age).await;
+        let found = unpurged().unwrap();
+        assert!(found["status"] == "warning" && found["count"] == 2, "{found}");
+    }
+}

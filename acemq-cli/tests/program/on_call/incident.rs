@@ -120,7 +120,7 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
         })
     };
     let consumer = site.mq.consumer::<Value>("orders").start(handler).await.expect("a consumer");
-    let first = UNIX_EPOCH.elapsed().expect("the time").as_secs() - 57 * 3600 - 1800;
+    let first = UNIX_EPOCH.elapsed().expect("the time").as_secs() - 7 * 3600 - 1800;
     site.pika(python, &ORDERS.replace("FIRST", &first.to_string()));
     site.holds(&site.dlq, 4).await;
     site.holds(&site.parked, 1).await;

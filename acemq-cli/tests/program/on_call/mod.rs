@@ -5,7 +5,9 @@ mod doctor;
 mod incident;
 mod interrupted;
 mod managed;
+mod ordering;
 mod policies;
+mod previews;
 mod workflow;
 
 use std::{process::Command, time::Duration};

@@ -6,7 +6,7 @@ use acemq::{HandlerError, Message, Queue, RetryPolicy};
 use serde_json::{Value, json};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use super::{PATIENCE, Site, finding};
+use super::{PATIENCE, Site, finding, ordering};
 use crate::support::Run as _;
 
 async fn start(version: BrokerVersion, config: &str) -> Option<(OwnBroker, Site)> {
@@ -39,6 +39,8 @@ async fn doctor_reports_policies_delay_queues_and_held_dlq() {
         assert_only_harmful_settings_reported(&site, version).await;
         assert_old_delay_queue_reported_until_empty(&site).await;
         assert_held_dead_letters_counted(&site).await;
+        ordering::assert_printed_policy_lifts_delivery_limit(&site, &broker, version).await;
+        ordering::assert_wrong_ordered_setups_reported(&site).await;
     }
 }
 

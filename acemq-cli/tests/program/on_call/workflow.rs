@@ -59,7 +59,7 @@ impl Site {
     }
 
     /// Fills the dead-letter queue with messages of these ids and reasons.
-    async fn fail(&self, messages: impl IntoIterator<Item = (String, String)>) {
+    pub(super) async fn fail(&self, messages: impl IntoIterator<Item = (String, String)>) {
         let lines = messages.into_iter().map(|(id, reason)| {
             let line = json!({
                 "format": "acemq-export-1", "queue": self.dlq, "position": 1, "exchange": "",
@@ -332,7 +332,7 @@ async fn discarding_one_group_is_previewed_saved_and_restored() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("saved.jsonl");
         let discard = format!("dlq discard QUEUE --reason {} --save {file:?}", groups[1]["reason"]);
-        site.fails(2, &discard, &format!("2 like o-4: {}", reason(4)));
+        site.fails(2, &discard, &format!("1 like o-4: {}\n  1 like o-5: {}", reason(4), reason(5)));
         assert!(!file.exists());
         assert_eq!(site.json(0, &format!("{discard} --yes"))[0]["discarded"], 2);
         site.fails(2, &format!("dlq discard QUEUE --yes --save {file:?}"), "exists");

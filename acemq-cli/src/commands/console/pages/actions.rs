@@ -20,7 +20,8 @@ use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
 use super::{
-    parts::{ago, block, empty, failure, field, number, post, progress},
+    history,
+    parts::{ago, block, empty, failure, field, number, post, progress, sentence},
     request::{Operator, Page, State, form},
     view::View,
 };
@@ -43,11 +44,11 @@ pub(super) async fn list(app: State) -> View {
         h1 { "Activity" }
         p.muted {
             @if let Some(audit) = &app.audit {
-                "Recent actions of this console. The full record is in " code { (audit.path()) } "."
+                "Recent actions. The full record is in " code { (audit.path()) } "."
             } @else { "The console is read-only." }
         }
         section.card {
-            @if started.is_empty() {
+            @if started.is_empty() && app.history.is_empty() {
                 (empty("No actions yet", "Replays, discards, retries and resolutions appear here."))
             } @else {
                 table {
@@ -61,7 +62,7 @@ pub(super) async fn list(app: State) -> View {
                         td { (badge(&action.state())) }
                         td.number data-label="Done" { (number(action.progress().0)) }
                         td.muted { (ago(action.created_at)) @if let Some(user) = action.user.get() { " by " (user) } }
-                    } } }
+                    } } @for action in &app.history { (history::row(action)) } }
                 }
             }
         }
@@ -83,6 +84,9 @@ fn badge(state: &actions::State) -> Markup {
 
 pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
     use actions::State::{Done, Failed, Outdated, Previewed, Running, Stopped};
+    if let Some(past) = history::find(&app, &id) {
+        return Ok(history::show(&app, past));
+    }
     let action = find(&app, &id)?;
     let (state, preview) = (action.state(), &action.preview);
     let content = html! {
@@ -90,12 +94,16 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
             div.title { h1 { (preview.title) } span #state { (badge(&state)) } }
             dl { @for (name, value) in &preview.details { (field(name, Some(value))) } (field("confirmed by", action.user.get())) }
             @if let Task::Move(Move { body: Some(body), .. }) = &action.task { (block(body)) }
-            @if !preview.samples.is_empty() {
+            @if !preview.reasons.is_empty() {
                 table #samples {
-                    thead { tr { th { "Sample" } th.wide { "Reason" } } }
-                    tbody { @for it in &preview.samples { tr { td.id { (it.id) } td { (it.reason) } } } }
+                    thead { tr { th.number { "Messages" } th.wide { "Reason" } th { "Sample" } } }
+                    tbody { @for it in &preview.reasons { tr.muted[it.sample.is_none()] {
+                        td.number data-label="Messages" { (number(it.count)) } td { (it.reason) }
+                        td.id { @if let Some(sample) = &it.sample { (sample) } }
+                    } } }
                 }
             }
+            @for warning in &preview.warnings { p.notice.warning { (sentence(warning)) } }
             @if state.has_started() { (progress(&action)) }
             @match &state {
                 Previewed => (confirmation(&app, &action)),
@@ -108,7 +116,7 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
                         "Preview it again."
                     }
                 },
-                Stopped => p { "Stopped. The rest is unchanged." },
+                Stopped => p { "Stopped. The rest is still in its queue or table." },
                 Failed(error) => (failure(error)),
                 Done => {}
             }
@@ -174,10 +182,13 @@ fn saved_file(action: &Action) -> Option<&std::path::Path> {
 }
 
 pub(super) async fn download(app: State, Path(id): Path<String>) -> Page<Response> {
-    let action = find(&app, &id)?;
+    let path = match history::find(&app, &id) {
+        Some(past) => history::saved_file(&app, past),
+        None => saved_file(&*find(&app, &id)?).map(ToOwned::to_owned),
+    };
     let missing = |text: &str| View::problem(StatusCode::NOT_FOUND, text, "see the action's page");
-    let path = saved_file(&action).ok_or_else(|| missing("this action has saved no messages"))?;
-    let (length, file) = File::open(path)
+    let path = path.ok_or_else(|| missing("this action has no saved messages"))?;
+    let (length, file) = File::open(&path)
         .and_then(|file| Ok((file.metadata()?.len(), file)))
         .map_err(|error| missing(&format!("cannot read {}: {error}", path.display())))?;
     let chunks = stream::try_unfold(file, async |file| {
@@ -213,7 +224,9 @@ pub(super) async fn confirm(
     let per_second = rate.map(|rate| rate.parse::<NonZeroU32>()).transpose().map_err(|error| {
         Failure::usage(format!("invalid rate: {error}")).help("enter a whole number of at least 1")
     })?;
-    app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), user, per_second });
+    if history::find(&app, &id).is_none() {
+        app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), user, per_second });
+    }
     Ok(Redirect::to(&format!("/actions/{id}")))
 }
 

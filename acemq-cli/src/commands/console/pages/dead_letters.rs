@@ -1,12 +1,17 @@
 //! The list of one dead-letter queue.
 
-use axum::{extract::Path, http::Uri, response::Redirect};
+use axum::{
+    extract::Path,
+    http::Uri,
+    response::{IntoResponse as _, Redirect, Response},
+};
 use maud::{Markup, html};
 
 use super::{
+    freshness::{change, is_current, is_pending, read_stale},
     parameters::Parameters,
     parts::{act, ago, amount, empty, excerpt, failure, number, post, progress},
-    queues::{causes, change, period_note},
+    queues::{causes, period_note},
     request::{Page, State, home, link, query, queue_path},
     view::View,
 };
@@ -18,12 +23,17 @@ use crate::{
     output::size,
 };
 
-pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
+pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Response> {
     home(&queue)?;
     let parameters: Parameters = query(&uri)?;
+    let path = queue_path("dead-letters", &queue);
+    if let Some(redirect) = read_stale(&app, Some(&queue), &path, &parameters) {
+        return Ok(redirect);
+    }
+    let is_pending = is_pending(&app, &queue);
     // In this order, a read that has just ended is shown with its result.
     let running = app.actions.running_on(&queue);
-    let Indexed { snapshot, failure: failed } = app.indexed(&queue);
+    let Indexed { snapshot, failure: failed, .. } = app.indexed(&queue);
     let letters = match &snapshot {
         Some(snapshot) => letters(&app, &queue, snapshot, &parameters).await?,
         None => {
@@ -72,11 +82,12 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
     };
     // A search may read the whole snapshot.
     let millis = match (running, parameters.filter().search) {
+        _ if is_pending => 500,
         (_, Some(_)) => 10_000,
         (Some(_), _) => 500,
         _ => 2_000,
     };
-    Ok(View::new(queue, content).refresh(millis))
+    Ok(View::new(queue, content).refresh(millis).into_response())
 }
 
 async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
@@ -89,15 +100,16 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let page =
         snapshot.page(&selection, filter.sort.unwrap_or_default(), at.cursor(), PAGE).await?;
     let found = snapshot.causes(selection.period).await?;
+    let is_current = is_current(app, queue, &summary);
     let position = |letter: Option<&Letter>| letter.map(|letter| letter.position);
     let previous = Parameters { before: position(page.letters.first()), ..at.filter() };
     let next = Parameters { after: position(page.letters.last()), ..at.filter() };
     Ok(html! {
         section.card {
             (filter_form(&path, &filter, &selection))
-            @if selection.search.is_none() { (causes(queue, &found, &filter)) }
+            @if selection.search.is_none() { (causes(queue, &found, &filter, is_current)) }
             @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
-            @if selection.period.is_bounded() { (period_note(&found, &summary)) }
+            @if selection.period.is_bounded() { (period_note(&found, &summary, is_current)) }
             @if let Some(note) = partial_note(&summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
         }
         section.card {
@@ -107,7 +119,7 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
                     &format!("Nothing in it matches, but it lacks {}.", amount(summary.unread, "message")),
                 ))
             } @else if page.letters.is_empty() {
-                (empty("No matches", "Change the filter, or read the queue again."))
+                (empty("No matches in this snapshot", "Change the filter, or read the queue again."))
             } @else {
                 @if app.may_act() { (toolbar(app, &path, &snapshot.id, &filter, &selection)) }
                 (table(&path, &page.letters, app.may_act(), Some(&filter)))

@@ -97,7 +97,7 @@ fn cookie(app: &App, request: &Parts) -> String {
     let path = Some(app.proxy.prefix()).filter(|prefix| !prefix.is_empty()).unwrap_or("/");
     let is_tls = text(&request.headers, "x-forwarded-proto") == Some("https");
     let secure = if is_tls { "; Secure" } else { "" };
-    // Lax, so that a deep link works from a chat or a ticket. No GET request changes anything.
+    // Lax, so that a deep link works from a chat or a ticket. No GET request moves a message.
     format!("{}; Path={path}; HttpOnly; SameSite=Lax{secure}", app.access.cookie())
 }
 

@@ -2,7 +2,9 @@
 
 mod actions;
 mod dead_letters;
+mod freshness;
 mod guard;
+mod history;
 mod layout;
 mod message;
 mod moves;

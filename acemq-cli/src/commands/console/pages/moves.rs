@@ -10,13 +10,17 @@ use super::{
     request::{Page, State, conflict, form, home, link, propose, query, queue_path},
 };
 use crate::{
-    commands::console::{
-        actions::{Move, Preview, Target, Task},
-        app::App,
-        shared::random_id,
-        snapshot::Selection,
+    commands::{
+        console::{
+            actions::{Move, Preview, Target, Task},
+            app::App,
+            shared::random_id,
+            snapshot::Selection,
+        },
+        dlq::retention,
     },
     failure::Failure,
+    guard::QUORUM_ORDER,
     output::timestamp,
 };
 
@@ -90,9 +94,16 @@ pub(super) async fn preview(
             }
         },
     });
-    let samples = snapshot.samples(&selection).await?;
-    if let [letter] = &samples[..] {
-        details.push(("message", letter.id.clone()));
+    let reasons = snapshot.reasons(&selection).await?;
+    if count == 1 {
+        details.extend(reasons.iter().filter_map(|row| Some(("message", row.sample.clone()?))));
+    }
+    let mut warnings = Vec::new();
+    if matches!(target, Target::Origin(_)) {
+        warnings.extend(retention::warning(snapshot.forgotten(&selection).await?));
+    }
+    if snapshot.is_quorum {
+        warnings.push(format!("this is a quorum queue: {QUORUM_ORDER}"));
     }
     let filter = parameters.filter();
     details.extend(selection.reason.clone().map(|reason| ("reason", reason)));
@@ -111,5 +122,5 @@ pub(super) async fn preview(
     let back = link(&queue_path("dead-letters", queue), &filter);
     let (queue, snapshot) = (queue.to_owned(), snapshot.id.clone());
     let task = Task::Move(Move { queue, target, snapshot, selection, body });
-    propose(app, task, Preview { title, details, count, samples, back })
+    propose(app, task, Preview { title, details, count, reasons, warnings, back })
 }

@@ -132,6 +132,7 @@ pub(super) fn search_form(text: &str) -> Markup {
         form.search method="get" action="/search" role="search" {
             input type="search" name="search" value=(text) placeholder="Id, correlation id or text"
                 aria-label="Search dead letters, stuck records and sagas" data-key="/" required;
+            input type="hidden" name="read" value="true";
             button { "Search" }
         }
     }

@@ -10,8 +10,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
+    freshness::{change, is_current, is_pending, read_stale},
     parameters::Parameters,
-    parts::{ago, amount, chart, empty, failure, number, search_form},
+    parts::{ago, amount, chart, empty, failure, number, post, search_form},
     request::{Page, State, link, query, queue_path},
     view::View,
 };
@@ -43,7 +44,11 @@ pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
         let path = queue_path("dead-letters", &format!("{name}{suffix}"));
         return Ok(Redirect::to(&path).into_response());
     }
-    let Parameters { since, until, .. } = query::<Parameters>(&uri)?.filter();
+    let parameters: Parameters = query(&uri)?;
+    if let Some(redirect) = read_stale(&app, None, "/dead-letters", &parameters) {
+        return Ok(redirect);
+    }
+    let Parameters { since, until, .. } = parameters.filter();
     let period = Parameters { since, until, ..Parameters::default() };
     let summaries = summaries(&app, &period).await?;
     let content = html! {
@@ -93,13 +98,19 @@ pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> 
             None => html! { p.muted { "Not read yet." } },
             Some(snapshot) => {
                 let (found, summary) = (snapshot.causes(period).await?, snapshot.summary());
+                let is_current = is_current(app, &name, &summary);
+                let read = link(&format!("{}/read", queue_path("snapshots", &name)), filter);
                 html! {
-                    (causes(&name, &found, filter))
-                    @if period.is_bounded() { (period_note(&found, &summary)) }
-                    p.muted {
-                        "From a snapshot of " (number(summary.count)) ", taken " (ago(snapshot.taken_at)) "."
-                        @if let Some(change) = change(app, &name, &summary) { " " strong.stale { (change) } }
+                    @if is_pending(app, &name) { div.notice.busy { "Reading the queue…" } }
+                    @else if let Some(change) = change(app, &name, &summary) {
+                        div.notice.warning.title {
+                            span { strong { "These reasons are out of date." } " " (change) }
+                            (post(app, &read, html! { button { "Read queue" } }))
+                        }
                     }
+                    (causes(&name, &found, filter, is_current))
+                    @if period.is_bounded() { (period_note(&found, &summary, is_current)) }
+                    p.muted { "From a snapshot of " (number(summary.count)) ", taken " (ago(snapshot.taken_at)) "." }
                 }
             }
         };
@@ -122,23 +133,14 @@ pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> 
     })
 }
 
-/// How the queue differs from its snapshot, if the samples of its depth show it.
-pub(super) fn change(app: &App, queue: &str, summary: &Summary) -> Option<String> {
-    let depth = app.readings.lock().depths().find(|(name, _)| *name == queue)?.1.latest();
-    if app.actions.running_on(queue).is_some() {
-        None
-    } else if depth == summary.count + summary.unread {
-        summary.has_changed().then(|| "The queue has changed since it was read.".to_owned())
-    } else {
-        Some(format!("The queue now holds {}.", number(depth)))
-    }
-}
-
 /// What a filter on the time of failure has found, and what it cannot judge.
-pub(super) fn period_note(found: &Causes, summary: &Summary) -> Markup {
+pub(super) fn period_note(found: &Causes, summary: &Summary, is_current: bool) -> Markup {
     html! {
         p.muted {
-            (amount(found.total, "message")) " failed in this period."
+            @if !is_current { "A count for this period needs a current snapshot." }
+            @else if summary.unread > 0 {
+                strong.stale { "No count for this period: the snapshot lacks the last " (amount(summary.unread, "message")) "." }
+            } @else { (amount(found.total, "message")) " failed in this period." }
             @if summary.undated > 0 {
                 " " strong.stale { "Left out: " (amount(summary.undated, "message")) " without a time of failure." }
             }
@@ -147,7 +149,12 @@ pub(super) fn period_note(found: &Causes, summary: &Summary) -> Markup {
 }
 
 /// The reasons by frequency. That of the latest failure is always among those shown.
-pub(super) fn causes(queue: &str, causes: &Causes, filter: &Parameters) -> Markup {
+pub(super) fn causes(
+    queue: &str,
+    causes: &Causes,
+    filter: &Parameters,
+    has_counts: bool,
+) -> Markup {
     let (shown, others) = causes.listed.split_at(causes.listed.len().min(SHOWN_CAUSES));
     let sum = |causes: &[Cause]| causes.iter().map(|cause| cause.count).sum::<u64>();
     let is_current = |cause: &Cause| filter.reason.as_ref() == Some(&cause.name);
@@ -163,7 +170,7 @@ pub(super) fn causes(queue: &str, causes: &Causes, filter: &Parameters) -> Marku
                     small.muted { @if first != last { "first " (ago(first)) ", last " } (ago(last)) }
                 }
                 meter value=(cause.count) max=(causes.total) aria-hidden="true" {}
-                span { (number(cause.count)) }
+                span { @if has_counts { (number(cause.count)) } }
             }
         } } }
     };
@@ -173,9 +180,9 @@ pub(super) fn causes(queue: &str, causes: &Causes, filter: &Parameters) -> Marku
             (list(shown))
             @if !others.is_empty() {
                 details.others open[others.iter().any(is_current)] {
-                    summary { "other reasons" span { (number(causes.total - sum(shown))) } }
+                    summary { "other reasons" span { @if has_counts { (number(causes.total - sum(shown))) } } }
                     (list(others))
-                    @if unlisted > 0 { p.muted { (amount(unlisted, "message")) " with rarer reasons. Search for them." } }
+                    @if unlisted > 0 { p.muted { "Rarer reasons are not listed. Search for them." } }
                 }
             }
         }

@@ -1,14 +1,18 @@
 //! One search over all dead-letter queues, stuck outbox records and sagas.
 
 use acemq::{SagaInstance, StuckRecord};
-use axum::http::Uri;
+use axum::{
+    http::Uri,
+    response::{IntoResponse as _, Response},
+};
 use maud::{Markup, html};
 
 use super::{
     dead_letters::{partial_note, table},
+    freshness::{change, is_current, is_pending, read_stale},
     parameters::Parameters,
     parts::{ago, amount, empty, excerpt, number, search_form, sentence},
-    queues::{NAME_THE_QUEUES, change, with_dead_letters},
+    queues::{NAME_THE_QUEUES, with_dead_letters},
     record,
     request::{Page, State, link, query, queue_path},
     sagas,
@@ -41,10 +45,16 @@ struct Results {
     searched: Vec<String>,
     /// The sources that were skipped or only partly searched.
     gaps: Vec<Markup>,
+    /// Whether a queue is being read, so that the page must update itself.
+    is_pending: bool,
 }
 
-pub(super) async fn show(app: State, uri: Uri) -> Page {
-    let filter = Parameters { search: query::<Parameters>(&uri)?.search, ..Parameters::default() };
+pub(super) async fn show(app: State, uri: Uri) -> Page<Response> {
+    let parameters: Parameters = query(&uri)?;
+    if let Some(redirect) = read_stale(&app, None, "/search", &parameters) {
+        return Ok(redirect);
+    }
+    let filter = Parameters { search: parameters.search, ..Parameters::default() };
     let (selection, text) = (filter.selection()?, filter.search.as_deref().unwrap_or_default());
     let mut results = Results::default();
     if let Some(term) = &selection.search {
@@ -85,7 +95,8 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             }
         }
     };
-    Ok(View::new("Search", content))
+    let view = View::new("Search", content);
+    Ok(if results.is_pending { view.live() } else { view }.into_response())
 }
 
 impl Results {
@@ -110,7 +121,9 @@ impl Results {
             Vec::from_iter(app.snapshots.lock().keys().filter(|it| !queues.contains(it)).cloned());
         queues.extend(others);
         for queue in queues {
-            let (path, Indexed { snapshot, failure }) =
+            let is_pending = is_pending(app, &queue);
+            self.is_pending |= is_pending;
+            let (path, Indexed { snapshot, failure, .. }) =
                 (queue_path("dead-letters", &queue), app.indexed(&queue));
             let mut gap = |text: String| {
                 self.gaps.push(html! { a href=(link(&path, filter)) { (queue) } ": " (text) });
@@ -121,8 +134,12 @@ impl Results {
             };
             let summary = snapshot.summary();
             let unread = format!("Its snapshot lacks {}.", amount(summary.unread, "message"));
-            let stale = change(app, &queue, &summary)
-                .map(|it| format!("Its snapshot is out of date. {it}"));
+            let stale = match change(app, &queue, &summary) {
+                _ if is_pending => Some("Reading the queue…".to_owned()),
+                Some(change) => Some(format!("Its snapshot is out of date. {change}")),
+                None if is_current(app, &queue, &summary) => None,
+                None => Some("Its snapshot may be out of date.".to_owned()),
+            };
             let notes = [(summary.unread > 0).then_some(unread), stale, partial_note(&summary)];
             notes.into_iter().flatten().for_each(gap);
             let page = snapshot.page(selection, Sort::Newest, Cursor::Start, LETTERS).await?;

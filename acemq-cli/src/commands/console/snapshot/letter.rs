@@ -74,7 +74,7 @@ impl Letter {
             fingerprint: row.try_get("fingerprint")?,
             id: row.try_get("id")?,
             kind: row.try_get("kind")?,
-            reason: row.try_get("reason")?,
+            reason: elide(row.try_get("reason")?).into_owned(),
             attempt: row.try_get("attempt")?,
             published_at: time(row.try_get("published")?),
             failed_at: time(row.try_get("failed")?),
@@ -100,7 +100,7 @@ pub(super) async fn insert(pool: &SqlitePool, messages: &[QueuedMessage]) -> sql
             .push_bind(cause(message))
             .push_bind(cut(id_of(message), LISTED))
             .push_bind(cut(message.envelope().message_type(), LISTED))
-            .push_bind(elide(reason).into_owned())
+            .push_bind(reason)
             .push_bind(message.envelope().attempt())
             .push_bind(message.timestamp().map_or(UNDATED, millis))
             .push_bind(message.failed_at().map_or(UNDATED, millis))

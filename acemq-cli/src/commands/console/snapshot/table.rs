@@ -16,18 +16,23 @@ use super::{
     summary::{Causes, Depth, Summary},
 };
 use crate::{
-    commands::console::shared::{Shared, random_id},
+    commands::{
+        console::shared::{Shared, random_id},
+        dlq::{
+            breakdown::{Breakdown, Row},
+            retention::RETENTION,
+        },
+    },
     exit::Exit,
     failure::{Failure, Result},
 };
 
 pub(crate) const PAGE: usize = 50;
-/// How many messages a preview shows.
-const SAMPLES: u32 = 5;
 
 pub(crate) struct Snapshot {
     pub(crate) id: String,
     pub(crate) taken_at: SystemTime,
+    pub(crate) is_quorum: bool,
     summary: Shared<Summary>,
     pool: SqlitePool,
 }
@@ -39,7 +44,7 @@ pub(crate) struct LetterPage {
 }
 
 impl Snapshot {
-    pub(crate) async fn create() -> Result<Self> {
+    pub(crate) async fn create(is_quorum: bool) -> Result<Self> {
         // The database exists only as long as its one connection.
         let pool = SqlitePoolOptions::new()
             .max_connections(1)
@@ -52,7 +57,13 @@ impl Snapshot {
         for schema in [letter::SCHEMA, index::SCHEMA] {
             sqlx::raw_sql(schema).execute(&pool).await.map_err(failed)?;
         }
-        Ok(Self { id: random_id()?, taken_at: SystemTime::now(), summary: Shared::default(), pool })
+        Ok(Self {
+            id: random_id()?,
+            taken_at: SystemTime::now(),
+            is_quorum,
+            summary: Shared::default(),
+            pool,
+        })
     }
 
     pub(crate) async fn insert(&self, messages: &[QueuedMessage]) -> Result {
@@ -128,13 +139,22 @@ impl Snapshot {
         query.bind(position).fetch_optional(&self.pool).await.map_err(failed)
     }
 
-    /// A few selected messages, from as many groups as possible.
-    pub(crate) async fn samples(&self, of: &Selection) -> Result<Vec<Letter>> {
-        let mut query = self.query(SELECT, of).await?;
-        query.push(" ORDER BY row_number() OVER (PARTITION BY cause ORDER BY position), position");
-        query.push(format_args!(" LIMIT {SAMPLES}"));
-        let rows = query.build().fetch_all(&self.pool).await.map_err(failed)?;
-        rows.iter().map(|row| Letter::read(row, None)).collect::<sqlx::Result<_>>().map_err(failed)
+    /// The unmasked reasons of the selected messages.
+    pub(crate) async fn reasons(&self, of: &Selection) -> Result<Vec<Row>> {
+        let mut query = self.query("SELECT cause, reason, id", of).await?;
+        let mut rows = query.build_query_as::<(String, String, String)>().fetch(&self.pool);
+        let mut breakdown = Breakdown::default();
+        while let Some((cause, reason, id)) = rows.try_next().await.map_err(failed)? {
+            breakdown.add(&cause, &reason, &id);
+        }
+        Ok(breakdown.rows())
+    }
+
+    /// How many selected messages were first published before the retention, or at an unknown time.
+    pub(crate) async fn forgotten(&self, of: &Selection) -> Result<u64> {
+        let mut query = self.query("SELECT count(*)", of).await?;
+        query.push(" AND published < ").push_bind(letter::millis(SystemTime::now() - RETENTION));
+        query.build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
     }
 
     /// The queues to which the selected messages would be replayed, with their counts.

@@ -1,0 +1,56 @@
+//! Whether a snapshot still describes its queue, and reading it again if not.
+
+use axum::response::{IntoResponse as _, Redirect, Response};
+
+use super::{parameters::Parameters, parts::number, request::link};
+use crate::commands::console::{app::App, snapshot::Summary};
+
+fn depth(app: &App, queue: &str) -> Option<u64> {
+    Some(app.readings.lock().depths().find(|(name, _)| *name == queue)?.1.latest())
+}
+
+/// How the queue differs from its snapshot, if the samples of its depth show it.
+pub(super) fn change(app: &App, queue: &str, summary: &Summary) -> Option<String> {
+    let depth = depth(app, queue)?;
+    if app.actions.running_on(queue).is_some() {
+        None
+    } else if depth == summary.count + summary.unread {
+        summary.has_changed().then(|| "The queue has changed since it was read.".to_owned())
+    } else {
+        Some(format!("The queue now holds {}.", number(depth)))
+    }
+}
+
+/// Whether the latest sample confirms the snapshot. Otherwise its counts would mislead.
+pub(super) fn is_current(app: &App, queue: &str, summary: &Summary) -> bool {
+    !summary.has_changed() && depth(app, queue) == Some(summary.count + summary.unread)
+}
+
+/// Whether a new snapshot is on its way.
+pub(super) fn is_pending(app: &App, queue: &str) -> bool {
+    app.indexed(queue).is_requested || app.actions.running_on(queue).is_some_and(|it| it.is_read())
+}
+
+/// Handles a submitted filter or search: requests the stale snapshots, of one queue or all.
+///
+/// The redirect keeps live updates and links from reading too. Each read clears other operators'
+/// ticks and blocks the CLI.
+pub(super) fn read_stale(
+    app: &App,
+    only: Option<&str>,
+    path: &str,
+    parameters: &Parameters,
+) -> Option<Response> {
+    parameters.read.filter(|read| *read)?;
+    let snapshots = app.snapshots.lock().clone();
+    for (queue, indexed) in snapshots {
+        let is_stale = indexed
+            .snapshot
+            .is_none_or(|it| !it.is_quorum && change(app, &queue, &it.summary()).is_some());
+        if is_stale && only.is_none_or(|only| only == queue) && depth(app, &queue).is_some() {
+            app.snapshots.lock().entry(queue).and_modify(|it| it.is_requested = true);
+            app.changed.send_replace(());
+        }
+    }
+    Some(Redirect::to(&link(path, &parameters.filter())).into_response())
+}

@@ -1,0 +1,26 @@
+//! Warning that receivers may no longer recognize a message as a duplicate.
+
+use std::time::{Duration, SystemTime};
+
+use acemq::QueuedMessage;
+
+use crate::output::{counted, elapsed};
+
+/// How long an idempotency store keeps a key by default. The broker cannot tell the actual setting.
+pub(crate) const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Whether the message was first published before the retention, or at an unknown time.
+pub(super) fn may_be_forgotten(message: &QueuedMessage) -> bool {
+    message.timestamp().is_none_or(|at| at < SystemTime::now() - RETENTION)
+}
+
+pub(crate) fn warning(forgotten: u64) -> Option<String> {
+    (forgotten > 0).then(|| {
+        format!(
+            "{} may be older than receivers remember ({} by default); if one was already handled, \
+             a replay handles it again",
+            counted(forgotten, "message"),
+            elapsed(RETENTION)
+        )
+    })
+}

@@ -1,0 +1,181 @@
+//! Settings and consumers that make an ordered queue skip or reorder messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use acemq::{
+    HeaderValue,
+    management::{Consumer, Management, QueueDetails},
+};
+
+use super::{
+    finding::{Finding, Status},
+    settings::{argument, delivery_limit, rejects_overflow, value},
+};
+use crate::{
+    guard::has_single_active_consumer,
+    output::{counted, header_value},
+};
+
+const CHECK: &str = "ordering";
+/// The argument with which an ordered consumer subscribes.
+const ORDERED: &str = "x-acemq-ordered";
+/// Only a queue's policy with the highest priority applies.
+const POLICY_PRIORITY: &str = "1000";
+
+/// Checks the queues that have a single active consumer or an ordered one.
+pub(super) async fn check(
+    queues: &[&QueueDetails],
+    management: &Management,
+    version: &str,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let all = management.consumers().await.unwrap_or_else(|error| {
+        findings.push(Status::Unknown.of(CHECK, error.to_string()));
+        Vec::new()
+    });
+    let mut by_queue = BTreeMap::<_, Vec<_>>::new();
+    for consumer in &all {
+        by_queue.entry(consumer.queue()).or_default().push(consumer);
+    }
+    let mut checked = 0;
+    for queue in queues.iter().filter(|queue| queue.kind != "stream") {
+        let consumers = by_queue.remove(queue.name.as_str()).unwrap_or_default();
+        let ordered = consumers.iter().filter(|it| it.arguments.contains_key(ORDERED)).count();
+        if ordered == 0 && !has_single_active_consumer(queue) {
+            continue;
+        }
+        checked += 1;
+        findings.extend(of_consumers(queue, &consumers, ordered));
+        // Policy definitions come with the statistics, as does the consumer count.
+        if queue.consumers.is_none() && queue.effective_policy.is_empty() {
+            findings.push(found(Status::Unknown, queue, "its policies are not reported"));
+            continue;
+        }
+        findings.extend(of_delivery_limit(queue, &consumers, management.virtual_host(), version));
+        findings.extend(of_settings(queue));
+    }
+    if findings.is_empty() && checked > 0 {
+        let text = format!("no harmful settings on {}", counted(checked, "ordered queue"));
+        findings.push(Status::Ok.of(CHECK, text));
+    }
+    findings
+}
+
+fn found(status: Status, queue: &QueueDetails, text: &str) -> Finding {
+    status.of(CHECK, format!("{}: {text}", queue.name)).about(&queue.name)
+}
+
+fn of_consumers(queue: &QueueDetails, consumers: &[&Consumer], ordered: usize) -> Vec<Finding> {
+    let all = consumers.len();
+    if !has_single_active_consumer(queue) {
+        // A rolling deploy gives even one replica a second consumer.
+        let status = if all > 1 { Status::Problem } else { Status::Warning };
+        let text = "it has an ordered consumer but no single active consumer, so two consumers can \
+                    handle one key at once";
+        let advice =
+            "move to a queue declared with `Queue::ordered()`, and run one consumer until then";
+        return (!queue.exclusive)
+            .then(|| found(status, queue, text).advise(advice))
+            .into_iter()
+            .collect();
+    }
+    let mut findings = Vec::new();
+    let prefetches: BTreeSet<_> = consumers.iter().map(|consumer| consumer.prefetch).collect();
+    if queue.kind == "quorum" && prefetches.len() > 1 {
+        let text = "its consumers have different prefetches, so a handover can reorder messages";
+        findings.push(
+            found(Status::Warning, queue, text).advise("give every replica the same prefetch"),
+        );
+    }
+    // `Queue::ordered()` sets this limit.
+    let is_declared_ordered =
+        argument(queue, "delivery-limit").and_then(HeaderValue::as_i64) == Some(i32::MAX.into());
+    if ordered < all && (ordered > 0 || is_declared_ordered) {
+        let text = format!(
+            "{} of {all} did not subscribe as ordered",
+            counted((all - ordered) as u64, "consumer")
+        );
+        let advice = "add `ordered_by_key`, unless they run an older release or another library, which do not report it";
+        findings.push(found(Status::Warning, queue, &text).advise(advice));
+    }
+    findings
+}
+
+fn of_delivery_limit(
+    queue: &QueueDetails,
+    consumers: &[&Consumer],
+    vhost: &str,
+    version: &str,
+) -> Option<Finding> {
+    let limit = delivery_limit(queue, version)?;
+    let text = format!(
+        "delivery-limit={limit} skips a failing key's messages after that many redeliveries"
+    );
+    let has_priority =
+        |it: &&Consumer| it.arguments.get("x-priority").and_then(HeaderValue::as_i64) > Some(0);
+    let finding = match consumers.iter().any(has_priority) {
+        true => {
+            found(Status::Problem, queue, &format!("{text}, and can stall a handover by priority"))
+        }
+        false => found(Status::Warning, queue, &text),
+    };
+    let own = argument(queue, "delivery-limit").and_then(HeaderValue::as_i64);
+    if own.is_some_and(|own| (0..i32::MAX.into()).contains(&own) || own == limit) {
+        return Some(finding.advise(
+            "no policy can raise its x-delivery-limit; move to a queue declared with `Queue::ordered()`",
+        ));
+    }
+    let mut advice = "lift the limit with this policy".to_owned();
+    if let Some(policy) = &queue.policy {
+        advice += &format!(", which repeats the settings of \"{policy}\" and must outrank it");
+    }
+    if let Some(policy) = &queue.operator_policy {
+        advice += &format!("; a limit in operator policy \"{policy}\" must be removed too");
+    }
+    let mut definition = queue.effective_policy.clone();
+    // RabbitMQ 3 does not read -1 as unlimited.
+    definition.insert("delivery-limit".to_owned(), i32::MAX.into());
+    let definition = header_value(&definition.into()).to_string();
+    let name = format!("ordered-{}", queue.name);
+    let pattern = pattern_of(&queue.name);
+    let arguments = [
+        "-p",
+        vhost,
+        "--apply-to",
+        "queues",
+        "--priority",
+        POLICY_PRIORITY,
+        &name,
+        &pattern,
+        &definition,
+    ];
+    Some(finding.advise(advice).command("rabbitmqctl set_policy", &arguments))
+}
+
+/// A regular expression for exactly this name. A suggested command shows `…` for a word with a
+/// backslash, so brackets are used where they work.
+fn pattern_of(name: &str) -> String {
+    let escaped = name.chars().map(|c| match c {
+        '^' | '\\' => format!("\\{c}"),
+        _ if ".$*+?()[]{}|".contains(c) => format!("[{c}]"),
+        _ => c.to_string(),
+    });
+    format!("^{}$", String::from_iter(escaped))
+}
+
+fn of_settings(queue: &QueueDetails) -> Option<Finding> {
+    let drops = !rejects_overflow(queue);
+    let effects = [
+        ("message-ttl", true, "skips messages that wait for too long"),
+        ("max-length", drops, "skips the oldest messages when the queue is full"),
+        ("max-length-bytes", drops, "skips the oldest messages when the queue is full"),
+        ("delayed-retry-type", true, "lets messages overtake a returned one"),
+    ];
+    let texts = Vec::from_iter(effects.into_iter().filter_map(|(setting, applies, effect)| {
+        let value =
+            value(queue, setting).filter(|it| applies && it.as_str() != Some("disabled"))?;
+        Some(format!("{setting}={} {effect}", header_value(value)))
+    }));
+    let advice = "unless this is intended, remove it from the queue's policy or arguments";
+    (!texts.is_empty()).then(|| found(Status::Warning, queue, &texts.join("; ")).advise(advice))
+}

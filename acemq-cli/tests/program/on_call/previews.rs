@@ -1,0 +1,97 @@
+//! What the `dlq` commands say about the messages that they read or take.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use acemq::Queue;
+use serde_json::json;
+use testkit::eventually;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{PATIENCE, column, on_every_site};
+use crate::support::Run as _;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discard_preview_lists_codes_that_masking_merges() {
+    on_every_site(async |site| {
+        let reason = |n| match n {
+            ..10 => "create invoice: 422",
+            10..40 => "create invoice: 503",
+            40..46 => "send invoice 422",
+            _ => "send invoice 503",
+        };
+        site.fail((0..48).map(|n| (format!("o-{n}"), reason(n).to_owned()))).await;
+        let summary = site.json(0, "dlq list QUEUE.dlq --summary").remove(0);
+        assert_eq!(column(summary["reasons"].as_array().unwrap(), "count"), json!([30, 10, 8]));
+        let merged = "6 like o-40: send invoice 422\n  2 like o-46: send invoice 503\n";
+        site.fails(2, "dlq discard QUEUE --reason 'send invoice *'", merged);
+        site.fails(2, "dlq discard QUEUE", merged);
+        assert_eq!(
+            site.json(0, "dlq replay QUEUE --dry-run --limit 3")[0]["reasons"],
+            json!([{ "count": 3, "sample": "o-0", "reason": "create invoice: 422" }])
+        );
+        site.holds(&site.dlq, 48).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_and_replay_warn_about_messages_past_the_retention() {
+    on_every_site(async |site| {
+        let line = |id: &str, hours: u64| {
+            let sent = SystemTime::now() - Duration::from_secs(hours * 3_600);
+            let timestamp = sent.duration_since(UNIX_EPOCH).unwrap().as_secs();
+            json!({
+                "format": "acemq-export-1", "queue": "q", "position": 1, "exchange": "",
+                "routing_key": "q", "redelivered": false, "headers": {}, "body_text": "1",
+                "properties": { "message_id": id, "timestamp": timestamp },
+            })
+        };
+        let warning = "1 message may be older than receivers remember";
+        let input = format!("{}\n{}\n", line("old", 25), line("new", 23));
+        let imported = site.command("dlq import QUEUE -").fed(input).done();
+        assert!(imported.stderr.contains(warning), "{imported:?}");
+        site.fails(0, "dlq replay QUEUE --dry-run", warning);
+        assert!(!site.ends(2, "dlq discard QUEUE").stderr.contains("older"));
+        assert_eq!(site.ends(0, "dlq replay QUEUE --id new").stderr, "");
+        site.fails(0, "dlq replay QUEUE", warning);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_quorum_dlq_warns_about_order() {
+    on_every_site(async |site| {
+        for (form, warnings) in [(Queue::classic as fn(_) -> _, 0), (|quorum| quorum, 1)] {
+            site.with_dlq(form).await;
+            for command in ["show", "replay --position 1", "replay"] {
+                let said = site.ends(0, &format!("dlq {command} QUEUE")).stderr;
+                assert_eq!(said.matches("can change the order").count(), warnings, "{said}");
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn incomplete_summary_prints_its_reasons_and_fails() {
+    on_every_site(async |site| {
+        site.with_dlq(|quorum| quorum).await;
+        let arrivals = site.mq.publisher::<u32>("", &*site.dlq);
+        let _arriving = AbortOnDropHandle::new(tokio::spawn(async move {
+            while arrivals.send(&0).priority(5).await.is_ok() {}
+        }));
+        let mut summary = json!(null);
+        eventually("messages arrive during a summary", PATIENCE, async || {
+            let ended = site.command("dlq list QUEUE.dlq --summary --json").ended();
+            summary = ended.objects().remove(0);
+            ended.code == Some(1) && ended.stderr.contains("new messages arrived")
+        })
+        .await;
+        assert!(
+            summary["read"].as_u64() >= Some(2) && summary["not_read"].is_string(),
+            "{summary}"
+        );
+        assert_eq!(summary["reasons"][0]["count"], summary["read"]);
+    })
+    .await;
+}
