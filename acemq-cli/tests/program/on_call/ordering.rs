@@ -1,6 +1,6 @@
 //! The CLI does not reorder an ordered queue, and `doctor` finds the setups that would.
 
-use acemq::Queue;
+use acemq::{HandlerError, Message, Queue};
 use lapin::{
     Channel, Connection,
     types::{AMQPValue, FieldTable},
@@ -139,13 +139,16 @@ pub(super) async fn assert_wrong_ordered_setups_reported(site: &Site) {
         ("c", ordered("c"), (20, false)),
         ("d", ordered("d").argument("x-message-ttl", 5_000), (20, true)),
         ("e", ordered("e").delivery_limit(3), (20, true)),
-        ("right", ordered("right").quorum_dead_letters(), (20, true)),
+        ("right", Queue::new("right").ordered(), (20, true)),
     ] {
         site.mq.declare_queue(&queue).await.expect("the queue");
         for (prefetch, is_ordered) in [(20, true), second] {
             consumers.push(subscribe(&connection, name, prefetch, is_ordered).await);
         }
     }
+    let replica = site.mq.consumer("right").ordered_by_key().prefetch(20);
+    let replica = replica.start(async |_: Message<u32>| Ok::<_, HandlerError>(()));
+    let _replica = replica.await.expect("a consumer");
     let expected = [
         "problem a: it has an ordered consumer but no single active consumer",
         "warning b: its consumers have different prefetches",

@@ -67,7 +67,7 @@ impl Recording {
 async fn unhealthy_components_fire_alerts_until_they_recover() {
     let metrics = Scraper::of_this_thread();
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
-    for queue in ["breaker", "deleted", "halted", "healthy"] {
+    for queue in ["breaker", "deleted", "halted", "healthy", "retrying"] {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
     let (outage, is_down) = watch::channel(true);
@@ -84,13 +84,15 @@ async fn unhealthy_components_fire_alerts_until_they_recover() {
     let ordered = |queue, policy| mq.consumer(queue).ordered_by_routing_key().on_failure(policy);
     let halted = ordered("halted", OnFailure::retry_in_place(1, SECOND));
     let halted = halted.start(handler.clone()).await.unwrap();
+    let retrying = ordered("retrying", OnFailure::retry_forever(30 * SECOND));
     let _consumers = [
+        retrying.start(handler.clone()).await.unwrap(),
         breaker.circuit_breaker(2, 30 * SECOND).start(handler.clone()).await.unwrap(),
         mq.consumer("deleted").start(handler.clone()).await.unwrap(),
         mq.consumer("healthy").start(handler).await.unwrap(),
     ];
     mq.delete_queue("deleted").await.unwrap();
-    for queue in ["breaker", "halted"] {
+    for queue in ["breaker", "halted", "retrying"] {
         mq.publisher::<u32>("", queue).send_all(&[1, 2, 3]).await.unwrap();
     }
 
@@ -99,6 +101,7 @@ async fn unhealthy_components_fire_alerts_until_they_recover() {
     recording.assert_firing(&[
         ("Degraded", "breaker"),
         ("Degraded", "halted"),
+        ("Degraded", "retrying"),
         ("Down", "database"),
         ("Down", "deleted"),
     ]);
