@@ -45,7 +45,7 @@ pub(super) struct App {
 pub(super) struct Indexed {
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) failure: Option<Arc<Failure>>,
-    /// Whether an operator is waiting for the monitor to read the queue again.
+    /// Whether an operator is waiting for the monitor to read the queue if it has changed.
     pub(super) is_requested: bool,
 }
 

@@ -1,12 +1,16 @@
 //! Samples the broker and the database in the background, so that the overview never waits.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use acemq::{ConnectionState, OutboxStore as _, SagaStatus, management::Management};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    app::App,
+    app::{App, Indexed},
     arguments::Console,
     readings::{Reading, UNRESOLVED},
     shared::copy,
@@ -99,13 +103,16 @@ impl Monitor<'_> {
         if is_check_due {
             absent.clear();
         }
+        // Only a sample that starts after a request can answer it.
+        let mut requested = app.snapshots.lock().clone();
+        requested.retain(|_, indexed| indexed.is_requested);
         let depths = match management.as_ref().filter(|_| arguments.queue.is_empty()) {
             Some(management) => all_depths(management).await?,
             None => self.named_depths(absent).await?,
         };
         self.record_depths(&depths);
         self.compare_snapshots(&depths);
-        self.read_new_queues(&depths)?;
+        self.read_queues(&depths, &requested)?;
         if is_check_due {
             let Console { queue, broker, .. } = arguments;
             doctor::check_connected(mq, management.as_ref(), queue, broker, &mut findings).await;
@@ -161,17 +168,30 @@ impl Monitor<'_> {
         }
     }
 
-    /// Reads a dead-letter queue when it first holds messages, and again on request.
-    fn read_new_queues(&self, depths: &[(String, u64)]) -> Result {
+    /// Reads a dead-letter queue when it first holds messages, and on request if it has changed.
+    fn read_queues(
+        &self,
+        depths: &[(String, u64)],
+        requested: &BTreeMap<String, Indexed>,
+    ) -> Result {
         let actions = &self.app.actions;
+        let mut due = Vec::new();
+        for (name, depth) in depths {
+            if home_of(name).is_none() || actions.running_on(name).is_some() {
+                continue;
+            }
+            match self.app.snapshots.lock().get_mut(name) {
+                None if *depth > 0 => due.push(name),
+                Some(indexed) if requested.contains_key(name) => match &indexed.snapshot {
+                    Some(it) if it.summary().matches(*depth) => indexed.is_requested = false,
+                    _ => due.extend(indexed.is_requested.then_some(name)),
+                },
+                _ => {}
+            }
+        }
         let reading = actions.started().iter().filter(|action| action.is_read()).count();
-        let new = depths.iter().filter(|(name, depth)| {
-            home_of(name).is_some()
-                && actions.running_on(name).is_none()
-                && self.app.snapshots.lock().get(name).map_or(*depth > 0, |it| it.is_requested)
-        });
-        new.take(AUTOMATIC_READS.saturating_sub(reading))
-            .try_for_each(|(it, _)| actions.read(it, true))
+        due.truncate(AUTOMATIC_READS.saturating_sub(reading));
+        due.into_iter().try_for_each(|name| actions.read(name, true))
     }
 
     async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {

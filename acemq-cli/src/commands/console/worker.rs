@@ -92,13 +92,19 @@ impl Worker<'_> {
         let action = &order.action;
         let ended = match &action.task {
             Task::Read { queue, is_automatic } => {
+                // A request that arrives during this read stays for the next sample.
+                self.app
+                    .snapshots
+                    .lock()
+                    .entry(queue.clone())
+                    .and_modify(|it| it.is_requested = false);
                 let read = self.read(action, queue, *is_automatic).await;
                 let mut snapshots = self.app.snapshots.lock();
                 let indexed = snapshots.entry(queue.clone()).or_default();
-                indexed.is_requested = false;
                 match read {
                     Ok(it) => {
-                        *indexed = Indexed { snapshot: Some(Arc::new(it)), ..Indexed::default() }
+                        *indexed =
+                            Indexed { snapshot: Some(Arc::new(it)), failure: None, ..*indexed }
                     }
                     Err(failure) => indexed.failure = Some(Arc::new(failure)),
                 }

@@ -402,7 +402,8 @@ impl Plan<'_> {
                 if let Some(home) = &home {
                     tally.add_target(message.replay_target(home));
                 }
-                tally.forgotten += u64::from(sends && retention::may_be_forgotten(message));
+                tally.forgotten +=
+                    u64::from(sends && retention::may_be_forgotten(message.timestamp()));
                 if dry_run {
                     tally.add_sample(message);
                 }

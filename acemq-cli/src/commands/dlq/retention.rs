@@ -2,23 +2,21 @@
 
 use std::time::{Duration, SystemTime};
 
-use acemq::QueuedMessage;
-
 use crate::output::{counted, elapsed};
 
 /// How long an idempotency store keeps a key by default. The broker cannot tell the actual setting.
 pub(crate) const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Whether the message was first published before the retention, or at an unknown time.
-pub(super) fn may_be_forgotten(message: &QueuedMessage) -> bool {
-    message.timestamp().is_none_or(|at| at < SystemTime::now() - RETENTION)
+/// Whether a message was first published before the retention, or at an unknown time.
+pub(crate) fn may_be_forgotten(published: Option<SystemTime>) -> bool {
+    published.is_none_or(|at| at < SystemTime::now() - RETENTION)
 }
 
 pub(crate) fn warning(forgotten: u64) -> Option<String> {
     (forgotten > 0).then(|| {
         format!(
             "{} may be older than receivers remember ({} by default); if one was already handled, \
-             a replay handles it again",
+             it may be handled again",
             counted(forgotten, "message"),
             elapsed(RETENTION)
         )

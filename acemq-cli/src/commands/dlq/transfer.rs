@@ -182,7 +182,7 @@ impl Import {
             let confirms = join_all(confirms).await;
             for ((message, ..), _) in batch.iter().zip(&confirms).filter(|(_, it)| it.is_ok()) {
                 tally.imported += 1;
-                tally.forgotten += u64::from(retention::may_be_forgotten(message));
+                tally.forgotten += u64::from(retention::may_be_forgotten(message.timestamp()));
             }
             progress.set(tally.imported);
             confirms.into_iter().collect::<Result>()?;

@@ -258,7 +258,7 @@ async fn stale_snapshot_shows_no_count_and_filtering_reads_it_again() {
         assert!(fresh.contains(&format!(">{new} message")) && fresh.contains("vat_id"), "{fresh}");
     }
     scene.fail([letter(7)]).await;
-    console.until("/search?search=o-7", "out of date").await;
+    // No sample may have shown this message yet.
     console.get("/search?search=o-7&read=true").await;
     console.until("/search?search=o-7", "<mark>o-7</mark>").await;
     drop(console);

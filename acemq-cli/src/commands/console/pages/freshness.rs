@@ -23,15 +23,15 @@ pub(super) fn change(app: &App, queue: &str, summary: &Summary) -> Option<String
 
 /// Whether the latest sample confirms the snapshot. Otherwise its counts would mislead.
 pub(super) fn is_current(app: &App, queue: &str, summary: &Summary) -> bool {
-    !summary.has_changed() && depth(app, queue) == Some(summary.count + summary.unread)
+    depth(app, queue).is_some_and(|depth| summary.matches(depth))
 }
 
-/// Whether a new snapshot is on its way.
+/// Whether a new snapshot may be on its way.
 pub(super) fn is_pending(app: &App, queue: &str) -> bool {
     app.indexed(queue).is_requested || app.actions.running_on(queue).is_some_and(|it| it.is_read())
 }
 
-/// Handles a submitted filter or search: requests the stale snapshots, of one queue or all.
+/// Handles a submitted filter or search: has the monitor take a sample and read the stale queues.
 ///
 /// The redirect keeps live updates and links from reading too. Each read clears other operators'
 /// ticks and blocks the CLI.
@@ -42,15 +42,12 @@ pub(super) fn read_stale(
     parameters: &Parameters,
 ) -> Option<Response> {
     parameters.read.filter(|read| *read)?;
-    let snapshots = app.snapshots.lock().clone();
-    for (queue, indexed) in snapshots {
-        let is_stale = indexed
-            .snapshot
-            .is_none_or(|it| !it.is_quorum && change(app, &queue, &it.summary()).is_some());
-        if is_stale && only.is_none_or(|only| only == queue) && depth(app, &queue).is_some() {
-            app.snapshots.lock().entry(queue).and_modify(|it| it.is_requested = true);
-            app.changed.send_replace(());
-        }
+    let watched = Vec::from_iter(app.readings.lock().depths().map(|(name, _)| name.clone()));
+    for queue in watched.into_iter().filter(|queue| only.is_none_or(|only| only == queue)) {
+        app.snapshots.lock().entry(queue).and_modify(|indexed| {
+            indexed.is_requested = indexed.snapshot.as_ref().is_none_or(|it| !it.is_quorum);
+        });
     }
+    app.changed.send_replace(());
     Some(Redirect::to(&link(path, &parameters.filter())).into_response())
 }

@@ -19,6 +19,7 @@ use crate::{
             snapshot::PAGE,
             stores::bounded_call,
         },
+        dlq::retention,
         outbox::records::destination,
     },
     failure::Result,
@@ -108,9 +109,11 @@ async fn records(
 pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     let Parameters { table, id, .. } = query(&uri)?;
     let table = table.unwrap_or_default();
-    let stuck = bounded_call(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
-    let mut ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
-    ids.retain(|stuck| id.as_ref().is_none_or(|id| id == stuck));
+    let mut stuck = bounded_call(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
+    stuck.retain(|record| id.as_ref().is_none_or(|id| *id == record.id));
+    let old = stuck.iter().filter(|record| retention::may_be_forgotten(record.created_at));
+    let warnings = Vec::from_iter(retention::warning(old.count() as u64));
+    let ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
     if ids.is_empty() {
         return Err(conflict("these records are no longer stuck"));
     }
@@ -122,6 +125,6 @@ pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     propose(
         &app,
         Task::Retry { table, ids },
-        Preview { title, details, count, back: "/outbox".into(), ..Preview::default() },
+        Preview { title, details, count, warnings, back: "/outbox".into(), ..Preview::default() },
     )
 }

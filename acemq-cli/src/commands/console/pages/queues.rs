@@ -101,7 +101,7 @@ pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> 
                 let is_current = is_current(app, &name, &summary);
                 let read = link(&format!("{}/read", queue_path("snapshots", &name)), filter);
                 html! {
-                    @if is_pending(app, &name) { div.notice.busy { "Reading the queue…" } }
+                    @if !is_current && is_pending(app, &name) { div.notice.busy { "Reading the queue…" } }
                     @else if let Some(change) = change(app, &name, &summary) {
                         div.notice.warning.title {
                             span { strong { "These reasons are out of date." } " " (change) }

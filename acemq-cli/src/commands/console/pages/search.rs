@@ -135,9 +135,9 @@ impl Results {
             let summary = snapshot.summary();
             let unread = format!("Its snapshot lacks {}.", amount(summary.unread, "message"));
             let stale = match change(app, &queue, &summary) {
+                _ if is_current(app, &queue, &summary) => None,
                 _ if is_pending => Some("Reading the queue…".to_owned()),
                 Some(change) => Some(format!("Its snapshot is out of date. {change}")),
-                None if is_current(app, &queue, &summary) => None,
                 None => Some("Its snapshot may be out of date.".to_owned()),
             };
             let notes = [(summary.unread > 0).then_some(unread), stale, partial_note(&summary)];

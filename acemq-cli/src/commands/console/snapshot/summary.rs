@@ -68,6 +68,11 @@ impl Summary {
         self.depth == Depth::Changed
     }
 
+    /// Whether the snapshot still describes a queue of this depth.
+    pub(crate) fn matches(&self, depth: u64) -> bool {
+        !self.has_changed() && depth == self.count + self.unread
+    }
+
     pub(super) fn observe(&mut self, depth: u64) {
         self.depth = match (self.depth, depth == self.count + self.unread) {
             (Depth::Unconfirmed, true) => Depth::Confirmed,
