@@ -1,9 +1,10 @@
 //! Handlers that compete for rows and connections.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use acemq::{ConsumerBuilder, Message};
 use testkit::eventually;
+use tokio::sync::RwLock;
 
 use super::{
     Db, Handled, Idempotency, SERIALIZABLE, SOON, Shop, Transaction, execute, handle, settled,
@@ -142,4 +143,42 @@ async fn small_pool_warns_and_spares_second_connection() {
     settled(&consumer, 16).await;
     let warnings = log.lines_with(&["WARN", "pool is too small", "pool_size=4", "concurrency=8"]);
     assert_eq!(warnings.len(), usize::from(shop.database.allows_concurrent_writers()));
+}
+
+#[tokio::test]
+async fn pool_too_small_for_all_consumers_together_warns_once() {
+    let Some(shop) = Shop::open().await else { return };
+    if !shop.database.allows_concurrent_writers() {
+        return;
+    }
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let warnings = || log.lines_with(&["WARN", "waiting for database connections", "pool_size=4"]);
+    let pool = shop.database.another_pool().await;
+    let gate = Arc::new(RwLock::new(()));
+    let handler = async |gate: Arc<RwLock<()>>, message: Message<String>, transaction| {
+        drop(gate.read().await);
+        handle(message, transaction).await
+    };
+    let start = || {
+        let builder = shop.default_consumer().concurrency(3).prefetch(3).handler_timeout(SOON);
+        let store = Idempotency::new(pool.clone());
+        builder.with_state(Arc::clone(&gate)).start_in_transaction(store, handler)
+    };
+
+    let first = start().await.unwrap();
+    for n in 0..12 {
+        shop.send(&format!("o-{n}")).await;
+    }
+    settled(&first, 12).await;
+    assert_eq!(warnings().len(), 0, "three handlers fit");
+
+    let _second = start().await.unwrap();
+    let closed = gate.write().await;
+    for n in 12..24 {
+        shop.send(&format!("o-{n}")).await;
+    }
+    eventually("it warns", SOON, async || !warnings().is_empty()).await;
+    drop(closed);
+    eventually("all take effect", SOON, async || shop.effects().await == 24).await;
+    assert_eq!(warnings().len(), 1);
 }
