@@ -1,6 +1,6 @@
 //! The HTTP routes.
 
-use acemq::{Client, HealthStatus};
+use acemq::{Client, health::HealthStatus};
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -37,8 +37,9 @@ async fn place(
     State(shop): State<Shop>,
     Json(order): Json<OrderPlaced>,
 ) -> Result<Response, Failure> {
-    if order.id.len() > MAX_ID_BYTES {
-        let text = format!("the id must be at most {MAX_ID_BYTES} bytes\n");
+    if order.id.len() > MAX_ID_BYTES || order.id.contains(char::is_control) {
+        let text =
+            format!("the id must be at most {MAX_ID_BYTES} bytes, without control characters\n");
         return Ok((StatusCode::UNPROCESSABLE_ENTITY, text).into_response());
     }
     shop::place(&shop, &order).await?;

@@ -41,14 +41,15 @@ pub(super) async fn place(shop: &Shop, order: &OrderPlaced) -> Result<()> {
     let id = &order.id;
     let placed = shop.mq.record(order).id(format!("{id}:placed")).await?;
     let overdue = PaymentOverdue { id: id.clone() };
-    let timeout = shop.mq.record(&overdue).id(timeout_id(id)).after(shop.pay_within).await?;
+    let timeout = shop.mq.record(&overdue).after(shop.pay_within).await?;
 
     // On an early return or a client disconnect, the transaction is dropped and rolls back.
     let mut tx = shop.pool.begin().await?;
     let insert = sqlx::query("INSERT INTO orders (id, item) VALUES ($1, $2)");
     insert.bind(id).bind(&order.item).execute(&mut *tx).await?;
     sqlx::query("INSERT INTO payments VALUES ($1, 'due')").bind(id).execute(&mut *tx).await?;
-    shop.outbox.add_all(&mut tx, &[placed, timeout]).await?;
+    shop.outbox.add(&mut tx, &placed).await?;
+    shop.outbox.set_timer(&mut tx, &payment_timer(id), &timeout).await?;
     Ok(tx.commit().await?)
 }
 
@@ -60,14 +61,14 @@ pub(super) async fn pay(shop: &Shop, id: &str) -> Result<bool> {
         return Ok(false);
     }
     // If the timeout is already on its way, its handler finds the order paid.
-    shop.outbox.cancel(&mut tx, &timeout_id(id)).await?;
+    shop.outbox.cancel_timer(&mut tx, &payment_timer(id)).await?;
     let paid = shop.mq.record(&OrderPaid { id: id.to_owned() }).id(format!("{id}:paid")).await?;
     shop.outbox.add(&mut tx, &paid).await?;
     tx.commit().await?;
     Ok(true)
 }
 
-fn timeout_id(order: &str) -> String {
+fn payment_timer(order: &str) -> String {
     format!("{order}:unpaid")
 }
 

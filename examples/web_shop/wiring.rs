@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use acemq::{
-    Actuator, Maintenance, OutboxRelay, Prometheus, Queue, Recurring, RetryPolicy, consume::Router,
+    OutboxRelay, Recurring,
+    actuator::{Actuator, Prometheus},
+    consume::Router,
+    maintenance::Maintenance,
 };
 use acemq_sql::{SqlIdempotency, SqlOutbox};
 use anyhow::Result;
@@ -16,14 +19,13 @@ use super::{
 };
 use crate::{events::ReportDue, settings::Settings};
 
-const MINUTE: Duration = Duration::from_secs(60);
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
 /// Serves until SIGTERM or Ctrl-C. Requests finish first, then the relay, then the handlers.
 pub(crate) async fn run(pool: Pool<Db>, settings: Settings) -> Result<()> {
     let prometheus = Prometheus::install()?;
     // Requests need only the database, so the shop opens even if the broker is down.
-    let mq = acemq::connect(&settings.broker).wait_for_broker(60 * MINUTE).await?;
+    let mq = acemq::connect(&settings.broker).wait_for_broker(Duration::from_hours(1)).await?;
     let running = mq.run_until_signal();
     let outbox = SqlOutbox::new(pool.clone());
     let shop = Shop { mq: mq.clone(), pool: pool.clone(), outbox, pay_within: settings.pay_within };
@@ -45,48 +47,33 @@ pub(crate) async fn run(pool: Pool<Db>, settings: Settings) -> Result<()> {
         None
     };
 
-    running
-        .serving(|stop| axum::serve(listener, routes).with_graceful_shutdown(stop))
-        .starting(start(shop, settings.report_every))
-        .await?;
-    Ok(())
+    let serve = |stop| axum::serve(listener, routes).with_graceful_shutdown(stop);
+    Ok(running.serving(serve).starting(start(shop, settings.report_every)).await?)
 }
 
 /// Starts the background components, and returns their handles.
 async fn start(shop: Shop, report_every: Duration) -> acemq::Result<impl Send> {
     let Shop { mq, pool, outbox, .. } = &shop;
-    let inbox = SqlIdempotency::new(pool.clone());
+    // The inbox outlasts the outbox, so that a record that is published again is a duplicate.
+    let inbox = SqlIdempotency::new(pool.clone()).retention(2 * WEEK);
     let reports = Recurring::every("report", report_every);
     let reports = reports.start(mq, outbox.clone(), |at| ReportDue { at }).await?;
-    let purges = Maintenance::builder(mq).outbox(outbox.clone(), WEEK).idempotency(inbox.clone());
-    let purges = purges.start();
 
     // Packing and mail each have a queue, so both get every `OrderPlaced`.
     let router = || Router::with_state(shop.clone());
     let packing = router().on_event(shop::pack);
     let mail = router().on_event(shop::mail_confirmation).on_event(shop::mail_cancellation);
-    let orders = router()
-        .on_event(shop::paid)
-        .on_event(shop::packed)
-        .on_event(shop::cancel)
-        .on_event(shop::report);
-    let queues = [("shop.packing", packing), ("shop.mail", mail), ("shop.orders", orders)];
+    let orders = router().on_event(shop::paid).on_event(shop::packed);
+    let orders = orders.on_event(shop::cancel).on_event(shop::report);
 
-    // Bind every queue before anything is published, or one could miss an event.
-    for (queue, router) in &queues {
-        mq.declare(&router.topology(Queue::new(*queue).quorum_dead_letters())).await?;
-    }
-    let mut consumers = Vec::new();
-    for (queue, router) in queues {
-        let consumer = mq
-            .consumer(queue)
-            .concurrency(4)
-            .retry(RetryPolicy::exponential(5, Duration::from_secs(1), MINUTE))
-            .handler_timeout(MINUTE)
-            .route_in_transaction(inbox.clone(), router);
-        consumers.push(consumer.await?);
-    }
-    // The lease is how long a killed replica delays the records that it had claimed.
+    let subscribe = |queue, router| mq.subscribe(queue, router).concurrency(4);
+    let packing = subscribe("shop.packing", packing).in_transaction(inbox.clone()).await?;
+    let mail = subscribe("shop.mail", mail).in_transaction(inbox.clone()).await?;
+    let orders = subscribe("shop.orders", orders).in_transaction(inbox.clone()).await?;
+
+    // The relay starts once every queue is bound, or one could miss an event. Its lease is how long
+    // a killed replica delays the records that it had claimed.
     let relay = OutboxRelay::builder(mq, outbox.clone()).lease(Duration::from_secs(10)).start();
-    Ok((reports, purges, consumers, relay))
+    let purges = Maintenance::builder(mq).outbox(outbox.clone(), WEEK).idempotency(inbox).start();
+    Ok((reports, packing, mail, orders, relay, purges))
 }

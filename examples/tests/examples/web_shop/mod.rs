@@ -22,6 +22,7 @@ fn embedded_order_and_event_commit_together() {
     assert_eq!(shop.post("/orders", r#"{"id": "o-1", "item": "a lamp"}"#), 409, "the id is taken");
     assert_eq!(shop.post("/orders", r#"{"id": "o-2"}"#), 422, "an item is missing");
     assert_eq!(shop.place(&"x".repeat(58)), 422, "the id is too long");
+    assert_eq!(shop.place(r"o\n"), 422, "the id cannot name a timer");
     assert_eq!(shop.post("/orders", r#"{"id": "o-3", "item": "a chair"}"#), 201);
     // The rejected orders in between were not packed.
     assert_eq!(shop.next_line(), "packing a chair for order o-3");
@@ -45,7 +46,8 @@ async fn embedded_unpaid_order_is_cancelled() {
 
 #[tokio::test]
 async fn embedded_service_serves_probes_and_shuts_down_cleanly() {
-    let shop = Replica::start(&[]);
+    let (log, writer) = std::io::pipe().expect("a pipe");
+    let shop = Replica::logging_to(writer.into(), &[]);
     assert_eq!((shop.get("/ready").0, shop.get("/live").0), (200, 200));
     let has_started = async || shop.get("/health").1.contains("outbox relay \"outbox\" is up");
     eventually("the relay has started", SOON, has_started).await;
@@ -59,5 +61,12 @@ async fn embedded_service_serves_probes_and_shuts_down_cleanly() {
     ] {
         assert!(health.contains(component), "{component}: {health}");
     }
+    assert_eq!([shop.place("o-1"), shop.pay("o-1")], [201, 204]);
+    eventually("it ships", SOON, async || shop.history("o-1") == SHIPPED).await;
     shop.shut_down().await;
+
+    let log = std::io::read_to_string(log).expect("its log");
+    assert!(log.contains("shutting down gracefully"), "{log}");
+    // On a busy machine, sqlx warns about slow statements.
+    assert!(!log.lines().any(|line| line.contains("WARN") && !line.contains("sqlx")), "{log}");
 }

@@ -22,12 +22,18 @@ pub(super) struct Replica {
 
 impl Replica {
     pub(super) fn start(flags: &[&str]) -> Self {
+        Self::logging_to(Stdio::inherit(), flags)
+    }
+
+    pub(super) fn logging_to(log: Stdio, flags: &[&str]) -> Self {
         let mut program = Command::new(example("web_shop"))
             .args(["--listen", "127.0.0.1:0"])
             .args(flags)
             .env_remove("SHOP_BROKER")
             .env_remove("SHOP_DATABASE")
+            .env_remove("RUST_LOG")
             .stdout(Stdio::piped())
+            .stderr(log)
             .spawn()
             .expect("start the web service");
         let output = BufReader::new(program.stdout.take().expect("its output"));

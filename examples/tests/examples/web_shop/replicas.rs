@@ -111,9 +111,8 @@ async fn effects_happen_once_through_kill_and_broker_restart() {
     let late = "SELECT COUNT(*) FROM reports WHERE orders = 30";
     eventually("reports continue", SOON, async || count(&pool, late).await >= 2).await;
     assert_eq!(count(&pool, "SELECT COUNT(*) - COUNT(DISTINCT due) FROM reports").await, 0);
-    let withdrawn =
-        "SELECT COUNT(*) FROM orders WHERE id || ':unpaid' NOT IN (SELECT id FROM acemq_outbox)";
-    assert!(count(&pool, withdrawn).await > 0, "a payment cancels its timeout");
+    let timeouts = "SELECT COUNT(*) FROM acemq_outbox WHERE routing_key = 'payment.overdue'";
+    assert!(count(&pool, timeouts).await < 30, "a payment cancels its timeout");
 
     pool.close().await;
     postgres.stop().await;
