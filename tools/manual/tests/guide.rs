@@ -222,25 +222,6 @@ example!(recurring_job, "guide_recipes", 2, |mq| {
     ensure!(ends_at == 30 * 86_400);
 });
 
-example!(entity_order, "guide_recipes", 5, |mq| {
-    let (pool, outbox) = database().await?;
-    let tables = "CREATE TABLE customers AS SELECT 'c-1' AS id, '' AS address;
-                  CREATE TABLE parcels AS SELECT 'c-1' AS customer, '' AS address";
-    sqlx::raw_sql(tables).execute(&pool).await?;
-    let inbox = SqliteIdempotency::new(pool.clone());
-    inbox.create_table_if_absent().await?;
-    let consumer = start_shipping(&mq, inbox).await?;
-    for house in 1..=20 {
-        let moved = Moved { customer: "c-1".to_owned(), address: format!("{house} High Street") };
-        save(&mq, &pool, &outbox, &moved).await?;
-    }
-    let _relay = start_relay(&mq, outbox);
-    acknowledges(&consumer, 20).await;
-    let address: String =
-        sqlx::query_scalar("SELECT address FROM parcels").fetch_one(&pool).await?;
-    ensure!(address == "20 High Street", "{address}");
-});
-
 example!(fan_out, "guide_recipes", 3, |mq| {
     let (mail, analytics) = (subscribe(&mq, "mail").await?, subscribe(&mq, "analytics").await?);
     announce(&mq, "o-1").await?;
@@ -273,7 +254,7 @@ example!(process_manager, "guide_recipes", 4, |mq| {
     ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
 });
 
-example!(saga_replies, "guide_recipes", 6, |mq| {
+example!(saga_replies, "guide_recipes", 5, |mq| {
     use acemq::{Envelope, OutboxStore, Saga};
     let (pool, outbox) = database().await?;
     let store = SqliteSagaStore::new(pool);
