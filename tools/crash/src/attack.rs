@@ -12,6 +12,7 @@ use crate::{
     run_log::RunLog,
     scenario::Scenario,
     servers::{Restarts, Server, Servers},
+    switch::Switch,
 };
 
 /// The uptime between two server faults, in milliseconds. RabbitMQ 3.10 persists a new quorum queue
@@ -126,6 +127,9 @@ async fn kill(
         true => untried_in_order(victims, run_log),
         false => Ok(fleet.untried(victims)),
     };
+    if is_ordered {
+        Switch::Rejections.set(true, run_log)?;
+    }
     let mut untried = untried_in(fleet)?;
     while deadlines.continues(untried.is_empty()) {
         sleep(mean_pause.mul_f64(0.5 + random.f64())).await;
@@ -147,6 +151,9 @@ async fn kill(
             let left = deadlines.earliest.saturating_duration_since(Instant::now()).as_secs();
             eprintln!("{} processes have exited, {left} s to go", fleet.ended().len());
         }
+    }
+    if is_ordered {
+        Switch::Rejections.set(false, run_log)?;
     }
     Ok(untried)
 }

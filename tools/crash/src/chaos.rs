@@ -132,6 +132,7 @@ async fn run_on(
         transactional: false,
         batch: false,
         ordered: None,
+        default_relay: false,
         rate: Some(settings.rate),
         faketime: Some(faketime),
     };

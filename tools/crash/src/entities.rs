@@ -3,18 +3,26 @@
 //! Each entity has a counter row per [`Stage`]. A transaction increments it and stores the value
 //! with the order's id. The row stays locked until the commit, so the values are the commit order.
 
+use std::collections::BTreeSet;
+
 use acemq::RelayOrder;
 use clap::ValueEnum;
 
-/// Few, so that writers often wait for each other's rows.
-const COUNT: u32 = 16;
+const COUNT: u32 = 64;
+const PREFIX: &str = "entity-";
+/// Ends the id of a delayed record.
+pub(crate) const TIMER_SUFFIX: &str = "-timer";
 
 /// The relays' mode in an ordered run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OrderedRelay {
     /// Keeps each entity's records in order.
     PerOrderingKey,
-    /// Lets records overtake a rejected one, so the run must fail.
+    /// Keeps each routing key's records in order.
+    PerKey,
+    /// Keeps all records in order.
+    Strict,
+    /// Keeps the order only in the scenario `none`, which then has one relay.
     Relaxed,
 }
 
@@ -26,6 +34,8 @@ impl OrderedRelay {
     pub(crate) fn order(self) -> RelayOrder {
         match self {
             Self::PerOrderingKey => RelayOrder::PerOrderingKey,
+            Self::PerKey => RelayOrder::PerKey,
+            Self::Strict => RelayOrder::Strict,
             Self::Relaxed => RelayOrder::Relaxed,
         }
     }
@@ -49,15 +59,21 @@ impl Stage {
     }
 }
 
-/// Picks `count` entities, possibly repeated. They are sorted, so that writers do not deadlock.
+/// Picks up to `count` entities. They are sorted, so that writers do not deadlock.
 pub(crate) fn pick(count: usize, random: &mut fastrand::Rng) -> Vec<String> {
-    let mut entities: Vec<String> = (0..count).map(|_| name(random.u32(..COUNT))).collect();
-    entities.sort();
-    entities
+    // Skewed towards the first ones, so that writers often wait for each other's rows.
+    let skewed = |_| name(random.u32(..COUNT).pow(2) / COUNT);
+    (0..count).map(skewed).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The entity in whose sequence an order belongs. A delayed record is in none, because it takes its
+/// place when it is due.
+pub(crate) fn of<'a>(order: &str, key: Option<&'a str>) -> Option<&'a str> {
+    key.filter(|key| key.starts_with(PREFIX) && !order.ends_with(TIMER_SUFFIX))
 }
 
 fn name(number: u32) -> String {
-    format!("entity-{number:02}")
+    format!("{PREFIX}{number:02}")
 }
 
 /// The statements on a run's two tables.
@@ -81,6 +97,12 @@ impl Numbering {
             format!("CREATE TABLE {sequences} ({columns}, order_id VARCHAR(64) NOT NULL)"),
             format!("INSERT INTO {counters} (entity, stage, n) VALUES {}", rows.join(", ")),
         ]
+    }
+
+    /// Makes other writers of the entity wait for this transaction.
+    pub(crate) fn lock(&self, entity: &str) -> String {
+        let (counters, stage) = (&self.counters, Stage::Committed.name());
+        format!("UPDATE {counters} SET n = n WHERE entity = '{entity}' AND stage = '{stage}'")
     }
 
     /// Gives an order the entity's next number.

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use testkit::Signal;
 use tokio::{
     process::{Child, ChildStdin, Command},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -28,6 +28,8 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
 const CRASH_POINT_GRACE: Duration = Duration::from_secs(2);
 /// A worker aborts on a random visit to its crash point, up to this one.
 const MAX_VISITS: u32 = 8;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SIGABRT: i32 = 6;
 
 /// The settings shared by all workers of a run.
@@ -40,6 +42,7 @@ pub(crate) struct WorkerSettings {
     pub(crate) transactional: bool,
     pub(crate) batch: bool,
     pub(crate) ordered: Option<OrderedRelay>,
+    pub(crate) default_relay: bool,
     /// Orders per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,
     /// The path of libfaketime, if clocks will be shifted.
@@ -148,6 +151,9 @@ impl<'a> Fleet<'a> {
         }
         if let Some(relay) = self.common.ordered {
             command.args(["--ordered", &relay.name()]);
+        }
+        if self.common.default_relay {
+            command.arg("--default-relay");
         }
         if let Some(rate) = self.common.rate {
             command.args(["--rate", &rate.to_string()]);
@@ -287,6 +293,21 @@ impl<'a> Fleet<'a> {
             let (role, slot, is_deployed) = (worker.role, worker.slot, worker.input.is_none());
             self.record_exit(worker, status, false)?;
             self.start(role, slot, !is_deployed)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the workers that exit until a condition holds.
+    pub(crate) async fn until(
+        &mut self,
+        what: &str,
+        mut holds: impl AsyncFnMut() -> Result<bool>,
+    ) -> Result<()> {
+        let end = Instant::now() + WAIT_TIMEOUT;
+        while !holds().await? {
+            ensure!(Instant::now() < end, "timed out after {WAIT_TIMEOUT:?} waiting until {what}");
+            sleep(POLL_INTERVAL).await;
+            self.reap()?;
         }
         Ok(())
     }

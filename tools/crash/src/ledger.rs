@@ -49,6 +49,12 @@ pub(crate) enum Event {
     Doomed,
     /// The transaction has committed. Where this is missing after `Began`, the table decides.
     Committed,
+    /// A delayed record is about to be added. It is not due before this line's start time.
+    Scheduled,
+    /// A transaction that should commit has cancelled this delayed record.
+    Cancelled,
+    /// The outbox refused to cancel this delayed record.
+    NotCancelled,
     /// The store granted a lease.
     Claimed,
     /// The lease was renewed.
@@ -82,10 +88,13 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    const NAMES: [(Self, &'static str); 18] = [
+    const NAMES: [(Self, &'static str); 21] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
+        (Self::Scheduled, "scheduled"),
+        (Self::Cancelled, "cancelled"),
+        (Self::NotCancelled, "not-cancelled"),
         (Self::Claimed, "claimed"),
         (Self::Renewed, "renewed"),
         (Self::Releasing, "giving-back"),

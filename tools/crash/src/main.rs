@@ -23,7 +23,9 @@ mod scenario;
 mod servers;
 mod settle;
 mod shop;
+mod switch;
 mod tables;
+mod workload;
 
 use std::process::ExitCode;
 

@@ -98,6 +98,9 @@ impl Report {
             .processes
             .iter()
             .filter(|(it, lines)| it.role == Role::Relay && has_claimed(lines));
+        self.add("records delayed", history.count(Event::Scheduled));
+        self.add("records cancelled", history.count(Event::Cancelled));
+        self.add("events committed", history.committed.values().map(BTreeMap::len).sum());
         self.add("events in sequence", history.applied.values().map(BTreeMap::len).sum());
         self.add(
             "publishes rejected",

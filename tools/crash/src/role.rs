@@ -165,6 +165,9 @@ pub(crate) struct Task {
     /// The relays' mode, if orders belong to entities.
     #[arg(long)]
     pub(crate) ordered: Option<OrderedRelay>,
+    /// Whether relays keep the library's batch size and poll interval.
+    #[arg(long)]
+    pub(crate) default_relay: bool,
     /// Orders per second, across all writers.
     #[arg(long)]
     pub(crate) rate: Option<u32>,
@@ -190,6 +193,9 @@ struct Worker {
     transactional: bool,
     batch: bool,
     is_ordered: bool,
+    default_relay: bool,
+    /// The run's folder.
+    folder: PathBuf,
     rate: Option<u32>,
     tables: Arc<dyn Tables>,
     ledger: Arc<Ledger>,
@@ -224,6 +230,8 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         transactional: task.transactional,
         batch: task.batch,
         is_ordered: task.ordered.is_some(),
+        default_relay: task.default_relay,
+        folder: task.ledger.with_file_name(""),
         ledger,
         random,
         stop: stop_with_input(),
@@ -325,7 +333,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    fn body(id: &str) -> Result<String> {
+    pub(crate) fn body(id: &str) -> Result<String> {
         serde_json::to_string(&Self { order: id.to_owned() }).context("encode an order")
     }
 }

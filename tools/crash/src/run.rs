@@ -12,6 +12,7 @@ use crate::{
     entities::OrderedRelay,
     fleet::{Fleet, WorkerSettings},
     history::{self, History},
+    ledger::Event,
     names::Names,
     observer::Observer,
     report::{Report, Run},
@@ -55,10 +56,17 @@ pub(crate) struct Settings {
     #[arg(long)]
     batch: bool,
     /// Orders are events of a few entities, and must take effect in each entity's commit order.
-    /// The broker rejects some publishes. The value is the relays' mode.
+    /// Writers vary their transactions, and the broker rejects some publishes. The value is the
+    /// relays' mode.
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "per-ordering-key", requires = "transactional")]
     ordered: Option<OrderedRelay>,
+    /// Commit this many transactions before the first fault.
+    #[arg(long, default_value_t = 0, value_name = "TRANSACTIONS")]
+    calm: usize,
+    /// Relays keep the library's batch size and poll interval, instead of 25 records and 50 ms.
+    #[arg(long, requires = "ordered")]
+    default_relay: bool,
     /// Keep the run's evidence in this new folder. Default: a temporary folder, which is removed if
     /// the run passes.
     #[arg(long, value_name = "FOLDER")]
@@ -131,18 +139,30 @@ async fn run_on(
         transactional: settings.transactional,
         batch: settings.batch,
         ordered: settings.ordered,
+        default_relay: settings.default_relay,
         rate: None,
         faketime: None,
     };
     let mut fleet = Fleet::new(common, run_log, random.fork());
     for role in Role::CORE {
-        fleet.start_replicas(role, scenario.victims())?;
+        match (role, scenario, settings.ordered) {
+            (Role::Relay, Scenario::None, Some(OrderedRelay::Relaxed)) => {
+                fleet.start_undisturbed(role)?
+            }
+            _ if settings.calm > 0 => fleet.start_replicas(role, &[])?,
+            _ => fleet.start_replicas(role, scenario.victims())?,
+        }
     }
+    fleet
+        .until("the writers commit", async || {
+            Ok(run_log.lines(Event::Committed)?.len() >= settings.calm)
+        })
+        .await?;
     let faults = Faults {
         scenario,
         mean_pause: Duration::from_millis(settings.every),
         length: Duration::from_secs(settings.seconds),
-        is_ordered: settings.ordered.is_some(),
+        is_ordered: settings.ordered.is_some() && scenario != Scenario::None,
     };
     let done = attack(faults, &mut fleet, servers, run_log, &mut random).await?;
     eprintln!("settling");

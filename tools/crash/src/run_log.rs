@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use crate::ledger::Moment;
+use crate::ledger::{self, Event, Line, Moment};
 
 const LEDGER: &str = "ledger";
 
@@ -48,6 +48,15 @@ impl RunLog {
         let files = std::fs::read_dir(&self.folder)?.map(|entry| Ok(entry?.path()));
         let is_ledger = |path: &PathBuf| path.extension().is_some_and(|ending| ending == LEDGER);
         files.filter(|path| path.as_ref().map_or(true, is_ledger)).collect()
+    }
+
+    /// The lines with this event in all ledgers so far.
+    pub(crate) fn lines(&self, event: Event) -> Result<Vec<Line>> {
+        let mut lines = Vec::new();
+        for path in self.ledgers()? {
+            lines.extend(ledger::read(&path)?.into_iter().filter(|line| line.event == event));
+        }
+        Ok(lines)
     }
 
     /// Writes a file in the folder, with one line per item.

@@ -7,6 +7,8 @@ use crate::role::Role;
 /// The faults to inject into a system of two writers, three relays and two consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
+    /// Injects no fault.
+    None,
     /// Kills writers. No partial transaction may be visible.
     Writers,
     /// Kills relays, several at once. Every committed record must be published.
@@ -35,7 +37,7 @@ impl Scenario {
             Self::Relays => &[Role::Relay],
             Self::Consumers => &[Role::Consumer],
             Self::Failovers => &[Role::Relay, Role::Consumer],
-            Self::Broker | Self::Database => &[],
+            Self::None | Self::Broker | Self::Database => &[],
             Self::Everything => &Role::CORE,
         }
     }

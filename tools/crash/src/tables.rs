@@ -1,19 +1,20 @@
 //! A run's application and acemq tables, on any supported database.
 
+mod place;
+
 use std::{sync::Arc, time::Duration};
 
-use acemq::{
-    ConsumerBuilder, HeaderValue, Message, OutboxRecord, SharedIdempotencyStore, SharedOutboxStore,
-    StartConsumer,
-};
+use acemq::{ConsumerBuilder, Message, SharedIdempotencyStore, SharedOutboxStore, StartConsumer};
 use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox};
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 
 use crate::{
-    entities::{Numbering, Stage},
+    entities::{self, Numbering, Stage},
+    ledger::Ledger,
     role::{Batches, CrashPoint, Fuse, Fused, Order},
+    workload::Transaction,
 };
 
 /// A row of text; nulls are empty.
@@ -29,11 +30,11 @@ pub(crate) trait Tables: Send + Sync {
 
     fn idempotency(&self) -> SharedIdempotencyStore;
 
-    /// Saves an order for each record and adds the record to the outbox, in one transaction.
+    /// Runs a writer's transaction.
     fn place<'a>(
         &'a self,
-        records: &'a [OutboxRecord],
-        intent: Intent,
+        transaction: &'a Transaction,
+        ledger: &'a Ledger,
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>>;
 
@@ -57,13 +58,9 @@ pub(crate) trait Tables: Send + Sync {
 
     /// Counts the unpublished outbox records.
     fn backlog(&self) -> BoxFuture<'_, Result<usize>>;
-}
 
-/// The intended outcome of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Intent {
-    Commit,
-    RollBack,
+    /// Counts the orders without an effect, provided that no effect is duplicated.
+    fn unapplied(&self) -> BoxFuture<'_, Result<usize>>;
 }
 
 /// A run's table and the columns that are read. The checks use plain SQL, so that they do not rely
@@ -265,36 +262,11 @@ impl<DB: Database> Tables for Sql<DB> {
 
     fn place<'a>(
         &'a self,
-        records: &'a [OutboxRecord],
-        intent: Intent,
+        transaction: &'a Transaction,
+        ledger: &'a Ledger,
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let ids = || records.iter().map(OutboxRecord::id);
-            let orders = Table::Orders.of(&self.run);
-            let mut transaction = self.pool.begin().await?;
-            for record in records {
-                let (id, key) = (record.id(), record.headers().get("x-acemq-ordering-key"));
-                let sql = format!("INSERT INTO {orders} (id) VALUES ('{id}')");
-                DB::execute(&mut transaction, sql).await?;
-                let Some(entity) = key.and_then(HeaderValue::as_str) else { continue };
-                for sql in self.numbering.append(Stage::Committed, entity, id) {
-                    DB::execute(&mut transaction, sql).await?;
-                }
-            }
-            match records {
-                [one] => self.outbox.add(&mut transaction, one).await?,
-                several => self.outbox.add_all(&mut transaction, several).await?,
-            }
-            fuse.reached(CrashPoint::BeforeCommit, ids());
-            match intent {
-                Intent::Commit => {
-                    fuse.during(CrashPoint::InCommit, ids(), transaction.commit()).await?;
-                }
-                Intent::RollBack => transaction.rollback().await?,
-            }
-            Ok(())
-        })
+        Box::pin(self.transact(transaction, ledger, fuse))
     }
 
     fn decide<'a>(&'a self, orders: &'a [String]) -> BoxFuture<'a, Result<()>> {
@@ -340,7 +312,8 @@ impl<DB: Database> Tables for Sql<DB> {
                         "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')"
                     );
                     DB::execute(&mut transaction, insert).await?;
-                    let Some(entity) = message.envelope().ordering_key() else { continue };
+                    let key = message.envelope().ordering_key();
+                    let Some(entity) = entities::of(order, key) else { continue };
                     for sql in numbering.append(Stage::Applied, entity, order) {
                         DB::execute(&mut transaction, sql).await?;
                     }
@@ -365,6 +338,15 @@ impl<DB: Database> Tables for Sql<DB> {
         Box::pin(async move {
             let waiting = self.select(Table::Outbox, &["id"], "WHERE published_at IS NULL").await?;
             Ok(waiting.len())
+        })
+    }
+
+    fn unapplied(&self) -> BoxFuture<'_, Result<usize>> {
+        Box::pin(async move {
+            let count =
+                format!("COUNT(*) - (SELECT COUNT(*) FROM {})", Table::Effects.of(&self.run));
+            let count: isize = self.select(Table::Orders, &[&count], "").await?[0][0].parse()?;
+            Ok(count.try_into().unwrap_or(0))
         })
     }
 }

@@ -146,11 +146,18 @@ const ORDERED: [&str; 6] = ["--seconds", "2", "--every", "700", "--transactional
 #[test]
 fn entity_events_apply_once_in_commit_order() {
     on_postgres(|broker, database| {
-        let more = [&ORDERED[..], &["--ordered"]].concat();
+        let more = [&ORDERED[..], &["--ordered", "--calm", "150"]].concat();
         let Some(numbers) = crash("failovers", broker, database, &more) else { return };
-        assert_eq!(numbers.of("events in sequence"), numbers.of("orders"));
+        assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
+        assert_eq!(numbers.of("effects"), numbers.of("orders"));
         assert!(numbers.of("relays that claimed records") > 1);
-        for name in ["publishes rejected", "consumers killed", "orders handled in batches"] {
+        for name in [
+            "events committed",
+            "records cancelled",
+            "publishes rejected",
+            "consumers killed",
+            "orders handled in batches",
+        ] {
             assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
         }
     });

@@ -38,6 +38,11 @@ pub(crate) fn check(history: &History, lease: Duration) -> Vec<Violation> {
         ),
         ("the orders of a transaction are there together", partial_transactions(history)),
         ("every order has its record, and every record its order", unpaired(history)),
+        ("no delayed record is claimed before it is due", before_due(history, Event::Claimed)),
+        (
+            "a delayed record can be cancelled until it is due",
+            before_due(history, Event::NotCancelled),
+        ),
         ("every record is marked as published", unpublished(history)),
         ("no record has failed by its own fault", failed(history)),
         ("every record is at the broker", lost(history)),
@@ -76,9 +81,29 @@ fn transactions(history: &History, event: Event) -> impl Iterator<Item = &Line> 
     writers.flat_map(|(_, lines)| lines).filter(move |line| line.event == event)
 }
 
+/// A cancellation deletes its order, so these may be missing.
+fn cancelled(history: &History) -> BTreeSet<&String> {
+    transactions(history, Event::Cancelled).flat_map(|line| &line.ids).collect()
+}
+
 fn committed_but_missing(history: &History) -> Vec<String> {
+    let cancelled = cancelled(history);
     let ids = transactions(history, Event::Committed).flat_map(|line| &line.ids);
-    ids.filter(|id| !history.orders.contains(*id)).cloned().collect()
+    ids.filter(|id| !history.orders.contains(*id) && !cancelled.contains(id)).cloned().collect()
+}
+
+/// The committed delayed records that had this event before they were due.
+fn before_due(history: &History, event: Event) -> Vec<String> {
+    let due: BTreeMap<_, _> = transactions(history, Event::Scheduled)
+        .flat_map(|line| line.ids.iter().map(|id| (id, line.from)))
+        .filter(|(id, _)| history.orders.contains(*id))
+        .collect();
+    let lines = history.processes.iter().flat_map(|(_, lines)| lines);
+    let times = lines
+        .filter(|line| line.event == event)
+        .flat_map(|line| line.ids.iter().map(|id| (id, line.to)));
+    let early = times.filter(|(id, at)| due.get(id).is_some_and(|due| at < due));
+    early.map(|(id, _)| id.clone()).collect()
 }
 
 fn rolled_back_but_present(history: &History) -> Vec<String> {
@@ -87,7 +112,8 @@ fn rolled_back_but_present(history: &History) -> Vec<String> {
 }
 
 fn partial_transactions(history: &History) -> Vec<String> {
-    let is_present = |id: &String| history.orders.contains(id);
+    let cancelled = cancelled(history);
+    let is_present = |id: &String| history.orders.contains(id) || cancelled.contains(id);
     let partial_transactions =
         |line: &&Line| line.ids.iter().any(is_present) && !line.ids.iter().all(is_present);
     transactions(history, Event::Began)

@@ -24,9 +24,12 @@ fn history() -> History {
         "writer-1.1",
         Role::Writer,
         Exit::Closed,
-        "1 1 began a b
-         2 2 committed a b
-         3 3 doomed x",
+        "1 1 began a b t
+         50 1 scheduled a
+         2 2 committed a b t
+         3 3 doomed x
+         4 4 cancelled t
+         300 300 not-cancelled a",
     );
     live(
         "relay-1.1",
@@ -98,7 +101,16 @@ fn consistent_books_break_no_rule() {
 #[test]
 fn corrupted_books_name_rule_and_order() {
     type Spoil = fn(&mut History);
-    let cases: [(&str, &str, Spoil); 22] = [
+    let cases: [(&str, &str, Spoil); 25] = [
+        ("claimed before it is due", "a", |history| {
+            history.rewrite("writer-1.1", "50 1 scheduled a", "201 1 scheduled a");
+        }),
+        ("cancelled until it is due", "a", |history| {
+            history.rewrite("writer-1.1", "300 300 not-cancelled a", "49 49 not-cancelled a");
+        }),
+        ("nothing else is at the broker", "t", |history| {
+            history.copies.insert("t".to_owned(), 1);
+        }),
         ("committed is in the database", "b", |history| {
             history.orders.remove("b");
         }),

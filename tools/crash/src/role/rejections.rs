@@ -1,10 +1,16 @@
 //! Makes the broker reject some of a relay's publishes.
 
-use std::sync::{Mutex, PoisonError};
+use std::{
+    path::PathBuf,
+    sync::{Mutex, PoisonError},
+};
 
 use acemq::{ClaimedRecord, OutboxRecord, StoredRecord};
 
-use crate::ledger::{Event, Ledger};
+use crate::{
+    ledger::{Event, Ledger},
+    switch::Switch,
+};
 
 /// On average, one in this many first attempts is rejected.
 const ONE_IN: u8 = 40;
@@ -13,6 +19,7 @@ const ONE_IN: u8 = 40;
 /// the record's retry succeeds.
 pub(super) struct Rejections {
     pub(super) full_queue: String,
+    pub(super) folder: PathBuf,
     pub(super) random: Mutex<fastrand::Rng>,
 }
 
@@ -22,6 +29,9 @@ impl Rejections {
         let (Ok(record), 0, 0) = (claimed.content(), claimed.attempts(), dice) else {
             return claimed;
         };
+        if !Switch::Rejections.is_on(&self.folder) {
+            return claimed;
+        }
         ledger.record(Event::Redirected, [record.id()]);
         let redirected = OutboxRecord::from_stored(StoredRecord {
             id: record.id().to_owned(),

@@ -16,6 +16,8 @@ use crate::ledger::{Event, Ledger, Moment};
 
 /// Small, so that several relays work concurrently.
 pub(crate) const BATCH: usize = 25;
+/// The size at which the library's batches start.
+pub(super) const DEFAULT_BATCH: usize = 100;
 const POLL: Duration = Duration::from_millis(50);
 /// With a limited order rate, fast polling would dominate the load.
 const SLOW_POLL: Duration = Duration::from_millis(500);
@@ -26,17 +28,18 @@ pub(super) async fn run(
     worker: Worker,
 ) -> Result<()> {
     let Some(mq) = worker.connect().await else { return Ok(()) };
-    let rejections =
-        Rejections { full_queue: worker.names.full, random: Mutex::new(worker.random) };
+    let rejections = Rejections {
+        full_queue: worker.names.full,
+        folder: worker.folder,
+        random: Mutex::new(worker.random),
+    };
     let rejections = worker.is_ordered.then_some(rejections);
     let store = Recording { inner: outbox, ledger: worker.ledger, fuse: worker.fuse, rejections };
-    let relay = OutboxRelay::builder(&mq, store)
-        .batch(BATCH)
-        .order(order)
-        .poll(if worker.rate.is_some() { SLOW_POLL } else { POLL })
-        .lease(worker.lease)
-        .on_error(|error| eprintln!("{error}"))
-        .start();
+    let mut relay = OutboxRelay::builder(&mq, store).order(order).lease(worker.lease);
+    if !worker.default_relay {
+        relay = relay.batch(BATCH).poll(if worker.rate.is_some() { SLOW_POLL } else { POLL });
+    }
+    let relay = relay.on_error(|error| eprintln!("{error}")).start();
     worker.stop.cancelled().await;
     relay.close().await?;
     Ok(mq.close().await?)

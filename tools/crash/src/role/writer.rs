@@ -2,72 +2,67 @@
 
 use std::time::Duration;
 
-use acemq::{Envelope, OutboxRecord};
 use anyhow::Result;
+use futures_util::future::join_all;
+use tokio::time::sleep;
 
-use super::{CrashPoint, Order, Role, Worker};
-use crate::{entities, ledger::Event, names::Names, tables::Intent};
+use super::{CrashPoint, Role, Worker, relay};
+use crate::{
+    ledger::{Event, Moment},
+    workload::{Intent, Transaction, Workload},
+};
 
-/// The maximum delay between two transactions, in milliseconds.
+/// The maximum delay between two plain transactions, in milliseconds.
 const MAX_DELAY_MILLIS: u64 = 12;
-/// The maximum number of orders per transaction.
-const MAX_ORDERS: usize = 4;
-/// On average, one in this many transactions rolls back.
-const ROLLBACK_ONE_IN: u8 = 6;
-/// The delay after a database error.
-const AFTER_FAILURE: Duration = Duration::from_millis(50);
+/// The delay after a database error, and while the consumers are behind.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How many batches an ordered run's writers may be ahead of its consumers. A relay that is far
+/// behind never meets an open transaction.
+const MAX_BATCHES_AHEAD: usize = 8;
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
-    let mut made = 0;
+    let batch = if worker.default_relay { relay::DEFAULT_BATCH } else { relay::BATCH };
+    let mut workload = Workload::new(&worker.process, batch, worker.random.fork());
     while !worker.stop.is_cancelled() {
-        let count = worker.random.usize(1..=MAX_ORDERS);
-        let entities = worker.is_ordered.then(|| entities::pick(count, &mut worker.random));
-        let records: Vec<OutboxRecord> = (0..count)
-            .map(|index| {
-                made += 1;
-                let entity = entities.as_ref().map(|entities| &*entities[index]);
-                record(&worker.names, &format!("{}-{made:05}", worker.process), entity)
-            })
-            .collect::<Result<_>>()?;
-        let intent = match worker.random.u8(..ROLLBACK_ONE_IN) {
-            0 => Intent::RollBack,
-            _ => Intent::Commit,
-        };
-        place(&worker, &records, intent).await;
-        let pause = match worker.rate {
-            Some(rate) => Duration::from_secs((count * Role::Writer.replicas()) as u64) / rate,
-            None => Duration::from_millis(worker.random.u64(..=MAX_DELAY_MILLIS)),
-        };
-        tokio::time::sleep(pause).await;
+        if !worker.is_ordered {
+            let transaction = workload.plain();
+            place(&worker, &transaction).await;
+            let count = transaction.orders(transaction.intent).len();
+            let pause = match worker.rate {
+                Some(rate) => Duration::from_secs((count * Role::Writer.replicas()) as u64) / rate,
+                None => Duration::from_millis(worker.random.u64(..=MAX_DELAY_MILLIS)),
+            };
+            sleep(pause).await;
+        } else if worker.tables.unapplied().await.is_ok_and(|it| it < MAX_BATCHES_AHEAD * batch) {
+            join_all(workload.round().iter().map(|it| place(&worker, it))).await;
+        } else {
+            sleep(RETRY_DELAY).await;
+        }
     }
     Ok(())
 }
 
-async fn place(worker: &Worker, records: &[OutboxRecord], intent: Intent) {
-    let ids = || records.iter().map(OutboxRecord::id);
-    let meant = match intent {
-        Intent::Commit => Event::Began,
-        Intent::RollBack => Event::Doomed,
-    };
-    worker.ledger.record(meant, ids());
-    match worker.tables.place(records, intent, &worker.fuse).await {
-        Ok(()) if intent == Intent::Commit => {
-            worker.fuse.reached(CrashPoint::AfterCommit, ids());
-            worker.ledger.record(Event::Committed, ids());
+async fn place(Worker { tables, ledger, fuse, .. }: &Worker, transaction: &Transaction) {
+    let [kept, doomed] = [Intent::Commit, Intent::RollBack].map(|it| transaction.ids(it));
+    for (event, ids) in [(Event::Began, &kept), (Event::Doomed, &doomed)] {
+        if !ids.is_empty() {
+            ledger.record(event, ids);
+        }
+    }
+    for order in transaction.orders(Intent::Commit) {
+        if let Some(delay) = order.delay {
+            ledger.record_since(Moment::now().later(delay), Event::Scheduled, [&order.id]);
+        }
+    }
+    match tables.place(transaction, ledger, fuse).await {
+        Ok(()) if transaction.intent == Intent::Commit => {
+            fuse.reached(CrashPoint::AfterCommit, kept.iter().copied());
+            ledger.record(Event::Committed, kept);
         }
         Ok(()) => {}
         Err(error) => {
-            eprintln!("place {}: {error:#}", ids().collect::<Vec<_>>().join(" "));
-            tokio::time::sleep(AFTER_FAILURE).await;
+            eprintln!("place {}: {error:#}", [kept, doomed].concat().join(" "));
+            sleep(RETRY_DELAY).await;
         }
     }
-}
-
-fn record(names: &Names, id: &str, entity: Option<&str>) -> Result<OutboxRecord> {
-    let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(id);
-    if let Some(entity) = entity {
-        envelope = envelope.with_ordering_key(entity)?;
-    }
-    let (exchange, key) = (&*names.exchange, Names::ROUTING_KEY);
-    Ok(OutboxRecord::new(exchange, key, "application/json", Order::body(id)?, &envelope)?)
 }

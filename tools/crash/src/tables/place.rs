@@ -1,0 +1,96 @@
+//! Runs a writer's transaction.
+
+use acemq::{Envelope, OutboxRecord};
+use anyhow::Result;
+use sqlx::Connection;
+
+use super::{Database, Sql, Table};
+use crate::{
+    entities::{self, Stage},
+    ledger::{Event, Ledger},
+    names::Names,
+    role::{CrashPoint, Fuse, Order},
+    workload::{Intent, NewOrder, Step, Transaction},
+};
+
+impl<DB: Database> Sql<DB> {
+    pub(super) async fn transact(
+        &self,
+        plan: &Transaction,
+        ledger: &Ledger,
+        fuse: &Fuse,
+    ) -> Result<()> {
+        let mut open = self.pool.begin().await?;
+        for step in &plan.steps {
+            match step {
+                Step::Lock(entity) => DB::execute(&mut open, self.numbering.lock(entity)).await?,
+                Step::Add(orders) => self.add(&mut open, orders).await?,
+                Step::Savepoint(orders, intent) => {
+                    let mut savepoint = Connection::begin(&mut *open).await?;
+                    self.add(&mut savepoint, orders).await?;
+                    match intent {
+                        Intent::Commit => savepoint.commit().await?,
+                        Intent::RollBack => savepoint.rollback().await?,
+                    }
+                }
+                Step::Cancel(id) => match (self.cancel(&mut open, id).await?, plan.intent) {
+                    (true, Intent::Commit) => ledger.record(Event::Cancelled, [id]),
+                    (true, Intent::RollBack) => {}
+                    (false, _) => ledger.record(Event::NotCancelled, [id]),
+                },
+                Step::Pause(pause) => tokio::time::sleep(*pause).await,
+            }
+        }
+        let ids = plan.ids(plan.intent).into_iter();
+        fuse.reached(CrashPoint::BeforeCommit, ids.clone());
+        match plan.intent {
+            Intent::Commit => fuse.during(CrashPoint::InCommit, ids, open.commit()).await?,
+            Intent::RollBack => open.rollback().await?,
+        }
+        Ok(())
+    }
+
+    async fn add(&self, open: &mut sqlx::Transaction<'_, DB>, orders: &[NewOrder]) -> Result<()> {
+        let (mut rows, mut records) = (Vec::new(), Vec::new());
+        for order in orders {
+            rows.push(format!("('{}')", order.id));
+            records.push(self.record(order)?);
+            let Some(entity) = entities::of(&order.id, order.key.as_deref()) else { continue };
+            for sql in self.numbering.append(Stage::Committed, entity, &order.id) {
+                DB::execute(open, sql).await?;
+            }
+        }
+        if !rows.is_empty() {
+            let (table, rows) = (Table::Orders.of(&self.run), rows.join(", "));
+            DB::execute(open, format!("INSERT INTO {table} (id) VALUES {rows}")).await?;
+        }
+        match &records[..] {
+            [one] => self.outbox.add(open, one).await?,
+            several => self.outbox.add_all(open, several).await?,
+        }
+        Ok(())
+    }
+
+    async fn cancel(&self, open: &mut sqlx::Transaction<'_, DB>, id: &str) -> Result<bool> {
+        let is_cancelled = self.outbox.cancel(open, id).await?;
+        if is_cancelled {
+            let table = Table::Orders.of(&self.run);
+            DB::execute(open, format!("DELETE FROM {table} WHERE id = '{id}'")).await?;
+        }
+        Ok(is_cancelled)
+    }
+
+    fn record(&self, NewOrder { id, key, delay }: &NewOrder) -> Result<OutboxRecord> {
+        let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(&**id);
+        if let Some(key) = key {
+            envelope = envelope.with_ordering_key(&**key)?;
+        }
+        let (exchange, body) = (Names::of(&self.run).exchange, Order::body(id)?);
+        let record =
+            OutboxRecord::new(exchange, Names::ROUTING_KEY, "application/json", body, &envelope)?;
+        Ok(match delay {
+            Some(delay) => record.after(*delay),
+            None => record,
+        })
+    }
+}
