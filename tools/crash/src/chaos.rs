@@ -18,9 +18,11 @@ use clap::{Args, ValueEnum as _, value_parser};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::sandbox::enter as enter_sandbox;
-use self::{
+pub(crate) use self::{
     cluster::Cluster,
+    sandbox::{enter as enter_sandbox, prepare as prepare_sandbox},
+};
+use self::{
     database::Database,
     evidence::Evidence,
     plan::{Fault, Plan, Target},
@@ -90,7 +92,7 @@ pub(crate) async fn run(
     folder: PathBuf,
     faketime: PathBuf,
 ) -> Result<Outcome> {
-    sandbox::prepare().await?;
+    prepare_sandbox().await?;
     let (cluster, database) =
         tokio::join!(Cluster::start(settings.nodes, settings.rabbitmq4), Database::start());
     let (Some(mut cluster), Some(mut database)) = (cluster?, database) else {
@@ -132,6 +134,7 @@ async fn run_on(
         transactional: false,
         batch: false,
         ordered: None,
+        partitions: None,
         default_relay: false,
         rate: Some(settings.rate),
         faketime: Some(faketime),

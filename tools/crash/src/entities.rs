@@ -10,6 +10,8 @@ use clap::ValueEnum;
 
 const COUNT: u32 = 64;
 const PREFIX: &str = "entity-";
+/// The entity with the most events.
+pub(crate) const BUSIEST: &str = "entity-00";
 /// Ends the id of a delayed record.
 pub(crate) const TIMER_SUFFIX: &str = "-timer";
 

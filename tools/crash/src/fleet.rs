@@ -43,6 +43,7 @@ pub(crate) struct WorkerSettings {
     pub(crate) batch: bool,
     pub(crate) ordered: Option<OrderedRelay>,
     pub(crate) default_relay: bool,
+    pub(crate) partitions: Option<u32>,
     /// Orders per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,
     /// The path of libfaketime, if clocks will be shifted.
@@ -124,7 +125,7 @@ impl<'a> Fleet<'a> {
         self.start(role, role.replicas() + 1, false)
     }
 
-    fn start(&mut self, role: Role, slot: usize, is_victim: bool) -> Result<()> {
+    pub(crate) fn start(&mut self, role: Role, slot: usize, is_victim: bool) -> Result<()> {
         let generation = self.generations.entry((role, slot)).or_default();
         *generation += 1;
         let process = format!("{}-{slot}.{generation}", role.name());
@@ -154,6 +155,9 @@ impl<'a> Fleet<'a> {
         }
         if self.common.default_relay {
             command.arg("--default-relay");
+        }
+        if let Some(count) = self.common.partitions {
+            command.args(["--partitions", &count.to_string()]);
         }
         if let Some(rate) = self.common.rate {
             command.args(["--rate", &rate.to_string()]);
@@ -262,12 +266,18 @@ impl<'a> Fleet<'a> {
         self.run_log.folder().join(format!("{}-{slot}.clock", role.name()))
     }
 
-    fn index_of(&self, role: Role, slot: usize) -> Result<usize> {
+    /// The slot and name of each of a role's workers.
+    pub(crate) fn running(&self, role: Role) -> Vec<(usize, String)> {
+        let workers = self.workers.iter().filter(|worker| worker.role == role);
+        workers.map(|worker| (worker.slot, worker.process.clone())).collect()
+    }
+
+    pub(crate) fn index_of(&self, role: Role, slot: usize) -> Result<usize> {
         let is_meant = |worker: &Worker| (worker.role, worker.slot) == (role, slot);
         self.workers.iter().position(is_meant).context("a place of the crew is empty")
     }
 
-    async fn kill(&mut self, index: usize) -> Result<(Role, usize)> {
+    pub(crate) async fn kill(&mut self, index: usize) -> Result<(Role, usize)> {
         let mut worker = self.workers.swap_remove(index);
         self.run_log.record(format_args!("kill -9 of {}", worker.process))?;
         // The process may have just exited.
@@ -297,19 +307,22 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    /// Replaces the workers that exit until a condition holds.
-    pub(crate) async fn until(
+    /// Polls until `find` has a result, and meanwhile replaces the workers that exit.
+    pub(crate) async fn wait_for<T>(
         &mut self,
         what: &str,
-        mut holds: impl AsyncFnMut() -> Result<bool>,
-    ) -> Result<()> {
+        mut find: impl AsyncFnMut() -> Result<Option<T>>,
+    ) -> Result<T> {
+        self.run_log.record(format_args!("wait for {what}"))?;
         let end = Instant::now() + WAIT_TIMEOUT;
-        while !holds().await? {
-            ensure!(Instant::now() < end, "timed out after {WAIT_TIMEOUT:?} waiting until {what}");
+        loop {
+            if let Some(found) = find().await? {
+                return Ok(found);
+            }
+            ensure!(Instant::now() < end, "timed out after {WAIT_TIMEOUT:?} waiting for {what}");
             sleep(POLL_INTERVAL).await;
             self.reap()?;
         }
-        Ok(())
     }
 
     fn record_exit(&mut self, worker: Worker, status: ExitStatus, killed: bool) -> Result<()> {
@@ -341,7 +354,16 @@ impl<'a> Fleet<'a> {
     pub(crate) async fn close(&mut self, role: Role) -> Result<()> {
         let (closing, others) = self.workers.drain(..).partition(|worker| worker.role == role);
         self.workers = others;
-        let mut closing: Vec<Worker> = closing;
+        self.shut_down(closing).await
+    }
+
+    /// Shuts down the worker in this slot gracefully, without a replacement.
+    pub(crate) async fn close_at(&mut self, role: Role, slot: usize) -> Result<()> {
+        let worker = self.workers.swap_remove(self.index_of(role, slot)?);
+        self.shut_down(vec![worker]).await
+    }
+
+    async fn shut_down(&mut self, mut closing: Vec<Worker>) -> Result<()> {
         for worker in &mut closing {
             self.run_log.record(format_args!("close {}", worker.process))?;
             worker.input = None;
@@ -356,7 +378,7 @@ impl<'a> Fleet<'a> {
                 continue;
             }
             ensure!(status.success(), "{process} did not end in an orderly way ({status})");
-            self.ended.push(Process { name: process, role, ending: Exit::Closed });
+            self.ended.push(Process { name: process, role: worker.role, ending: Exit::Closed });
         }
         Ok(())
     }

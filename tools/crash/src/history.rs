@@ -81,8 +81,7 @@ impl History {
         for id in copies {
             *history.copies.entry(id).or_default() += 1;
         }
-        let dead_letter_queues = names.dead_letter_queues();
-        for queue in std::iter::once(&names.work).chain(&dead_letter_queues) {
+        for queue in &names.drained_queues() {
             history.left_over.insert(queue.clone(), observer.waiting(queue).await?);
         }
         Ok(history)

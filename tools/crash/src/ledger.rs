@@ -77,6 +77,8 @@ pub(crate) enum Event {
     Handled,
     /// The handler failed. Its effect may have been applied.
     HandlerFailed,
+    /// The handler is about to fail, because the driver has switched its dependency off.
+    Unavailable,
     /// The worker is about to abort at a crash point.
     Dying,
     /// The proxy forwarded these twice.
@@ -88,7 +90,7 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    const NAMES: [(Self, &'static str); 21] = [
+    const NAMES: [(Self, &'static str); 22] = [
         (Self::Began, "began"),
         (Self::Doomed, "doomed"),
         (Self::Committed, "committed"),
@@ -106,6 +108,7 @@ impl Event {
         (Self::Handling, "handling"),
         (Self::Handled, "handled"),
         (Self::HandlerFailed, "handler-failed"),
+        (Self::Unavailable, "unavailable"),
         (Self::Dying, "dying"),
         (Self::Doubled, "doubled"),
         (Self::Delayed, "delayed"),

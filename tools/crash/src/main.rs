@@ -2,13 +2,14 @@
 //! duplicated.
 //!
 //! The driver (`run`) starts workers from this same program (`role`), injects the scenario's faults
-//! (`attack`) and lets the remaining work finish (`settle`). It then compares the workers' ledgers
-//! with the database and the broker (`history`).
+//! (`attack`, `drill`) and lets the remaining work finish (`settle`). It then compares the workers'
+//! ledgers with the database and the broker (`history`).
 //!
 //! `chaos` adds the rest of an order system (`shop`), a cluster, and more kinds of faults.
 
 mod attack;
 mod chaos;
+mod drill;
 mod entities;
 mod fleet;
 mod history;
@@ -35,6 +36,7 @@ use clap::{Parser, Subcommand};
 use self::{
     role::Task,
     run::{Outcome, Settings},
+    scenario::Scenario,
 };
 
 /// The exit code of a run that was skipped because a server is not installed.
@@ -88,6 +90,12 @@ async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
         }
         None => {
             let settings = arguments.settings.context("name a scenario; --help lists them")?;
+            if settings.scenario == Scenario::Nodes && settings.sandbox.is_none() {
+                return match testkit::namespaces_and_faketime() {
+                    Some(_) => chaos::enter_sandbox(settings.keep),
+                    None => Ok(ExitCode::from(SKIPPED)),
+                };
+            }
             (settings.json, run::run(settings).await?)
         }
     };

@@ -41,6 +41,15 @@ impl Observer {
         Ok(declared.message_count())
     }
 
+    /// Returns the ready messages in the consumers' queues.
+    pub(crate) async fn waiting_work(&self, names: &Names) -> Result<u32> {
+        let mut total = 0;
+        for (queue, _) in names.work_queues() {
+            total += self.waiting(&queue).await?;
+        }
+        Ok(total)
+    }
+
     /// Consumes the audit queue and returns the ids in order.
     pub(crate) async fn copies(&self, names: &Names) -> Result<Vec<String>> {
         let channel = self.connection.create_channel().await?;
@@ -97,13 +106,15 @@ impl Observer {
     /// Deletes the run's queues and exchange.
     pub(crate) async fn remove(&self, names: &Names) -> Result<()> {
         let channel = self.connection.create_channel().await?;
-        let dead_letter_queues = names.dead_letter_queues();
-        for queue in [&names.work, &names.audit, &names.full].into_iter().chain(&dead_letter_queues)
-        {
+        let others =
+            [names.audit.clone(), names.full.clone(), format!("{}.partitions", names.work)];
+        for queue in names.drained_queues().iter().chain(&others) {
             channel.queue_delete((&**queue).into(), QueueDeleteOptions::default()).await?;
         }
-        let options = ExchangeDeleteOptions::default();
-        channel.exchange_delete((&*names.exchange).into(), options).await?;
+        // Partitions have an exchange of their own.
+        for exchange in [&names.exchange, &names.work] {
+            channel.exchange_delete((&**exchange).into(), ExchangeDeleteOptions::default()).await?;
+        }
         Ok(self.connection.close(200, "OK".into()).await?)
     }
 }

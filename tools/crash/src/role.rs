@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::{
-    consumer::Batches,
+    consumer::{Handler, Running, Source},
     fuse::{CrashPoint, Fuse},
     relay::BATCH as RELAY_BATCH,
     transaction::Fused,
@@ -168,6 +168,9 @@ pub(crate) struct Task {
     /// Whether relays keep the library's batch size and poll interval.
     #[arg(long)]
     pub(crate) default_relay: bool,
+    /// The number of partitions that replace the consumers' queue.
+    #[arg(long)]
+    pub(crate) partitions: Option<u32>,
     /// Orders per second, across all writers.
     #[arg(long)]
     pub(crate) rate: Option<u32>,
@@ -221,7 +224,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
     random.shuffle(&mut nodes);
     let worker = Worker {
         tables: tables::open(&task.database, &task.run, lease)?,
-        names: Names::of(&task.run),
+        names: Names { partitions: task.partitions, ..Names::of(&task.run) },
         fuse: Arc::new(Fuse::new(task.point.zip(task.nth), Arc::clone(&ledger), random.fork())),
         process: task.process,
         broker: nodes.join(","),

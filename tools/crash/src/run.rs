@@ -3,12 +3,13 @@
 use std::{path::PathBuf, time::Duration};
 
 use acemq::{Exchange, Overflow, Queue, Topology};
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use tokio::time::Instant;
 
 use crate::{
-    attack::{Faults, attack},
+    attack::{Faults, Injected, attack},
+    drill::Drill,
     entities::OrderedRelay,
     fleet::{Fleet, WorkerSettings},
     history::{self, History},
@@ -30,8 +31,8 @@ pub(crate) const DELIVERY_LIMIT: i64 = 1_000_000;
 /// The settings of a scenario run.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Settings {
-    scenario: Scenario,
-    /// How long to inject faults.
+    pub(crate) scenario: Scenario,
+    /// How long to inject random faults. A scripted scenario ends with its script.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// amqp://user:password@host:port/vhost, or `own` or `own4` for a private RabbitMQ 3.x or 4.x.
@@ -61,6 +62,9 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "per-ordering-key", requires = "transactional")]
     ordered: Option<OrderedRelay>,
+    /// Ordered consumers read this many partitions instead of one queue.
+    #[arg(long, requires = "ordered", value_name = "COUNT")]
+    partitions: Option<u32>,
     /// Commit this many transactions before the first fault.
     #[arg(long, default_value_t = 0, value_name = "TRANSACTIONS")]
     calm: usize,
@@ -70,10 +74,13 @@ pub(crate) struct Settings {
     /// Keep the run's evidence in this new folder. Default: a temporary folder, which is removed if
     /// the run passes.
     #[arg(long, value_name = "FOLDER")]
-    keep: Option<PathBuf>,
+    pub(crate) keep: Option<PathBuf>,
     /// Print the result as JSON.
     #[arg(long)]
     pub(crate) json: bool,
+    /// The run's folder, given to the process inside the namespaces.
+    #[arg(long, hide = true)]
+    pub(crate) sandbox: Option<PathBuf>,
 }
 
 pub(crate) enum Outcome {
@@ -84,7 +91,7 @@ pub(crate) enum Outcome {
 
 pub(crate) async fn run(settings: Settings) -> Result<Outcome> {
     let run = testkit::unique("").trim_start_matches('_')[..12].to_owned();
-    let folder = settings.keep.clone();
+    let folder = settings.sandbox.clone().or_else(|| settings.keep.clone());
     let folder = folder.unwrap_or_else(|| std::env::temp_dir().join(format!("acemq-crash-{run}")));
     let run_log = RunLog::open(std::path::absolute(folder)?)?;
     let finished = run_in(&settings, &run, &run_log).await;
@@ -105,6 +112,10 @@ pub(crate) fn conclude(finished: Result<Outcome>, run_log: &RunLog, keep: bool) 
 
 async fn run_in(settings: &Settings, run: &str, run_log: &RunLog) -> Result<Outcome> {
     let scenario = settings.scenario;
+    ensure!(
+        !scenario.is_drill() || (settings.ordered.is_some() && settings.calm == 0),
+        "this scenario is scripted; it needs --ordered, and takes no --calm"
+    );
     let seed = settings.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("{}, --seed {seed}", scenario.name());
     run_log.record(format_args!("scenario {}, seed {seed}, run {run}", scenario.name()))?;
@@ -124,7 +135,7 @@ async fn run_on(
 ) -> Result<Report> {
     let scenario = settings.scenario;
     let lease = Duration::from_millis(settings.lease);
-    let names = Names::of(run);
+    let names = Names { partitions: settings.partitions, ..Names::of(run) };
     let tables = tables::open(&servers.database_url(), run, lease)?;
     prepare(servers, &*tables, &names, settings.ordered.is_some()).await?;
 
@@ -133,13 +144,14 @@ async fn run_on(
     let common = WorkerSettings {
         program: std::env::current_exe().context("find this program")?,
         run: run.to_owned(),
-        broker: servers.broker_url(),
+        broker: servers.broker_urls_for_workers(),
         database: servers.database_url(),
         lease,
         transactional: settings.transactional,
         batch: settings.batch,
         ordered: settings.ordered,
         default_relay: settings.default_relay,
+        partitions: settings.partitions,
         rate: None,
         faketime: None,
     };
@@ -149,22 +161,25 @@ async fn run_on(
             (Role::Relay, Scenario::None, Some(OrderedRelay::Relaxed)) => {
                 fleet.start_undisturbed(role)?
             }
+            (Role::Consumer, ..) if scenario.is_drill() => {}
             _ if settings.calm > 0 => fleet.start_replicas(role, &[])?,
             _ => fleet.start_replicas(role, scenario.victims())?,
         }
     }
-    fleet
-        .until("the writers commit", async || {
-            Ok(run_log.lines(Event::Committed)?.len() >= settings.calm)
-        })
-        .await?;
+    let calm = async || Ok((run_log.lines(Event::Committed)?.len() >= settings.calm).then_some(()));
+    fleet.wait_for("the transactions of --calm", calm).await?;
     let faults = Faults {
         scenario,
         mean_pause: Duration::from_millis(settings.every),
         length: Duration::from_secs(settings.seconds),
         is_ordered: settings.ordered.is_some() && scenario != Scenario::None,
     };
-    let done = attack(faults, &mut fleet, servers, run_log, &mut random).await?;
+    let (done, sharing) = if scenario.is_drill() {
+        let drill = Drill { fleet: &mut fleet, tables: &*tables, run_log };
+        (Injected::default(), Some(drill.run(scenario, servers.cluster.as_mut()).await?))
+    } else {
+        (attack(faults, &mut fleet, servers, run_log, &mut random).await?, None)
+    };
     eprintln!("settling");
     let observer = Observer::connect(&servers.broker_url()).await?;
     settle(scenario, &mut fleet, &*tables, &observer, &names, run_log).await?;
@@ -179,6 +194,11 @@ async fn run_on(
         Report::of(Run { scenario, seed, took, lease, done, history: &history, violations });
     if settings.ordered.is_some() {
         report.add_ordering(&history);
+    }
+    if let Some(sharing) = sharing {
+        report.add("consumers that shared the work", sharing);
+        report.add("handler calls that failed", history.count(Event::Unavailable));
+        report.add("messages redelivered", history.count(Event::Redelivered));
     }
     run_log.keep("report.json", [report.json()])?;
     if report.passed() {
@@ -197,18 +217,25 @@ async fn prepare(
 ) -> Result<()> {
     tables.create().await.context("make the run's tables")?;
     let mq = acemq::connect(servers.broker_url()).client_name("crash").await?;
-    // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while they
-    // hold the same messages.
-    let work = Queue::new(&names.work).dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT);
-    let work = if is_ordered { work.single_active_consumer() } else { work };
+    let work = Queue::new(&names.work);
+    if let Some(count) = names.partitions {
+        mq.partitions(&*names.work, count).without_delivery_limit().await?;
+    } else if is_ordered {
+        mq.declare_queue(&work.ordered()).await?;
+    } else {
+        // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while
+        // they hold the same messages.
+        mq.declare_queue(&work.dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT)).await?;
+    }
     let full = Queue::new(&names.full).classic().max_length(0).overflow(Overflow::RejectPublish);
-    let topology = Topology::new()
+    let mut topology = Topology::new()
         .exchange(Exchange::topic(&names.exchange))
-        .queue(work)
         .queue(full)
-        .queue(Queue::new(&names.audit))
-        .bind(&names.work, &names.exchange, Names::ROUTING_KEY)
-        .bind(&names.audit, &names.exchange, Names::ROUTING_KEY);
+        .queue(Queue::new(&names.audit));
+    for (queue, key) in names.work_queues() {
+        topology =
+            topology.bind(queue, &names.exchange, &key).bind(&names.audit, &names.exchange, &key);
+    }
     mq.declare(&topology).await?;
     Ok(mq.close().await?)
 }

@@ -23,6 +23,14 @@ pub(crate) enum Scenario {
     Database,
     /// All of these at once. Only private servers are interrupted.
     Everything,
+    /// Scales from one ordered consumer to three, then to two.
+    Scaling,
+    /// Restarts ordered consumers 25 times while one entity's events fail.
+    FailingKey,
+    /// Makes every ordered handler fail for ten seconds.
+    Outage,
+    /// Kills each node of a private three-node cluster in an ordered run. Needs root.
+    Nodes,
 }
 
 impl Scenario {
@@ -38,8 +46,14 @@ impl Scenario {
             Self::Consumers => &[Role::Consumer],
             Self::Failovers => &[Role::Relay, Role::Consumer],
             Self::None | Self::Broker | Self::Database => &[],
+            Self::Scaling | Self::FailingKey | Self::Outage | Self::Nodes => &[],
             Self::Everything => &Role::CORE,
         }
+    }
+
+    /// Whether it follows a script instead of injecting random faults.
+    pub(crate) fn is_drill(self) -> bool {
+        matches!(self, Self::Scaling | Self::FailingKey | Self::Outage | Self::Nodes)
     }
 
     pub(crate) fn restarts_broker(self) -> bool {

@@ -3,11 +3,17 @@
 use anyhow::{Result, ensure};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, OwnPostgres};
 
-use crate::{run_log::RunLog, scenario::Scenario};
+use crate::{
+    chaos::{self, Cluster},
+    run_log::RunLog,
+    scenario::Scenario,
+};
 
 pub(crate) struct Servers {
     pub(crate) broker: Server<OwnBroker>,
     pub(crate) database: Server<OwnPostgres>,
+    /// With a cluster, `broker` is the URL of its first node.
+    pub(crate) cluster: Option<Cluster>,
 }
 
 /// A private server, or the URL of a shared one.
@@ -35,7 +41,18 @@ impl Servers {
             scenario != Scenario::Database || database == "own",
             "this scenario kills the database; it needs --database own"
         );
+        ensure!(
+            scenario != Scenario::Nodes || (version.is_some() && database == "own"),
+            "this scenario has a private network; it needs --database own, and --broker own or own4"
+        );
+        let mut cluster = None;
         let broker = match version {
+            Some((_, version)) if scenario == Scenario::Nodes => {
+                chaos::prepare_sandbox().await?;
+                cluster = Cluster::start(3, version == BrokerVersion::V4).await?;
+                let Some(cluster) = &cluster else { return Ok(None) };
+                Server::Shared(cluster.url())
+            }
             Some((_, version)) => {
                 let options = BrokerOptions { version, ..BrokerOptions::default() };
                 let Some(own) = OwnBroker::start_with(options).await else { return Ok(None) };
@@ -54,7 +71,7 @@ impl Servers {
             }
             url => Server::Shared(url.to_owned()),
         };
-        Ok(Some(Self { broker, database }))
+        Ok(Some(Self { broker, database, cluster }))
     }
 
     pub(crate) fn broker_url(&self) -> String {
@@ -62,6 +79,10 @@ impl Servers {
             Server::Own(own) => own.url(),
             Server::Shared(url) => url.clone(),
         }
+    }
+
+    pub(crate) fn broker_urls_for_workers(&self) -> String {
+        self.cluster.as_ref().map_or_else(|| self.broker_url(), Cluster::urls_for_workers)
     }
 
     pub(crate) fn database_url(&self) -> String {
@@ -77,7 +98,7 @@ impl Servers {
     pub(crate) fn keep_logs(&self, run_log: &RunLog) -> Result<()> {
         match &self.broker {
             Server::Own(own) => run_log.keep("rabbitmq.log", [own.log()]),
-            Server::Shared(_) => Ok(()),
+            Server::Shared(_) => self.cluster.iter().try_for_each(|it| it.keep_logs(run_log)),
         }
     }
 }

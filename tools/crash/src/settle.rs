@@ -53,7 +53,7 @@ pub(crate) async fn settle(
         if !unfinished {
             return run_log.record("the consumers are stuck");
         }
-        if observer.waiting(&names.work).await? == 0 {
+        if observer.waiting_work(names).await? == 0 {
             return run_log.record("settled");
         }
         fleet.start_undisturbed(Role::Consumer)?;
@@ -81,7 +81,7 @@ pub(crate) async fn unfinished(
     observer: &Observer,
     names: &Names,
 ) -> Result<usize> {
-    let waiting = observer.waiting(&names.work).await? as usize;
+    let waiting = observer.waiting_work(names).await? as usize;
     if waiting > 0 {
         return Ok(waiting);
     }

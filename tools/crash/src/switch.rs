@@ -11,6 +11,10 @@ use crate::run_log::RunLog;
 pub(crate) enum Switch {
     /// The broker rejects some of the relays' publishes.
     Rejections,
+    /// Handlers fail for the busiest entity.
+    FailingKey,
+    /// Handlers fail for every message.
+    Outage,
 }
 
 impl Switch {

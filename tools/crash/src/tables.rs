@@ -4,7 +4,7 @@ mod place;
 
 use std::{sync::Arc, time::Duration};
 
-use acemq::{ConsumerBuilder, Message, SharedIdempotencyStore, SharedOutboxStore, StartConsumer};
+use acemq::{Message, SharedIdempotencyStore, SharedOutboxStore};
 use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox};
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
@@ -13,7 +13,8 @@ use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 use crate::{
     entities::{self, Numbering, Stage},
     ledger::Ledger,
-    role::{Batches, CrashPoint, Fuse, Fused, Order},
+    names::Names,
+    role::{Fuse, Fused, Handler, Order, Running, Source},
     workload::Transaction,
 };
 
@@ -34,6 +35,7 @@ pub(crate) trait Tables: Send + Sync {
     fn place<'a>(
         &'a self,
         transaction: &'a Transaction,
+        names: &'a Names,
         ledger: &'a Ledger,
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>>;
@@ -47,11 +49,10 @@ pub(crate) trait Tables: Send + Sync {
     /// Starts a consumer whose handler has the same effect in the transaction of the claim.
     fn act_in_transactions(
         &self,
-        consumer: ConsumerBuilder<Order>,
-        process: String,
-        fuse: Arc<Fuse>,
-        batches: Option<Batches>,
-    ) -> StartConsumer;
+        source: Source,
+        handler: Arc<Handler>,
+        is_batched: bool,
+    ) -> BoxFuture<'static, acemq::Result<Running>>;
 
     /// The rows of a table, as text.
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>>;
@@ -263,10 +264,11 @@ impl<DB: Database> Tables for Sql<DB> {
     fn place<'a>(
         &'a self,
         transaction: &'a Transaction,
+        names: &'a Names,
         ledger: &'a Ledger,
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.transact(transaction, ledger, fuse))
+        Box::pin(self.transact(transaction, names, ledger, fuse))
     }
 
     fn decide<'a>(&'a self, orders: &'a [String]) -> BoxFuture<'a, Result<()>> {
@@ -294,20 +296,20 @@ impl<DB: Database> Tables for Sql<DB> {
 
     fn act_in_transactions(
         &self,
-        consumer: ConsumerBuilder<Order>,
-        process: String,
-        fuse: Arc<Fuse>,
-        batches: Option<Batches>,
-    ) -> StartConsumer {
-        let store = Fused::new(self.idempotency.clone(), Arc::clone(&fuse));
+        source: Source,
+        handler: Arc<Handler>,
+        is_batched: bool,
+    ) -> BoxFuture<'static, acemq::Result<Running>> {
+        let store = Fused::new(self.idempotency.clone(), Arc::clone(&handler.fuse));
         let (effects, numbering) = (Table::Effects.of(&self.run), self.numbering.clone());
         let act = move |messages: Vec<Message<Order>>, mut transaction: HandlerTransaction<DB>| {
-            let (fuse, effects, process) = (Arc::clone(&fuse), effects.clone(), process.clone());
+            let (handler, effects) = (Arc::clone(&handler), effects.clone());
             let numbering = numbering.clone();
             async move {
+                handler.record_batch(&messages);
                 for message in messages {
-                    let order = &*message.payload().order;
-                    fuse.reached(CrashPoint::InHandler, std::iter::once(order));
+                    let (order, process) = (&*message.payload().order, &handler.process);
+                    handler.before_effect(&message)?;
                     let insert = format!(
                         "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')"
                     );
@@ -321,13 +323,7 @@ impl<DB: Database> Tables for Sql<DB> {
                 Ok(transaction)
             }
         };
-        let Some(batches) = batches else {
-            return consumer.start_in_transaction(store, move |one, open| act(vec![one], open));
-        };
-        batches.of(consumer).start_in_transaction(store, move |messages, open| {
-            batches.record(&messages);
-            act(messages, open)
-        })
+        Box::pin(source.start_in_transaction(store, is_batched, act))
     }
 
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>> {

@@ -146,7 +146,8 @@ const ORDERED: [&str; 6] = ["--seconds", "2", "--every", "700", "--transactional
 #[test]
 fn entity_events_apply_once_in_commit_order() {
     on_postgres(|broker, database| {
-        let more = [&ORDERED[..], &["--ordered", "--calm", "150"]].concat();
+        // Before the first fault the relay keeps up, so its claims fall inside open transactions.
+        let more = [&ORDERED[..], &["--ordered", "--calm", "150", "--seed", "1"]].concat();
         let Some(numbers) = crash("failovers", broker, database, &more) else { return };
         assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
         assert_eq!(numbers.of("effects"), numbers.of("orders"));
@@ -254,5 +255,90 @@ fn invalid_crash_arguments_exit_1() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {errors}");
         assert!(errors.contains(text), "{arguments:?} does not say {text:?}: {errors}");
+    }
+}
+
+mod soak {
+    use testkit::MySqlDatabase;
+
+    use super::*;
+
+    fn ordered(line: &str, broker: &str, database: &str) -> Option<Numbers> {
+        let common = ["--transactional", "--broker", broker, "--database", database];
+        let numbers = run(&line.split_whitespace().chain(common).collect::<Vec<_>>())?;
+        eprintln!("{}", numbers.0);
+        assert!(numbers.of("events in sequence") > 0);
+        Some(numbers)
+    }
+
+    /// Runs each seed of the generated workload in one of five setups.
+    fn generated(seeds: std::ops::Range<usize>, database: &str) {
+        let Some(broker) = testkit::amqp4_url() else { return };
+        let setups = [
+            "failovers --ordered --every 700",
+            "none --ordered --default-relay",
+            "none --ordered=relaxed",
+            "writers --ordered --every 700 --partitions 2",
+            "none --ordered=per-key --partitions 4",
+        ];
+        for seed in seeds {
+            let setup = setups[seed % setups.len()];
+            ordered(
+                &format!("{setup} --seed {seed} --batch --calm 150 --seconds 0"),
+                &broker,
+                database,
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn generated_workloads_keep_order_on_postgres() {
+        let Some(database) = PostgresDatabase::create().await else { return };
+        generated(0..5, database.url());
+    }
+
+    #[tokio::test]
+    async fn generated_workloads_keep_order_on_mysql() {
+        let Some(database) = MySqlDatabase::create().await else { return };
+        generated(5..10, database.url());
+    }
+
+    /// Runs a script on one queue, then on partitions.
+    async fn drill(scenario: &str) -> Option<[Numbers; 2]> {
+        let (broker, database) = (testkit::amqp4_url()?, PostgresDatabase::create().await?);
+        let on =
+            |layout| ordered(&format!("{scenario} --ordered {layout}"), &broker, database.url());
+        Some([on("")?, on("--partitions 8")?])
+    }
+
+    #[tokio::test]
+    async fn scaling_keeps_order_and_spreads_partitions() {
+        let Some([queue, partitions]) = drill("scaling").await else { return };
+        assert_eq!(queue.of("consumers that shared the work"), 1);
+        assert!(partitions.of("consumers that shared the work") > 1);
+    }
+
+    #[tokio::test]
+    async fn restarts_beside_failing_key_skip_no_event() {
+        for numbers in drill("failing-key").await.into_iter().flatten() {
+            assert!(numbers.of("handler calls that failed") > 25);
+        }
+    }
+
+    #[tokio::test]
+    async fn dependency_outage_ends_without_restart() {
+        for numbers in drill("outage").await.into_iter().flatten() {
+            assert!(numbers.of("handler calls that failed") > 0);
+        }
+    }
+
+    #[test]
+    fn node_kills_keep_order_of_queue() {
+        ordered("nodes --ordered", "own4", "own");
+    }
+
+    #[test]
+    fn node_kills_keep_order_of_partitions() {
+        ordered("nodes --ordered --partitions 8", "own4", "own");
     }
 }

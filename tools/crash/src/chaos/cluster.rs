@@ -22,7 +22,7 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(120);
 /// The last octet of the bridge's address, which the driver and the workers use.
 const BRIDGE: usize = 254;
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<OwnBroker>,
 }
 
@@ -33,7 +33,7 @@ fn address(number: usize) -> Ipv4Addr {
 
 impl Cluster {
     /// Returns `None`, after printing the reason, if RabbitMQ is not installed.
-    pub(super) async fn start(count: u8, rabbitmq4: bool) -> Result<Option<Self>> {
+    pub(crate) async fn start(count: u8, rabbitmq4: bool) -> Result<Option<Self>> {
         ip("link add name hub address 02:00:00:00:00:01 up type bridge").await?;
         ip(&format!("address add {}/24 dev hub", address(BRIDGE))).await?;
         let mut nodes: Vec<OwnBroker> = Vec::new();
@@ -56,13 +56,17 @@ impl Cluster {
     }
 
     /// The first node's URL. The driver declares there, so it hosts the classic queues.
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         self.nodes[0].url()
     }
 
-    pub(super) fn urls_for_workers(&self) -> String {
+    pub(crate) fn urls_for_workers(&self) -> String {
         let url = |node: &OwnBroker| format!("{}/%2f?heartbeat={HEARTBEAT}", node.url());
         self.nodes.iter().map(url).collect::<Vec<_>>().join(",")
+    }
+
+    pub(crate) fn nodes(&mut self) -> &mut [OwnBroker] {
+        &mut self.nodes
     }
 
     /// Injects the fault into a random node and reverts it. Returns the node's name.
@@ -111,7 +115,7 @@ impl Cluster {
         Ok(format!("node {number}"))
     }
 
-    pub(super) fn keep_logs(&self, run_log: &RunLog) -> Result<()> {
+    pub(crate) fn keep_logs(&self, run_log: &RunLog) -> Result<()> {
         (1..).zip(&self.nodes).try_for_each(|(number, node)| {
             run_log.keep(&format!("rabbitmq-{number}.log"), [node.log()])
         })

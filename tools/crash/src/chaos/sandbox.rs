@@ -35,7 +35,7 @@ pub(crate) fn enter(folder: Option<PathBuf>) -> Result<ExitCode> {
 }
 
 /// Mounts a `tmpfs` over each folder that servers write to, and brings up the loopback interface.
-pub(super) async fn prepare() -> Result<()> {
+pub(crate) async fn prepare() -> Result<()> {
     let is_inside =
         std::os::unix::process::parent_id() == 1 && std::env::temp_dir() == Path::new(TEMPORARY);
     ensure!(is_inside, "--sandbox is for the program itself; leave it out");

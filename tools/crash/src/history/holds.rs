@@ -208,6 +208,10 @@ impl<'a> Hold<'a> {
             Event::Began
             | Event::Doomed
             | Event::Committed
+            | Event::Scheduled
+            | Event::Cancelled
+            | Event::NotCancelled
+            | Event::Unavailable
             | Event::Claimed
             | Event::Batched
             | Event::Dying

@@ -2,19 +2,23 @@
 //! consumers record no leases, because each order must have exactly one effect.
 
 use std::{
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use acemq::{
-    Claim, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, OnFailure, RetryPolicy,
-    SharedIdempotencyStore, consume::BatchBuilder,
+    Claim, Client, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, OnFailure,
+    PartitionedConsumerBuilder, RetryPolicy, SharedIdempotencyStore,
+    consume::BatchTransactionalStore,
 };
 use anyhow::Result;
 
 use super::{CrashPoint, Fuse, Order, Worker};
 use crate::{
+    entities,
     ledger::{Event, Ledger, Moment},
+    switch::Switch,
     tables::Tables,
 };
 
@@ -28,6 +32,8 @@ const MAX_WORK_MILLIS: u64 = 8;
 const ATTEMPTS: u32 = 1_000;
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// As the guide recommends.
+const MAX_ORDERED_DELAY: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
     let store = recording(worker.tables.idempotency(), &worker);
@@ -37,38 +43,79 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
         tables: Arc::clone(&worker.tables),
         ledger: Arc::clone(&worker.ledger),
         fuse: Arc::clone(&worker.fuse),
+        folder: worker.folder.clone(),
     });
     worker
         .serve(async |mq| {
-            let consumer = mq
-                .consumer::<Order>(&*worker.names.work)
-                .prefetch(PREFETCH)
-                .concurrency(CONCURRENCY);
-            let consumer = if worker.is_ordered {
-                consumer
-                    .ordered_by_key()
-                    .on_failure(OnFailure::retry_in_place(ATTEMPTS, MAX_RETRY_DELAY))
-            } else {
-                consumer.retry(RetryPolicy::exponential(ATTEMPTS, MIN_RETRY_DELAY, MAX_RETRY_DELAY))
-            };
-            let batches = worker.batch.then(|| Batches(Arc::clone(&worker.ledger)));
-            let starting = if worker.transactional {
-                let (process, fuse) = (worker.process.clone(), Arc::clone(&worker.fuse));
-                worker.tables.act_in_transactions(consumer, process, fuse, batches)
-            } else {
-                let (handler, consumer) =
-                    (Arc::clone(&handler), consumer.idempotent(store.clone()));
-                match batches {
-                    None => consumer.start(move |one| handle(Arc::clone(&handler), vec![one])),
-                    Some(batches) => batches.of(consumer).start(move |messages| {
-                        batches.record(&messages);
-                        handle(Arc::clone(&handler), messages)
-                    }),
+            let handler = Arc::clone(&handler);
+            let consumer = match Source::of(mq, &worker).await? {
+                Source::Queue(consumer) if !worker.transactional => {
+                    consumer.idempotent(store.clone())
+                }
+                source => {
+                    return worker.tables.act_in_transactions(source, handler, worker.batch).await;
                 }
             };
-            starting.await
+            let handle = move |all| handle(Arc::clone(&handler), all);
+            let starting = match worker.batch {
+                true => consumer.batch(BATCH, BATCH_WAIT).start(handle),
+                false => consumer.start(move |one| handle(vec![one])),
+            };
+            Ok(Box::new(starting.await?))
         })
         .await
+}
+
+/// A consumer of any kind, which stops when it is dropped.
+pub(crate) type Running = Box<dyn Send>;
+
+/// A consumer that lacks only its handler.
+pub(crate) enum Source {
+    Queue(Box<ConsumerBuilder<Order>>),
+    Partitions(Box<PartitionedConsumerBuilder<Order>>),
+}
+
+impl Source {
+    async fn of(mq: &Client, Worker { names, is_ordered, .. }: &Worker) -> acemq::Result<Self> {
+        let in_place = OnFailure::retry_forever(MAX_ORDERED_DELAY);
+        if let Some(count) = names.partitions {
+            let partitions = mq.partitions(&*names.work, count).without_delivery_limit().await?;
+            return Ok(Self::Partitions(Box::new(partitions.consumer().on_failure(in_place))));
+        }
+        let consumer = mq.consumer(&*names.work).prefetch(PREFETCH).concurrency(CONCURRENCY);
+        Ok(Self::Queue(Box::new(if *is_ordered {
+            consumer.ordered_by_key().on_failure(in_place)
+        } else {
+            consumer.retry(RetryPolicy::exponential(ATTEMPTS, MIN_RETRY_DELAY, MAX_RETRY_DELAY))
+        })))
+    }
+
+    pub(crate) async fn start_in_transaction<S: BatchTransactionalStore, F>(
+        self,
+        store: S,
+        is_batched: bool,
+        act: impl Fn(Vec<Message<Order>>, S::Transaction) -> F + Clone + Send + Sync + 'static,
+    ) -> acemq::Result<Running>
+    where
+        F: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+    {
+        let on_all = act.clone();
+        let on_one = move |one, open| act(vec![one], open);
+        Ok(match (self, is_batched) {
+            (Self::Queue(it), false) => {
+                Box::new(it.start_in_transaction(store, on_one).await?) as Running
+            }
+            (Self::Partitions(it), false) => {
+                Box::new(it.start_in_transaction(store, on_one).await?)
+            }
+            (Self::Queue(it), true) => {
+                Box::new(it.batch(BATCH, BATCH_WAIT).start_in_transaction(store, on_all).await?)
+            }
+            (Self::Partitions(it), true) => {
+                Box::new(it.batch(BATCH, BATCH_WAIT).start_in_transaction(store, on_all).await?)
+            }
+        })
+    }
 }
 
 /// Wraps a store to record its calls in the worker's ledger.
@@ -77,15 +124,39 @@ pub(super) fn recording(inner: SharedIdempotencyStore, worker: &Worker) -> Share
     SharedIdempotencyStore::new(Recording { inner, ledger, fuse })
 }
 
-struct Handler {
-    process: String,
+pub(crate) struct Handler {
+    pub(crate) process: String,
     tables: Arc<dyn Tables>,
     ledger: Arc<Ledger>,
-    fuse: Arc<Fuse>,
+    pub(crate) fuse: Arc<Fuse>,
+    folder: PathBuf,
     random: Mutex<fastrand::Rng>,
 }
 
+impl Handler {
+    pub(crate) fn record_batch(&self, messages: &[Message<Order>]) {
+        if messages.len() > 1 {
+            self.ledger.record(Event::Batched, orders(messages));
+        }
+    }
+
+    /// Stands for a call to another service, which fails while the driver has switched it off.
+    pub(crate) fn before_effect(&self, message: &Message<Order>) -> Result<(), HandlerError> {
+        let order = &*message.payload().order;
+        self.fuse.reached(CrashPoint::InHandler, std::iter::once(order));
+        let is_busiest = message.envelope().ordering_key() == Some(entities::BUSIEST);
+        if Switch::Outage.is_on(&self.folder)
+            || (is_busiest && Switch::FailingKey.is_on(&self.folder))
+        {
+            self.ledger.record(Event::Unavailable, [order]);
+            return Err(HandlerError::transient("the dependency is unavailable"));
+        }
+        Ok(())
+    }
+}
+
 async fn handle(handler: Arc<Handler>, messages: Vec<Message<Order>>) -> Result<(), HandlerError> {
+    handler.record_batch(&messages);
     handler.ledger.record(Event::Handling, orders(&messages));
     let work = {
         let mut random = handler.random.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,21 +177,6 @@ async fn handle(handler: Arc<Handler>, messages: Vec<Message<Order>>) -> Result<
 
 fn orders(messages: &[Message<Order>]) -> impl Iterator<Item = &str> {
     messages.iter().map(|message| &*message.payload().order)
-}
-
-/// Makes a consumer handle batches, and records them in its ledger.
-pub(crate) struct Batches(Arc<Ledger>);
-
-impl Batches {
-    pub(crate) fn of(&self, consumer: ConsumerBuilder<Order>) -> BatchBuilder<Order> {
-        consumer.batch(BATCH, BATCH_WAIT)
-    }
-
-    pub(crate) fn record(&self, messages: &[Message<Order>]) {
-        if messages.len() > 1 {
-            self.0.record(Event::Batched, orders(messages));
-        }
-    }
 }
 
 /// A store wrapper that writes the ledger and contains the consumer's crash points.

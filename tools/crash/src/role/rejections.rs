@@ -8,12 +8,13 @@ use std::{
 use acemq::{ClaimedRecord, OutboxRecord, StoredRecord};
 
 use crate::{
+    entities,
     ledger::{Event, Ledger},
     switch::Switch,
 };
 
-/// On average, one in this many first attempts is rejected.
-const ONE_IN: u8 = 40;
+/// On average, one in this many events of entities is rejected. No rule covers the order of others.
+const ONE_IN: u8 = 20;
 
 /// Redirects records to a queue that rejects every message. Only a first attempt is redirected, so
 /// the record's retry succeeds.
@@ -29,7 +30,9 @@ impl Rejections {
         let (Ok(record), 0, 0) = (claimed.content(), claimed.attempts(), dice) else {
             return claimed;
         };
-        if !Switch::Rejections.is_on(&self.folder) {
+        if entities::of(record.id(), record.ordering_key()).is_none()
+            || !Switch::Rejections.is_on(&self.folder)
+        {
             return claimed;
         }
         ledger.record(Event::Redirected, [record.id()]);

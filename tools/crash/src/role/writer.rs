@@ -42,7 +42,7 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
     Ok(())
 }
 
-async fn place(Worker { tables, ledger, fuse, .. }: &Worker, transaction: &Transaction) {
+async fn place(Worker { tables, names, ledger, fuse, .. }: &Worker, transaction: &Transaction) {
     let [kept, doomed] = [Intent::Commit, Intent::RollBack].map(|it| transaction.ids(it));
     for (event, ids) in [(Event::Began, &kept), (Event::Doomed, &doomed)] {
         if !ids.is_empty() {
@@ -54,7 +54,7 @@ async fn place(Worker { tables, ledger, fuse, .. }: &Worker, transaction: &Trans
             ledger.record_since(Moment::now().later(delay), Event::Scheduled, [&order.id]);
         }
     }
-    match tables.place(transaction, ledger, fuse).await {
+    match tables.place(transaction, names, ledger, fuse).await {
         Ok(()) if transaction.intent == Intent::Commit => {
             fuse.reached(CrashPoint::AfterCommit, kept.iter().copied());
             ledger.record(Event::Committed, kept);

@@ -17,6 +17,7 @@ impl<DB: Database> Sql<DB> {
     pub(super) async fn transact(
         &self,
         plan: &Transaction,
+        names: &Names,
         ledger: &Ledger,
         fuse: &Fuse,
     ) -> Result<()> {
@@ -24,10 +25,10 @@ impl<DB: Database> Sql<DB> {
         for step in &plan.steps {
             match step {
                 Step::Lock(entity) => DB::execute(&mut open, self.numbering.lock(entity)).await?,
-                Step::Add(orders) => self.add(&mut open, orders).await?,
+                Step::Add(orders) => self.add(&mut open, orders, names).await?,
                 Step::Savepoint(orders, intent) => {
                     let mut savepoint = Connection::begin(&mut *open).await?;
-                    self.add(&mut savepoint, orders).await?;
+                    self.add(&mut savepoint, orders, names).await?;
                     match intent {
                         Intent::Commit => savepoint.commit().await?,
                         Intent::RollBack => savepoint.rollback().await?,
@@ -50,11 +51,16 @@ impl<DB: Database> Sql<DB> {
         Ok(())
     }
 
-    async fn add(&self, open: &mut sqlx::Transaction<'_, DB>, orders: &[NewOrder]) -> Result<()> {
+    async fn add(
+        &self,
+        open: &mut sqlx::Transaction<'_, DB>,
+        orders: &[NewOrder],
+        names: &Names,
+    ) -> Result<()> {
         let (mut rows, mut records) = (Vec::new(), Vec::new());
         for order in orders {
             rows.push(format!("('{}')", order.id));
-            records.push(self.record(order)?);
+            records.push(record(order, names)?);
             let Some(entity) = entities::of(&order.id, order.key.as_deref()) else { continue };
             for sql in self.numbering.append(Stage::Committed, entity, &order.id) {
                 DB::execute(open, sql).await?;
@@ -79,18 +85,17 @@ impl<DB: Database> Sql<DB> {
         }
         Ok(is_cancelled)
     }
+}
 
-    fn record(&self, NewOrder { id, key, delay }: &NewOrder) -> Result<OutboxRecord> {
-        let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(&**id);
-        if let Some(key) = key {
-            envelope = envelope.with_ordering_key(&**key)?;
-        }
-        let (exchange, body) = (Names::of(&self.run).exchange, Order::body(id)?);
-        let record =
-            OutboxRecord::new(exchange, Names::ROUTING_KEY, "application/json", body, &envelope)?;
-        Ok(match delay {
-            Some(delay) => record.after(*delay),
-            None => record,
-        })
+fn record(NewOrder { id, key, delay }: &NewOrder, names: &Names) -> Result<OutboxRecord> {
+    let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(&**id);
+    if let Some(key) = key {
+        envelope = envelope.with_ordering_key(&**key)?;
     }
+    let (route, body) = (names.routing_key(key.as_deref()), Order::body(id)?);
+    let record = OutboxRecord::new(&*names.exchange, route, "application/json", body, &envelope)?;
+    Ok(match delay {
+        Some(delay) => record.after(*delay),
+        None => record,
+    })
 }
