@@ -166,8 +166,13 @@ async fn run_on(
             _ => fleet.start_replicas(role, scenario.victims())?,
         }
     }
-    let calm = async || Ok((run_log.lines(Event::Committed)?.len() >= settings.calm).then_some(()));
-    fleet.wait_for("the transactions of --calm", calm).await?;
+    // The timeout applies to each step, so that a long phase fails only if it stalls.
+    let mut committed = 0;
+    while committed < settings.calm {
+        let more =
+            async || Ok(Some(run_log.lines(Event::Committed)?.len()).filter(|n| *n > committed));
+        committed = fleet.wait_for("a commit", more).await?;
+    }
     let faults = Faults {
         scenario,
         mean_pause: Duration::from_millis(settings.every),

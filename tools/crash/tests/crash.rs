@@ -172,7 +172,7 @@ async fn relaxed_relay_breaks_commit_order_rule() {
     let (broker, database) = (host.url(), database.url());
     let folder = std::env::temp_dir().join(testkit::unique("crash"));
     let output = Command::new(env!("CARGO_BIN_EXE_crash"))
-        .args(["failovers", "--broker", &broker, "--database", database])
+        .args(["relays", "--broker", &broker, "--database", database])
         .args(ORDERED)
         .args(["--ordered=relaxed", "--json", "--keep"])
         .arg(&folder)
@@ -276,7 +276,7 @@ mod soak {
         let Some(broker) = testkit::amqp4_url() else { return };
         let setups = [
             "failovers --ordered --every 700",
-            "none --ordered --default-relay",
+            "none --ordered --default-relay --lease 60000",
             "none --ordered=relaxed",
             "writers --ordered --every 700 --partitions 2",
             "none --ordered=per-key --partitions 4",
