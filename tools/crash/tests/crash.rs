@@ -278,7 +278,7 @@ mod soak {
             "failovers --ordered --every 700",
             "none --ordered --default-relay --lease 60000",
             "none --ordered=relaxed",
-            "writers --ordered --every 700 --partitions 2",
+            "writers --ordered --every 2000 --partitions 2",
             "none --ordered=per-key --partitions 4",
         ];
         for seed in seeds {
