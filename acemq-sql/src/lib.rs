@@ -48,7 +48,6 @@ mod session;
 mod sqlite;
 mod statement;
 mod store_table;
-mod sync;
 mod syntax;
 mod table;
 mod time;

@@ -16,11 +16,12 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
 use sqlx::Transaction;
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use self::{guarded::Guarded, write_lock::WriteLock};
-use crate::{database::SqlDatabase, sync::Mutex};
+use crate::database::SqlDatabase;
 
 /// An open transaction: a sqlx [`Transaction`] or a [`HandlerTransaction`].
 ///

@@ -32,7 +32,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: console
-          image: registry.example/acemq:0.1.0
+          image: registry.example/acemq:0.1.1
           args:
             - console
             - --url-file=/etc/acemq/broker-url

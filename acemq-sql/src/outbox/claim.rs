@@ -13,6 +13,7 @@ use std::{collections::HashSet, time::Duration};
 use acemq::{
     ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
 };
+use parking_lot::Mutex;
 
 pub(super) use self::by_ordering_key::LastScan;
 #[cfg(feature = "postgres")]
@@ -24,7 +25,6 @@ use crate::{
     failure::failed_needing,
     session::Session,
     statement::Statement,
-    sync::Mutex,
     time::micros,
 };
 

@@ -6,9 +6,10 @@
 use std::{collections::HashMap, time::Duration};
 
 use acemq::{ClaimedRecord, FailedRecord, RecordClaim};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{sync::Mutex, time::MAX_DURATION};
+use crate::time::MAX_DURATION;
 
 #[derive(Debug, Default)]
 pub(super) struct LocalLeases(Mutex<HashMap<String, LocalLease>>);

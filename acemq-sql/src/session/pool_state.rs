@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use sqlx::Pool;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -14,7 +15,6 @@ use tokio::{
 
 use crate::{
     database::{DialectOf, SqlDatabase},
-    sync::Mutex,
     transaction::limits::TransactionLimits as _,
 };
 

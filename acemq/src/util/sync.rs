@@ -5,6 +5,8 @@ use std::sync::{MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 /// A `std` mutex that ignores poisoning. Critical sections must not run user code.
+///
+/// With `parking_lot`'s, public types such as the in-memory stores would stop being `UnwindSafe`.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(std::sync::Mutex<T>);
 

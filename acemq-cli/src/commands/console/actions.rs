@@ -14,14 +14,11 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    shared::{Shared, random_id},
-    snapshot::Selection,
-    stores::Resolution,
-};
+use super::{shared::random_id, snapshot::Selection, stores::Resolution};
 use crate::{
     commands::dlq::breakdown::Row,
     failure::{Failure, Result},
@@ -147,7 +144,7 @@ pub(super) struct Action {
     pub(super) user: OnceLock<String>,
     pub(super) stop: CancellationToken,
     expires: Instant,
-    state: Shared<State>,
+    state: Mutex<State>,
     done: AtomicU64,
     total: AtomicU64,
 }
@@ -192,7 +189,7 @@ pub(super) struct Order {
 
 pub(super) struct Actions {
     /// Oldest first. Holding this lock makes a start atomic.
-    all: Shared<Vec<Arc<Action>>>,
+    all: Mutex<Vec<Arc<Action>>>,
     /// Holds at most one order per subject.
     orders: mpsc::UnboundedSender<Order>,
     /// Stops every action, including later ones.
@@ -202,7 +199,7 @@ pub(super) struct Actions {
 impl Actions {
     pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<Order>) {
         let (orders, received) = mpsc::unbounded_channel();
-        (Self { all: Shared::default(), orders, closing: CancellationToken::new() }, received)
+        (Self { all: Mutex::default(), orders, closing: CancellationToken::new() }, received)
     }
 
     /// Registers a preview. If the subject is busy, the preview is outdated from the start.
@@ -214,7 +211,7 @@ impl Actions {
             user: OnceLock::new(),
             stop: self.closing.child_token(),
             expires: Instant::now() + PREVIEW_LIFETIME,
-            state: Shared::default(),
+            state: Mutex::default(),
             done: AtomicU64::new(0),
             total: AtomicU64::new(preview.count),
             preview,

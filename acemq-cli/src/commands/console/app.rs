@@ -3,18 +3,12 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use acemq::{Client, ConnectionState};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    access::Access,
-    actions::Actions,
-    audit::Audit,
-    history::PastAction,
-    proxy::Proxy,
-    readings::Readings,
-    shared::{Shared, copy},
-    snapshot::Snapshot,
-    stores::Stores,
+    access::Access, actions::Actions, audit::Audit, history::PastAction, proxy::Proxy,
+    readings::Readings, shared::copy, snapshot::Snapshot, stores::Stores,
 };
 use crate::{
     exit::Exit,
@@ -34,8 +28,8 @@ pub(super) struct App {
     pub(super) actions: Actions,
     /// The actions before this start, newest first.
     pub(super) history: Vec<PastAction>,
-    pub(super) readings: Shared<Readings>,
-    pub(super) snapshots: Shared<BTreeMap<String, Indexed>>,
+    pub(super) readings: Mutex<Readings>,
+    pub(super) snapshots: Mutex<BTreeMap<String, Indexed>>,
     /// Wakes the monitor after an action.
     pub(super) changed: watch::Sender<()>,
 }

@@ -1,7 +1,5 @@
 //! Helpers for state that requests and background tasks share.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -10,16 +8,6 @@ use crate::{
 /// The text, advice and exit code of a shared failure.
 pub(super) fn copy(failure: &Failure) -> Failure {
     failure.advice().into_iter().fold(Failure::new(failure.exit(), failure.text()), Failure::help)
-}
-
-/// A mutex that ignores poisoning: a panic in one request must not disable the console.
-#[derive(Default)]
-pub(super) struct Shared<T>(Mutex<T>);
-
-impl<T> Shared<T> {
-    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// 128 bits from the system's secure generator, in hexadecimal.

@@ -13,6 +13,7 @@ use acemq::{
     consume::RateLimit,
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::{
     runtime::Handle,
@@ -25,7 +26,6 @@ use super::{
     actions::{Action, Move, Order, State, Target, Task},
     app::{App, Indexed},
     arguments::Console,
-    shared::Shared,
     snapshot::{Snapshot, id_of},
     stores::{Resolution, bounded_call},
 };
@@ -51,7 +51,7 @@ const AUDITED_IDS: usize = 1_000;
 
 /// The ids of what an action has changed.
 #[derive(Clone, Default)]
-struct Changed(Arc<Shared<Vec<String>>>);
+struct Changed(Arc<Mutex<Vec<String>>>);
 
 impl Changed {
     fn add(&self, id: &str) {
@@ -274,7 +274,7 @@ impl Worker<'_> {
         };
         let mut left = chosen;
         loop {
-            let moved = Arc::new(Shared::<HashMap<String, u64>>::default());
+            let moved = Arc::new(Mutex::<HashMap<String, u64>>::default());
             let (record, changed) = (Arc::clone(&moved), changed.clone());
             let mut replay = guard.replay(&task.queue, mq.replay(home)).await?;
             replay = replay.only(left.clone()).limit(per_pass).on_moved(move |message| {

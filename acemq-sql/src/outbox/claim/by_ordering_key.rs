@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use acemq::ClaimRequest;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -12,7 +13,6 @@ use crate::{
     outbox::sql::OutboxSql,
     session::Session,
     statement::Statement,
-    sync::Mutex,
 };
 
 const HEADER: &str = "x-acemq-ordering-key";

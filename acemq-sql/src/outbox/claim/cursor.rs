@@ -3,6 +3,7 @@
 //! PostgreSQL keeps the index entries of published rows for as long as an old snapshot is open, and
 //! a scan from the start visits them all.
 
+use parking_lot::Mutex;
 use sqlx::Row;
 use tokio::time::Instant;
 
@@ -11,7 +12,6 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     session::Session,
     statement::Statement,
-    sync::Mutex,
 };
 
 /// The part of the backlog that a scan has yet to claim. Times are in the database's own notation.

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use acemq::QueuedMessage;
 use futures_util::TryStreamExt as _;
+use parking_lot::Mutex;
 use sqlx::{
     QueryBuilder, Sqlite, SqlitePool,
     sqlite::{SqliteConnectOptions, SqlitePoolOptions},
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     commands::{
-        console::shared::{Shared, random_id},
+        console::shared::random_id,
         dlq::{
             breakdown::{Breakdown, Row},
             retention::RETENTION,
@@ -33,7 +34,7 @@ pub(crate) struct Snapshot {
     pub(crate) id: String,
     pub(crate) taken_at: SystemTime,
     pub(crate) is_quorum: bool,
-    summary: Shared<Summary>,
+    summary: Mutex<Summary>,
     pool: SqlitePool,
 }
 
@@ -61,7 +62,7 @@ impl Snapshot {
             id: random_id()?,
             taken_at: SystemTime::now(),
             is_quorum,
-            summary: Shared::default(),
+            summary: Mutex::default(),
             pool,
         })
     }
