@@ -9,9 +9,11 @@ use std::{
 };
 
 use acemq::RelayLock;
-use parking_lot::Mutex;
 use sqlx::{Row, SqlitePool};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{outbox::LOCK_RETRY_INTERVAL, table::Table};
 
