@@ -7,7 +7,11 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! use std::time::Duration;
-//! use acemq::{Maintenance, MemoryIdempotencyStore, MemoryOutboxStore};
+//! use acemq::{
+//!     idempotency::MemoryIdempotencyStore,
+//!     maintenance::Maintenance,
+//!     outbox::MemoryOutboxStore,
+//! };
 //!
 //! let mq = acemq::connect("memory://maintenance-example").await?;
 //! let outbox = MemoryOutboxStore::new();

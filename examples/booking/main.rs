@@ -14,7 +14,10 @@ mod world;
 
 use std::time::Duration;
 
-use acemq::{DurableSaga, HandlerError, RetryPolicy, Saga, SagaFilter, SagaStatus, StepContext};
+use acemq::{
+    HandlerError, RetryPolicy, Saga,
+    saga::{DurableSaga, SagaFilter, SagaStatus, StepContext},
+};
 use acemq_sql::{HandlerTransaction, SqliteSagaStore};
 use anyhow::{Result, ensure};
 use clap::Parser;

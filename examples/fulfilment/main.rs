@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{HandlerError, Message, Pipeline, RetryPolicy};
+use acemq::{HandlerError, Message, RetryPolicy, pipeline::Pipeline};
 use anyhow::Result;
 use clap::Parser;
 use serde::{Deserialize, Serialize};

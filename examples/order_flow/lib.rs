@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use acemq::{Exchange, OutboxRelay, Queue, RawBytes, RetryPolicy, Topology};
+use acemq::{Exchange, OutboxRelay, Queue, RetryPolicy, Topology, codec::RawBytes};
 use acemq_sql::SqlIdempotency;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use acemq::{Consumer, ConsumerCounters, OutboxRelay, OutboxStore};
+use acemq::{Consumer, OutboxRelay, consume::ConsumerCounters, outbox::OutboxStore};
 use anyhow::{Result, bail, ensure};
 use serde::Serialize;
 

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use acemq::{Client, ErrorKind, HandlerError, Message, Queue, Responder};
+use acemq::{Client, ErrorKind, HandlerError, Message, Queue, request::Responder};
 use anyhow::Result;
 use clap::Parser;
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@
 
 #![expect(unreachable_pub, reason = "nothing is outside of a program")]
 
-use acemq::{Exchange, OutboxRelay, OutboxStore as _, Queue, Topology};
+use acemq::{Exchange, OutboxRelay, Queue, Topology, outbox::OutboxStore as _};
 use acemq_sql::{RecordStatement, SqliteOutbox};
 use anyhow::Result;
 use sea_orm::{

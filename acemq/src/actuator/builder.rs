@@ -76,7 +76,7 @@ impl ActuatorBuilder {
     /// no task. Your server is responsible for timeouts and access control.
     ///
     /// ```
-    /// use acemq::Actuator;
+    /// use acemq::actuator::Actuator;
     /// use axum::{Router, routing::get};
     ///
     /// let mq = acemq::connect_lazy("memory://actuator-router-example")?;

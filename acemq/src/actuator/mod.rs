@@ -8,7 +8,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! let mq = acemq::connect("memory://actuator-module").await?;
-//! let actuator = acemq::Actuator::builder(&mq).serve_at(([127, 0, 0, 1], 0)).await?;
+//! let actuator = acemq::actuator::Actuator::builder(&mq).serve_at(([127, 0, 0, 1], 0)).await?;
 //! println!("http://{}/acemq-health", actuator.address());
 //!
 //! mq.close().await?;

@@ -39,10 +39,10 @@ const ATTEMPTS: &[f64] = &[1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 50.0];
 /// It exits when the last clone is dropped. An installed recorder lives until the process exits.
 ///
 /// ```
-/// let prometheus = acemq::Prometheus::install()?;
+/// let prometheus = acemq::actuator::Prometheus::install()?;
 /// metrics::counter!("shop.visits").increment(1);
 /// assert!(prometheus.render().contains("shop_visits 1"));
-/// assert!(acemq::Prometheus::install().is_err(), "a process has one recorder");
+/// assert!(acemq::actuator::Prometheus::install().is_err(), "a process has one recorder");
 /// # Ok::<_, acemq::Error>(())
 /// ```
 #[derive(Clone)]

@@ -65,7 +65,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{Actuator, Prometheus};
+/// use acemq::actuator::{Actuator, Prometheus};
 ///
 /// let mq = acemq::connect("memory://actuator-example").await?;
 /// let actuator = Actuator::builder(&mq)

@@ -31,7 +31,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{ClaimCheck, MemoryClaimCheckStore, Message, Queue, RawBytes};
+/// use acemq::{Message, Queue, claim_check::{ClaimCheck, MemoryClaimCheckStore}, codec::RawBytes};
 /// use bytes::Bytes;
 ///
 /// let mq = acemq::connect("memory://claim-check-example").await?;
@@ -117,7 +117,7 @@ impl ClaimCheck<(), ()> {
     /// The key is neither validated nor fetched.
     ///
     /// ```
-    /// use acemq::ClaimCheck;
+    /// use acemq::claim_check::ClaimCheck;
     ///
     /// let body = b"\xac\x01\x018f14e45f-ceea-467f-9a1e-3f7a1c9a0b52";
     /// assert_eq!(ClaimCheck::key_of(body), Some("8f14e45f-ceea-467f-9a1e-3f7a1c9a0b52"));
@@ -135,7 +135,7 @@ impl ClaimCheck<(), ()> {
     /// Returns the payload of an inline claim-check frame, or `None` for any other body.
     ///
     /// ```
-    /// use acemq::ClaimCheck;
+    /// use acemq::claim_check::ClaimCheck;
     ///
     /// assert_eq!(ClaimCheck::inline_payload_of(b"\xac\x01\x00{}"), Some(&b"{}"[..]));
     /// assert_eq!(ClaimCheck::inline_payload_of(b"{}"), None);

@@ -18,7 +18,10 @@ erased_trait! {
 /// A claim-check store chosen at run time, or shared by several codecs. Cheap to clone.
 ///
 /// ```
-/// use acemq::{ClaimCheck, FileClaimCheckStore, Json, MemoryClaimCheckStore, SharedClaimCheckStore};
+/// use acemq::{
+///     Json,
+///     claim_check::{ClaimCheck, FileClaimCheckStore, MemoryClaimCheckStore, SharedClaimCheckStore},
+/// };
 ///
 /// let directory: Option<&str> = None; // from the settings, say
 /// let store = match directory {

@@ -31,7 +31,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// leave an orphaned file, and a hung disk occupies one thread per call.
 ///
 /// ```
-/// use acemq::{ClaimCheckStore as _, FileClaimCheckStore};
+/// use acemq::claim_check::{ClaimCheckStore as _, FileClaimCheckStore};
 /// use bytes::Bytes;
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

@@ -14,7 +14,7 @@ use crate::{
 /// deleted or the process exits. Cheap to clone; clones share their contents.
 ///
 /// ```
-/// use acemq::{ClaimCheckStore as _, ErrorKind, MemoryClaimCheckStore};
+/// use acemq::{ErrorKind, claim_check::{ClaimCheckStore as _, MemoryClaimCheckStore}};
 /// use bytes::Bytes;
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

@@ -8,7 +8,7 @@
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{ClaimCheck, Json, MemoryClaimCheckStore, Queue};
+//! use acemq::{Json, Queue, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
 //!
 //! let mq = acemq::connect("memory://claim-check-module").await?;
 //! mq.declare_queue(&Queue::new("notes")).await?;
@@ -68,7 +68,7 @@ const DEFAULT_LARGEST_OBJECT: u64 = 1024 * 1024 * 1024;
 /// # Examples
 ///
 /// ```
-/// use acemq::{ClaimCheckStore, Error, ErrorKind, Result};
+/// use acemq::{Error, ErrorKind, Result, claim_check::ClaimCheckStore};
 /// use bytes::Bytes;
 ///
 /// /// Keeps payloads in a table of the application's.

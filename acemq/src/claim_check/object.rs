@@ -38,7 +38,10 @@ const CONCURRENT_PARTS: usize = 4;
 ///
 /// ```
 /// use std::sync::Arc;
-/// use acemq::{ClaimCheckStore as _, ObjectClaimCheckStore, object_store::memory::InMemory};
+/// use acemq::{
+///     claim_check::{ClaimCheckStore as _, ObjectClaimCheckStore},
+///     object_store::memory::InMemory,
+/// };
 /// use bytes::Bytes;
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {

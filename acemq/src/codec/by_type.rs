@@ -21,7 +21,7 @@ use crate::{
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{ByType, HandlerError, Json, Message, Queue};
+/// use acemq::{HandlerError, Json, Message, Queue, codec::ByType};
 /// use serde::Deserialize;
 ///
 /// #[derive(Deserialize)]

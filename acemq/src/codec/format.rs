@@ -22,7 +22,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::Format;
+/// use acemq::codec::Format;
 ///
 /// let format: Format = "json".parse()?; // or bytes, string, text, toml, xml, yaml
 /// let mq = acemq::connect("memory://format-example").await?;

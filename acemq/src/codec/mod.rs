@@ -12,7 +12,7 @@
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{Queue, Text};
+//! use acemq::{Queue, codec::Text};
 //!
 //! let mq = acemq::connect("memory://codec-module").await?;
 //! mq.declare_queue(&Queue::new("notes")).await?;
@@ -139,7 +139,7 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{AnyFormat, Text};
+/// use acemq::codec::{AnyFormat, Text};
 ///
 /// let mq = acemq::connect("memory://tuple-example").await?;
 /// let notes = mq.consumer::<String>("notes").codec((Text, AnyFormat)); // or a codec of your own

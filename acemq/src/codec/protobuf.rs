@@ -21,7 +21,7 @@ use crate::error::{Error, ErrorKind, Result};
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-/// use acemq::{Decode, Encode, Protobuf};
+/// use acemq::codec::{Decode, Encode, Protobuf};
 ///
 /// #[derive(Clone, PartialEq, prost::Message)]
 /// struct OrderPlaced {

@@ -82,7 +82,7 @@ impl Client {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> acemq::Result<()> {
-    /// # use acemq::{ConnectionState, testing::MemoryBroker};
+    /// # use acemq::{connection::ConnectionState, testing::MemoryBroker};
     /// # let broker = MemoryBroker::new();
     /// let mq = acemq::connect(broker.url()).await?;
     /// let mut events = mq.events();

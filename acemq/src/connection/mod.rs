@@ -11,7 +11,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! let mq = acemq::connect("memory://connection-module").client_name("orders").await?;
-//! assert_eq!(mq.publishing().current(), acemq::ConnectionState::Connected);
+//! assert_eq!(mq.publishing().current(), acemq::connection::ConnectionState::Connected);
 //! mq.close().await?;
 //! # Ok(()) }
 //! ```

@@ -23,7 +23,7 @@ use crate::{
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
 /// use std::time::Duration;
-/// use acemq::{HandlerError, MemoryIdempotencyStore, Message, Queue, RetryPolicy};
+/// use acemq::{HandlerError, Message, Queue, RetryPolicy, idempotency::MemoryIdempotencyStore};
 ///
 /// #[derive(serde::Deserialize)]
 /// struct OrderPlaced {
@@ -121,7 +121,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// # mq.declare_queue(&acemq::Queue::new("payments")).await?;
     /// let consumer = mq
     ///     .consumer::<String>("payments")
-    ///     .idempotent(acemq::MemoryIdempotencyStore::new())
+    ///     .idempotent(acemq::idempotency::MemoryIdempotencyStore::new())
     ///     .idempotency_key(|message| message.payload().clone())
     ///     .start(async |_: acemq::Message<String>| Ok(()))
     ///     .await?;

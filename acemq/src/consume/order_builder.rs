@@ -15,7 +15,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> acemq::Result<()> {
     /// use std::time::Duration;
-    /// use acemq::{OnFailure, Message};
+    /// use acemq::{Message, consume::OnFailure};
     ///
     /// # let mq = acemq::connect("memory://ordered-example").await?;
     /// # mq.declare_queue(&acemq::Queue::new("orders").ordered()).await?;

@@ -22,7 +22,7 @@ const CONTENT_TYPE: &str = "application/vnd.acemq.encrypted";
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{Encrypted, Json, Keyring, Queue};
+/// use acemq::{Json, Queue, encryption::{Encrypted, Keyring}};
 ///
 /// # async fn handle(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
 /// let keys = Keyring::new("2026-01", Keyring::generate_key()?)?; // load it from a secret store
@@ -71,7 +71,7 @@ impl Encrypted<()> {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> acemq::Result<()> {
-    /// use acemq::{Encode, Encrypted, Json, Keyring};
+    /// use acemq::{Json, codec::Encode, encryption::{Encrypted, Keyring}};
     ///
     /// let orders = Encrypted::new(Json, Keyring::new("2026-01", [7; 32])?);
     /// let body = orders.encode("A-1").await?;

@@ -26,7 +26,7 @@ pub(super) const TAG_LEN: usize = 16;
 ///
 /// ```
 /// # fn main() -> acemq::Result<()> {
-/// use acemq::Keyring;
+/// use acemq::encryption::Keyring;
 ///
 /// let keys = Keyring::new("2026-01", Keyring::generate_key()?)?;
 /// keys.add("2026-02", Keyring::generate_key()?)?; // first, on every consumer

@@ -5,7 +5,7 @@
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{Encrypted, Json, Keyring, Queue};
+//! use acemq::{Json, Queue, encryption::{Encrypted, Keyring}};
 //!
 //! let mq = acemq::connect("memory://encryption-module").await?;
 //! mq.declare_queue(&Queue::new("notes")).await?;

@@ -13,7 +13,7 @@ const FIRST_DELAY: Duration = Duration::from_millis(100);
 ///
 /// ```
 /// use std::time::Duration;
-/// use acemq::OnFailure;
+/// use acemq::consume::OnFailure;
 ///
 /// let outlasts_outages = OnFailure::retry_forever(Duration::from_secs(30));
 /// let stops_at_once = OnFailure::stop(); // the default

@@ -28,7 +28,7 @@ impl Client {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> acemq::Result<()> {
-    /// use acemq::HealthStatus;
+    /// use acemq::health::HealthStatus;
     ///
     /// let mq = acemq::connect("memory://health-example").await?;
     /// let health = mq.health().await;

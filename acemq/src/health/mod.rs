@@ -9,7 +9,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! let mq = acemq::connect("memory://health-module").await?;
-//! assert_eq!(mq.health().await.status, acemq::HealthStatus::Up);
+//! assert_eq!(mq.health().await.status, acemq::health::HealthStatus::Up);
 //! assert!(mq.is_ready());
 //!
 //! mq.close().await?;

@@ -26,7 +26,7 @@ erased_trait! {
 /// An idempotency store chosen at run time, or shared by several consumers. Cheap to clone.
 ///
 /// ```
-/// use acemq::{MemoryIdempotencyStore, SharedIdempotencyStore};
+/// use acemq::idempotency::{MemoryIdempotencyStore, SharedIdempotencyStore};
 ///
 /// let store = SharedIdempotencyStore::new(MemoryIdempotencyStore::new());
 /// let same = store.clone();

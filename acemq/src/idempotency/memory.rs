@@ -34,7 +34,7 @@ const MIN_DURATION: Duration = Duration::from_millis(1);
 ///
 /// ```
 /// use std::time::Duration;
-/// use acemq::{Claim, IdempotencyStore, MemoryIdempotencyStore};
+/// use acemq::idempotency::{Claim, IdempotencyStore, MemoryIdempotencyStore};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
 /// let store = MemoryIdempotencyStore::new().retention(Duration::from_secs(3_600));

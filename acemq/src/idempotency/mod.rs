@@ -13,7 +13,7 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{HandlerError, MemoryIdempotencyStore, Message, Queue};
+//! use acemq::{HandlerError, Message, Queue, idempotency::MemoryIdempotencyStore};
 //!
 //! async fn charge(message: Message<String>) -> Result<(), HandlerError> {
 //!     println!("charging {}", message.payload());

@@ -6,7 +6,7 @@
 //! [`SendRun::along`](crate::SendRun::along).
 //!
 //! ```
-//! let slip = acemq::Itinerary::empty().then("orders", "order.charge", "charge");
+//! let slip = acemq::itinerary::Itinerary::empty().then("orders", "order.charge", "charge");
 //! assert!(slip.advance(std::time::SystemTime::now()).is_finished());
 //! ```
 
@@ -29,7 +29,7 @@ use crate::{
 /// Itineraries are immutable: [`then`](Self::then) and [`advance`](Self::advance) return new ones.
 ///
 /// ```
-/// use acemq::Itinerary;
+/// use acemq::itinerary::Itinerary;
 ///
 /// let slip = Itinerary::empty()
 ///     .then("orders-events", "order.validate", "validate")

@@ -33,7 +33,7 @@ const MAX_REASON_CHARS: usize = 1_000;
 /// It cannot join a database transaction, so `add` does not accept one:
 ///
 /// ```
-/// use acemq::{Envelope, MemoryOutboxStore, OutboxRecord, OutboxStore};
+/// use acemq::{Envelope, OutboxRecord, outbox::{MemoryOutboxStore, OutboxStore}};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
 /// let outbox = MemoryOutboxStore::new();
@@ -44,7 +44,7 @@ const MAX_REASON_CHARS: usize = 1_000;
 /// ```
 ///
 /// ```compile_fail,E0061
-/// # use acemq::{MemoryOutboxStore, OutboxRecord};
+/// # use acemq::{OutboxRecord, outbox::MemoryOutboxStore};
 /// # struct Transaction;
 /// # fn example(transaction: &mut Transaction, record: &OutboxRecord) {
 /// # // promise: OB-30

@@ -11,7 +11,7 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{MemoryOutboxStore, OutboxRelay, Queue};
+//! use acemq::{OutboxRelay, Queue, outbox::MemoryOutboxStore};
 //!
 //! let mq = acemq::connect("memory://outbox-module").await?;
 //! mq.declare_queue(&Queue::new("orders")).await?;

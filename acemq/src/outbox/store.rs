@@ -8,7 +8,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! use std::time::Duration;
-//! use acemq::{ClaimRequest, Envelope, MemoryOutboxStore, OutboxRecord, OutboxStore};
+//! use acemq::{Envelope, OutboxRecord, outbox::{ClaimRequest, MemoryOutboxStore, OutboxStore}};
 //!
 //! let store = MemoryOutboxStore::new();
 //! let envelope = Envelope::new("order.placed");

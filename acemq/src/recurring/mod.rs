@@ -8,7 +8,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! use std::time::{Duration, SystemTime};
-//! use acemq::{MemoryOutboxStore, Recurring};
+//! use acemq::{Recurring, outbox::MemoryOutboxStore};
 //!
 //! #[derive(serde::Serialize)]
 //! struct RenewalsDue {

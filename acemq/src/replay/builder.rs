@@ -21,7 +21,7 @@ use crate::{
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{Queue, ReplayReason};
+/// use acemq::{Queue, replay::ReplayReason};
 ///
 /// let mq = acemq::connect("memory://replay-example").await?;
 /// mq.declare_queue(&Queue::new("orders.new").dead_letters()).await?;

@@ -28,7 +28,7 @@ const READ_AHEAD: usize = 32;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{BodyView, Queue};
+/// use acemq::{Queue, replay::BodyView};
 ///
 /// let mq = acemq::connect("memory://peek-example").await?;
 /// mq.declare_queue(&Queue::new("orders.new").dead_letters()).await?;
@@ -215,7 +215,7 @@ impl Peek {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> acemq::Result<()> {
-    /// use acemq::{PeekHazard, Queue};
+    /// use acemq::{Queue, replay::PeekHazard};
     ///
     /// let mq = acemq::connect("memory://hazard-example").await?;
     /// mq.declare_queue(&Queue::new("orders.new").dead_letters()).await?;

@@ -217,7 +217,7 @@ impl<'a> BodyView<'a> {
     /// Classifies a body by its content type, falling back to bytes.
     ///
     /// ```
-    /// use acemq::BodyView;
+    /// use acemq::replay::BodyView;
     ///
     /// assert_eq!(BodyView::of(Some("application/json"), b"[1]"), BodyView::Json("[1]"));
     /// assert_eq!(BodyView::of(Some("text/plain"), b"[1]"), BodyView::Text("[1]"));

@@ -18,7 +18,7 @@ use crate::{
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> acemq::Result<()> {
 /// use std::time::Duration;
-/// use acemq::Text;
+/// use acemq::codec::Text;
 ///
 /// # let mq = acemq::connect("memory://schedule-example").await?;
 /// # mq.declare_queue(&acemq::Queue::new("invoices.due")).await?;

@@ -6,7 +6,7 @@
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry as _};
+//! use acemq::schema::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry as _};
 //!
 //! let registry = MemorySchemaRegistry::new();
 //! let schema = r#"{"type": "enum", "name": "Size", "symbols": ["S", "M"]}"#;
@@ -37,7 +37,7 @@ use crate::error::Result;
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-/// use acemq::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry};
+/// use acemq::schema::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry};
 ///
 /// let registry = MemorySchemaRegistry::new(); // or acemq_sql::PostgresSchemaRegistry
 /// let id = registry.register("shop.Order", &SchemaFormat::Avro, r#""string""#).await?;

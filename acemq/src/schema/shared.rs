@@ -22,7 +22,7 @@ erased_trait! {
 /// errors and a subject's versions are not cached.
 ///
 /// ```
-/// use acemq::{MemorySchemaRegistry, SharedSchemaRegistry};
+/// use acemq::schema::{MemorySchemaRegistry, SharedSchemaRegistry};
 ///
 /// let registry = SharedSchemaRegistry::new(MemorySchemaRegistry::new());
 /// let same = registry.clone();

@@ -19,7 +19,7 @@ use crate::{
 /// A password and an optional user name, which defaults to the URL's user.
 ///
 /// ```
-/// use acemq::Credentials;
+/// use acemq::security::Credentials;
 ///
 /// let login = Credentials::new("orders", "s3cret");
 /// assert_eq!(login.user(), Some("orders"));
@@ -82,7 +82,7 @@ impl fmt::Debug for Credentials {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{Credentials, CredentialsProvider};
+/// use acemq::security::{Credentials, CredentialsProvider};
 ///
 /// # async fn lease_from_vault() -> Result<(String, String), std::io::Error> {
 /// #     Ok(("orders-7".into(), "s3cret".into()))

@@ -48,7 +48,7 @@ listeners.tcp.default = 5672
 ///
 /// ```
 /// # fn main() -> acemq::Result<()> {
-/// use acemq::DevelopmentCertificates;
+/// use acemq::security::DevelopmentCertificates;
 ///
 /// # let parent = tempfile::tempdir().unwrap();
 /// # let folder = parent.path().join("certs");

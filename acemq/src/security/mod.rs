@@ -9,7 +9,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! # #[cfg(feature = "amqp")] {
-//! use acemq::{CredentialsProvider, Tls};
+//! use acemq::security::{CredentialsProvider, Tls};
 //!
 //! let mq = acemq::connect("memory://security-module") // amqps://orders@host in production
 //!     .credentials(CredentialsProvider::file("/run/secrets/rabbitmq"))

@@ -43,7 +43,7 @@ const DEFAULT_CHECKPOINT_WITHIN: Duration = Duration::from_secs(1);
 ///
 /// ```
 /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
-/// use acemq::{HandlerError, MemoryStreamCheckpoints, Message, StreamOffset};
+/// use acemq::{HandlerError, Message, streams::{MemoryStreamCheckpoints, StreamOffset}};
 ///
 /// async fn project(message: Message<String>) -> Result<(), HandlerError> {
 ///     println!("{:?}: {}", message.stream_offset(), message.payload());
@@ -156,7 +156,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     ///
     /// ```
     /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
-    /// use acemq::{HandlerError, Message, STREAM_FILTER_VALUE, StreamOffset};
+    /// use acemq::{HandlerError, Message, streams::{STREAM_FILTER_VALUE, StreamOffset}};
     ///
     /// let log = mq.publisher::<String>("", "orders.log");
     /// log.send(&"o-1".to_owned()).header(STREAM_FILTER_VALUE, "eu").await?;

@@ -126,7 +126,7 @@ erased_trait! {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{MemoryStreamCheckpoints, StreamCheckpointStore};
+/// use acemq::streams::{MemoryStreamCheckpoints, StreamCheckpointStore};
 ///
 /// let checkpoints = MemoryStreamCheckpoints::new();
 /// checkpoints.save("orders.log", "billing", 41).await?;

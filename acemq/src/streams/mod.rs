@@ -10,7 +10,7 @@
 //! Streams require RabbitMQ 3.9 or later. The in-memory broker does not support them.
 //!
 //! ```
-//! use acemq::{Client, HandlerError, Message, StreamConsumer, StreamOffset};
+//! use acemq::{Client, HandlerError, Message, streams::{StreamConsumer, StreamOffset}};
 //!
 //! async fn print(message: Message<String>) -> Result<(), HandlerError> {
 //!     println!("{:?}: {}", message.stream_offset(), message.payload());

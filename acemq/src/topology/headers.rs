@@ -18,7 +18,7 @@ const MATCH: &str = "x-match";
 /// text.
 ///
 /// ```
-/// use acemq::{Exchange, HeaderMatch, Queue, Topology};
+/// use acemq::{Exchange, Queue, Topology, topology::HeaderMatch};
 ///
 /// let topology = Topology::new()
 ///     .exchange(Exchange::headers("documents"))

@@ -24,7 +24,7 @@ impl Queue {
     /// [`overflow`](Self::overflow).
     ///
     /// ```
-    /// use acemq::{Overflow, Queue};
+    /// use acemq::{Queue, topology::Overflow};
     ///
     /// let queue = Queue::new("orders.latest").max_length(10_000).overflow(Overflow::RejectPublish);
     /// # let _ = queue;
@@ -93,7 +93,7 @@ impl Queue {
     /// [`Topology::check`](crate::Topology::check) rejects that.
     ///
     /// ```
-    /// use acemq::{Overflow, Queue, Topology};
+    /// use acemq::{Queue, Topology, topology::Overflow};
     ///
     /// let queue = Queue::new("orders").dead_letters().dead_letters_at_least_once();
     /// assert!(Topology::from(queue.clone()).check().is_err());

@@ -25,7 +25,7 @@ const SEGMENT_BYTES: &str = "x-stream-max-segment-size-bytes";
 /// ```
 /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
 /// use std::time::Duration;
-/// use acemq::Stream;
+/// use acemq::topology::Stream;
 ///
 /// let week = Duration::from_secs(7 * 24 * 60 * 60);
 /// mq.declare_stream(&Stream::new("orders.log").max_age(week).max_length_bytes(20_000_000_000)).await?;

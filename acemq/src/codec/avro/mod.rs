@@ -91,7 +91,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-/// use acemq::{Avro, Decode, Encode};
+/// use acemq::codec::{Avro, Decode, Encode};
 ///
 /// #[derive(serde::Serialize, serde::Deserialize, Debug, PartialEq)]
 /// struct Order {
@@ -152,7 +152,7 @@ impl Avro {
     ///     note: Option<String>,
     /// }
     ///
-    /// let avro = acemq::Avro::fixed_for::<Order>()?;
+    /// let avro = acemq::codec::Avro::fixed_for::<Order>()?;
     /// # drop(avro);
     /// # acemq::Result::<()>::Ok(())
     /// ```
@@ -170,7 +170,7 @@ impl Avro {
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-    /// use acemq::{Avro, Encode, MemorySchemaRegistry};
+    /// use acemq::{codec::{Avro, Encode}, schema::MemorySchemaRegistry};
     ///
     /// let registry = MemorySchemaRegistry::new(); // or acemq_sql::PostgresSchemaRegistry
     /// let schema = r#"{"type": "enum", "name": "shop.Size", "symbols": ["S", "M", "L"]}"#;

@@ -24,7 +24,7 @@ use crate::{
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-/// use acemq::{Avro, AvroReader, Decode, Encode, MemorySchemaRegistry};
+/// use acemq::{codec::{Avro, AvroReader, Decode, Encode}, schema::MemorySchemaRegistry};
 ///
 /// let registry = MemorySchemaRegistry::new();
 /// let schema = r#"{"type": "record", "name": "shop.Order", "fields": [
@@ -59,7 +59,7 @@ impl AvroReader {
     /// formats can start with the same bytes.
     ///
     /// ```
-    /// use acemq::{AvroReader, SchemaId};
+    /// use acemq::{codec::AvroReader, schema::SchemaId};
     ///
     /// assert_eq!(AvroReader::schema_id_of(b"\0\0\0\0\x07\x06abc"), SchemaId::new(7));
     /// assert_eq!(AvroReader::schema_id_of(b"{}"), None);

@@ -15,7 +15,7 @@ use crate::error::Result;
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-/// use acemq::{Avro, Decode, Encode};
+/// use acemq::codec::{Avro, Decode, Encode};
 /// use apache_avro::types::Value;
 ///
 /// let schema = r#"{"type": "record", "name": "Order", "fields": [

@@ -43,7 +43,7 @@ impl Limits for XmlLimits {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{Encode, Xml};
+/// use acemq::codec::{Encode, Xml};
 ///
 /// #[derive(serde::Serialize)]
 /// struct OrderPlaced {

@@ -30,7 +30,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::Tls;
+/// use acemq::security::Tls;
 ///
 /// let tls = Tls::required()
 ///     .authority_file("/etc/orders/ca.pem")
