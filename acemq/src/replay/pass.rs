@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashSet,
+    fs::File,
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
@@ -17,7 +18,7 @@ use tokio::{
 use super::{
     QueuedMessage, ReplayProgress, ReplayReason,
     coverage::{Coverage, incomplete, other_reader},
-    handle::Core,
+    handle::{Core, Settings},
     keep::{self, Keep, Mark},
     pull::{Pull, PullOptions, WINDOW, inspect},
     save,
@@ -42,6 +43,41 @@ const READ_ONLY_WINDOW: u16 = 32;
 
 /// Receives the messages of a peek. Closing it stops the selection.
 type Viewer = mpsc::Sender<QueuedMessage>;
+
+/// What a pass does with the messages that it selects.
+enum Mode<'a> {
+    Peek(Viewer),
+    /// Counts them. For a replay, it also checks that their target queues exist.
+    DryRun {
+        into: Option<&'a str>,
+    },
+    Replay {
+        into: &'a str,
+    },
+    Discard {
+        save_to: Option<&'a Arc<File>>,
+    },
+}
+
+impl<'a> Mode<'a> {
+    fn new(settings: &'a Settings, viewer: Option<Viewer>) -> Self {
+        match (viewer, settings.into.as_deref()) {
+            (Some(viewer), _) => Self::Peek(viewer),
+            (None, into) if settings.dry_run => Self::DryRun { into },
+            (None, Some(into)) => Self::Replay { into },
+            (None, None) => Self::Discard { save_to: settings.save_to.as_ref() },
+        }
+    }
+
+    /// Whether the selected messages leave the queue.
+    fn removes(&self) -> bool {
+        matches!(self, Self::Replay { .. } | Self::Discard { .. })
+    }
+
+    fn is_viewer_closed(&self) -> bool {
+        matches!(self, Self::Peek(viewer) if viewer.is_closed())
+    }
+}
 
 /// Why a pass ends early.
 enum Stop {
@@ -80,6 +116,7 @@ async fn open(
     viewer: Option<Viewer>,
 ) -> Result<Option<Pass<'_>>> {
     let Core { client, settings, .. } = core;
+    let mode = Mode::new(settings, viewer);
     let link = client.consuming_link().await?;
     let source = inspect(&*link, &settings.from, "read").await?;
     let (total, is_shared) = (source.messages, source.consumers > 0);
@@ -90,7 +127,7 @@ async fn open(
         return Err(other_reader(&settings.from));
     }
     let bound = if settings.filter.is_some() { total } else { total.min(settings.limit) };
-    let only_counts = settings.dry_run && settings.filter.is_none() && viewer.is_none();
+    let only_counts = matches!(mode, Mode::DryRun { .. }) && settings.filter.is_none();
     core.progress.send_modify(|progress| {
         progress.total = total;
         if only_counts {
@@ -102,23 +139,23 @@ async fn open(
     }
     let queue_type = link.queue_type(&settings.from).await?;
     let keep = Keep::choose(client, &*link, settings, queue_type).await?;
-    if viewer.as_ref().is_some_and(Viewer::is_closed) {
+    if mode.is_viewer_closed() {
         return Ok(None);
     }
     let bound = if keep == Keep::Rotate { total } else { bound };
     let max_window = match &settings.rate_limit {
         Some(rate_limit) => RateLimit::max_prefetch(rate_limit).min(WINDOW),
-        None if settings.dry_run && keep == Keep::Requeue => READ_ONLY_WINDOW,
+        None if !mode.removes() && keep == Keep::Requeue => READ_ONLY_WINDOW,
         None => WINDOW,
     };
     // A rotation that holds its own copies also acknowledges originals.
-    let removes = !settings.dry_run || keep == Keep::Rotate;
+    let removes = mode.removes() || keep == Keep::Rotate;
     let options = PullOptions { bound, removes, max_window, queue_type, is_shared };
     let pull = Pull::open(client, Arc::clone(&link), Arc::clone(&settings.from), options).await?;
     Ok(Some(Pass {
         core,
         deadline,
-        viewer,
+        mode,
         link,
         pull,
         keep,
@@ -136,7 +173,7 @@ async fn open(
 struct Pass<'a> {
     core: &'a Core,
     deadline: Option<Instant>,
-    viewer: Option<Viewer>,
+    mode: Mode<'a>,
     link: Arc<dyn Link>,
     pull: Pull,
     keep: Keep,
@@ -201,7 +238,7 @@ impl Pass<'_> {
     /// Releases the bodies of a window before the next one is delivered.
     async fn end_window(&mut self) -> Result<(), Stop> {
         self.settle().await?;
-        let Some(viewer) = &self.viewer else { return Ok(()) };
+        let Mode::Peek(viewer) = &self.mode else { return Ok(()) };
         let emptied = async {
             _ = viewer.reserve_many(viewer.max_capacity()).await;
             Ok(())
@@ -210,8 +247,7 @@ impl Pass<'_> {
     }
 
     fn wants_more(&self) -> bool {
-        self.selected < self.core.settings.limit
-            && !self.viewer.as_ref().is_some_and(Viewer::is_closed)
+        self.selected < self.core.settings.limit && !self.mode.is_viewer_closed()
     }
 
     /// Replays or discards a message if it is selected. Returns `false` if it has to stay.
@@ -228,29 +264,32 @@ impl Pass<'_> {
             return Ok(false);
         }
         self.selected += 1;
-        if let Some(viewer) = &self.viewer {
-            let shown = async { Ok(viewer.send(message()).await.is_ok()) };
-            until_stopped(self.core, self.deadline, shown).await?;
-        } else if let Some(into) = &settings.into {
-            let target = self.target(into, message()).await?;
-            if settings.dry_run {
-                self.count_moved(position, delivery);
-                return Ok(false);
+        match self.mode {
+            Mode::Peek(ref viewer) => {
+                let shown = async { Ok(viewer.send(message()).await.is_ok()) };
+                until_stopped(self.core, self.deadline, shown).await?;
             }
-            self.pace().await?;
-            let copy = Arc::new(replayed(self.core, &target, delivery));
-            let published = client.start_publish(copy, &mut self.budget);
-            let in_flight = until_stopped(self.core, self.deadline, published).await?;
-            self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
-        } else if settings.dry_run {
-            self.count_moved(position, delivery);
-        } else if settings.save_to.is_some() {
-            self.unsaved.push(message());
-        } else {
-            self.pull.remove(delivery.tag);
-            self.count_moved(position, delivery);
+            Mode::DryRun { into } => {
+                if let Some(into) = into {
+                    self.target(into, message()).await?;
+                }
+                self.count_moved(position, delivery);
+            }
+            Mode::Replay { into } => {
+                let target = self.target(into, message()).await?;
+                self.pace().await?;
+                let copy = Arc::new(replayed(self.core, &target, delivery));
+                let published = client.start_publish(copy, &mut self.budget);
+                let in_flight = until_stopped(self.core, self.deadline, published).await?;
+                self.unconfirmed.push((delivery.clone(), Target::Replay { position }, in_flight));
+            }
+            Mode::Discard { save_to: Some(_) } => self.unsaved.push(message()),
+            Mode::Discard { save_to: None } => {
+                self.pull.remove(delivery.tag);
+                self.count_moved(position, delivery);
+            }
         }
-        Ok(!settings.dry_run)
+        Ok(self.mode.removes())
     }
 
     /// The queue to replay a message to, which must exist.
@@ -349,9 +388,11 @@ impl Pass<'_> {
 
     /// Discards the selected messages if they can be saved, and keeps them otherwise.
     async fn save(&mut self) -> Result<()> {
+        let Mode::Discard { save_to: Some(file) } = self.mode else { return Ok(()) };
         let messages = mem::take(&mut self.unsaved);
-        let file = self.core.settings.save_to.as_ref().filter(|_| !messages.is_empty());
-        let Some(file) = file else { return Ok(()) };
+        if messages.is_empty() {
+            return Ok(());
+        }
         let mut saved = save::append(Arc::clone(file), messages.clone()).await;
         for message in messages {
             if saved.is_ok() {
@@ -401,7 +442,7 @@ impl Pass<'_> {
         let settled = self.settle().await.and(kept);
         let Core { settings, progress, .. } = self.core;
         let ReplayProgress { total, moved, .. } = *progress.borrow();
-        let removed = if settings.dry_run { 0 } else { moved };
+        let removed = if self.mode.removes() { moved } else { 0 };
         let must_be_complete = settings.requires_complete && self.wants_more();
         let after = match (self.pull.close().await, read) {
             (Err(cause), _) if removed > 0 => Err(unacknowledged(&settings.from, removed, cause))?,
