@@ -23,6 +23,7 @@
 //! and tests, call `create_table_if_absent()`.
 
 #![cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod body;
 mod checkpoints;

@@ -4,7 +4,8 @@
 ///
 /// [`Client::send`](crate::Client::send) and [`Client::record`](crate::Client::record) publish an
 /// event as JSON. [`Router::on_event`](crate::consume::Router::on_event) handles it, and
-/// [`Client::subscribe`](crate::Client::subscribe) binds a queue to it.
+/// [`Client::subscribe`](crate::Client::subscribe) binds a queue to it. For changes of the
+/// connection state, see [`Client::events`](crate::Client::events).
 ///
 /// ```
 /// use acemq::{Event, Message, consume::Router};

@@ -91,6 +91,8 @@
 //! | `protobuf` | the Protobuf codec, for prost 0.14 |
 //! | `toml`, `xml`, `yaml` | those codecs. The default decoder, [`AnyFormat`], then accepts them too |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 // A module imports only from lower layers. `tests.rs` reads this list and checks every import.
 //
 // layer 11: fuzzing

@@ -76,6 +76,7 @@ impl ObjectClaimCheckStore {
 
     /// Sets the maximum payload size for `put` and `get`, in bytes. Defaults to 1 GiB. Payloads are
     /// held in memory in full.
+    #[doc(alias = "max_object_size")]
     #[must_use]
     pub fn largest_object(mut self, bytes: u64) -> Self {
         self.largest_object = bytes;

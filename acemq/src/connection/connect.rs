@@ -172,6 +172,7 @@ impl Connect {
     /// mq.close().await
     /// # }
     /// ```
+    #[doc(alias = "failover", alias = "cluster", alias = "add_url")]
     pub fn also_at(mut self, url: impl Into<String>) -> Self {
         self.urls.push(url.into());
         self
@@ -190,6 +191,7 @@ impl Connect {
     /// Authenticates with the client certificate (SASL EXTERNAL). Requires an `amqps://` URL and
     /// [`Tls::client_certificate_files`]. The broker needs the `rabbitmq_auth_mechanism_ssl` plugin
     /// and a user named after the certificate. Ignored for `memory://`.
+    #[doc(alias = "sasl_external")]
     #[cfg(feature = "amqp")]
     pub fn external_login(mut self) -> Self {
         self.access.external = true;
@@ -259,6 +261,7 @@ impl Connect {
     ///
     /// By default, each connection learns the broker's `max_message_size` from the first refusal,
     /// which can duplicate other unconfirmed messages. Set this to that size to avoid it.
+    #[doc(alias = "max_message_size", alias = "max_body_size")]
     pub fn largest_body(mut self, bytes: usize) -> Self {
         self.options.largest_body = Some(bytes);
         self
@@ -267,6 +270,10 @@ impl Connect {
     /// Stops waiting for publisher confirms. A send returns once the message is queued for writing,
     /// and lost or unroutable messages are not reported. Retries, dead letters and outbox records
     /// are still confirmed.
+    ///
+    /// See also [`Publisher::without_confirms`](crate::Publisher::without_confirms) and, for one
+    /// message, [`without_confirm`](crate::publish::SendMessage::without_confirm).
+    #[doc(alias = "fire_and_forget")]
     pub fn without_confirms(mut self) -> Self {
         self.options.confirms = false;
         self

@@ -76,6 +76,8 @@ impl Client {
     /// the latest state and can miss a fast reconnect. This reports each
     /// [`Lost`](ConnectionState::Lost) and [`Recovering`](ConnectionState::Recovering) transition.
     ///
+    /// For your application's messages, see [`Event`](crate::Event).
+    ///
     /// Use it for logs, alerts and metrics. A slow receiver never blocks the client. If it lags by
     /// more than 256 events, the next event reports how many it [missed](ConnectionEvent::missed).
     ///
@@ -108,6 +110,7 @@ impl Client {
     /// ```
     ///
     /// [`StateWatch`]: super::StateWatch
+    #[doc(alias = "connection_events")]
     #[must_use]
     pub fn events(&self) -> ConnectionEvents {
         self.0.event_sender.subscribe()

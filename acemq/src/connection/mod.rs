@@ -108,12 +108,18 @@ pub(crate) struct Inner {
 
 impl Client {
     /// Watches the state of the publishing connection.
+    ///
+    /// To publish, use [`send`](Self::send) or [`publisher`](Self::publisher).
+    #[doc(alias = "connection_state")]
     #[must_use]
     pub fn publishing(&self) -> StateWatch {
         self.0.publishing.watch()
     }
 
     /// Watches the state of the consuming connection.
+    ///
+    /// To consume a queue, use [`subscribe`](Self::subscribe) or [`consumer`](Self::consumer).
+    #[doc(alias = "connection_state")]
     #[must_use]
     pub fn consuming(&self) -> StateWatch {
         self.0.consuming.watch()

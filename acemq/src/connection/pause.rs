@@ -35,6 +35,9 @@ impl Client {
     /// timeout. Unlike [`close`](Self::close), this cancels nothing and can be undone by
     /// [`resume`](Self::resume). Do not await it in a handler.
     ///
+    /// To publish the waiting records of an outbox, use
+    /// [`OutboxRelay::drain`](crate::OutboxRelay::drain).
+    ///
     /// # Errors
     /// [`ErrorKind::Closed`] if the client is closed. [`ErrorKind::Timeout`] if handlers are still
     /// running; the client stays paused.

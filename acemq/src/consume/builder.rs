@@ -66,7 +66,7 @@ impl Client {
     /// Creates a consumer builder for an existing queue. By default [`AnyFormat`] decodes each
     /// message into a `T` by its content type; see [`codec`](ConsumerBuilder::codec).
     ///
-    /// By default it has no retries and no handler timeout. `Client::subscribe` presets both, and
+    /// By default it has no retries and no handler timeout. [`Client::subscribe`] presets both, and
     /// declares the queue.
     pub fn consumer<T>(&self, queue: impl Into<String>) -> ConsumerBuilder<T> {
         ConsumerBuilder {
@@ -102,6 +102,7 @@ impl<T, C> ConsumerBuilder<T, C> {
 
     /// Deduplicates messages: if the store has confirmed a message's id, it is acknowledged without
     /// running the handler. The key is `queue/id`, so queues can share a store.
+    #[doc(alias = "deduplicate", alias = "inbox")]
     pub fn idempotent(mut self, store: impl IdempotencyStore) -> Self {
         self.store = Some(SharedIdempotencyStore::new(store));
         self

@@ -25,6 +25,9 @@ pub enum RelayOrder {
     Relaxed,
     /// Sequential per exchange and routing key: each record is confirmed before the next is
     /// published. Different keys are published concurrently.
+    ///
+    /// This mode ignores ordering keys; see [`PerOrderingKey`](Self::PerOrderingKey).
+    #[doc(alias = "PerRoutingKey")]
     PerKey,
     /// Sequential across the table: each record is confirmed before the next is published.
     Strict,

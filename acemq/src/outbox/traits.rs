@@ -157,6 +157,7 @@ pub trait OutboxStore: Send + Sync + 'static {
     fn mark_failed(&self, failures: &[FailedRecord]) -> impl Future<Output = Result<()>> + Send;
 
     /// Releases records without counting an attempt. Fenced. The default lets their leases expire.
+    #[doc(alias = "release", alias = "unclaim")]
     fn give_back(&self, _claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }

@@ -158,11 +158,15 @@ impl<T, C> Publisher<T, C> {
     property_options!();
 
     /// Lets the broker drop unroutable messages without an error.
+    #[doc(alias = "mandatory")]
     pub fn allow_unroutable(self) -> Self {
         self.change(|target| target.options.mandatory = false)
     }
 
     /// Returns from each send without waiting for the confirm. Lost messages are not reported.
+    ///
+    /// For one message, use [`without_confirm`](crate::publish::SendMessage::without_confirm).
+    #[doc(alias = "fire_and_forget")]
     pub fn without_confirms(self) -> Self {
         self.change(|target| target.options.confirmed = false)
     }

@@ -98,12 +98,16 @@ impl<'a> SendMessage<'a> {
     }
 
     /// Lets the broker drop the message without an error if it is unroutable.
+    #[doc(alias = "mandatory")]
     pub fn allow_unroutable(mut self) -> Self {
         self.options.mandatory = false;
         self
     }
 
     /// Returns without waiting for the confirm. A lost message is not reported.
+    ///
+    /// For every message, use [`Publisher::without_confirms`](crate::Publisher::without_confirms).
+    #[doc(alias = "without_confirms", alias = "fire_and_forget")]
     pub fn without_confirm(mut self) -> Self {
         self.options.confirmed = false;
         self

@@ -95,6 +95,7 @@ impl RetryPolicy {
 
     /// Stops retrying this long after a message was first published, even if attempts remain. Zero,
     /// the default, means no limit. An unknown age counts as zero.
+    #[doc(alias = "max_elapsed_time")]
     pub fn give_up_after(mut self, age: Duration) -> Self {
         self.give_up_after = age;
         self

@@ -96,12 +96,14 @@ impl Tls {
     }
 
     /// Trusts the CAs in a PEM file instead of the system trust store. Call it again to add more.
+    #[doc(alias = "ca_file")]
     pub fn authority_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.authorities.push(Pem::File(path.into()));
         self
     }
 
     /// Trusts the CAs in PEM data instead of the system trust store. Call it again to add more.
+    #[doc(alias = "ca_pem")]
     pub fn authority_pem(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.authorities.push(Pem::bytes(pem));
         self
